@@ -112,6 +112,8 @@ fn programs_get_the_file_and_browsers_a_page() {
     ] {
         assert_eq!(file.field(name), Some(value), "{name}");
     }
+    // Social networks and newsletters add parameters of their own.
+    assert_eq!(share.get(&server, "?fbclid=x&utm_source=mail").text(), "hello");
     let page = share.send(&server, "GET", "", &[BROWSER], b"");
     assert_eq!(page.status, 200);
     assert_eq!(page.field("content-type"), Some(HTML));

@@ -13,6 +13,9 @@ use crate::error::Error;
 use crate::http::exchange::{Exchange, RequestHead};
 use crate::http::urlencoded::pairs;
 
+/// Query of routes whose URLs people pass on: newsletters and social networks add parameters of their own.
+pub(super) const ANY_QUERY: &[&str] = &["*"];
+
 /// Future of a handler.
 pub(super) type Handling<'a> = LocalBoxFuture<'a, Result<(), Error>>;
 
@@ -122,6 +125,9 @@ impl<S: 'static> Route<S> {
 
     /// Refuses unknown query parameters, which would be ignored silently, and encoded bodies.
     pub(super) fn check(&self, head: &RequestHead) -> Result<(), Error> {
+        if self.query == ANY_QUERY {
+            return Ok(());
+        }
         for (name, _) in pairs(head.query().unwrap_or_default().as_bytes())? {
             if self.query.contains(&name.as_ref()) {
                 continue;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::Api;
-use super::router::{Handler, Handling, Parameters, Route};
+use super::router::{ANY_QUERY, Handler, Handling, Parameters, Route};
 use super::webhooks::DeliveryQuery;
 use crate::auth::{Principal, Scope};
 use crate::http::exchange::Exchange;
@@ -67,7 +67,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD, PUT, POST",
         path: "/l/{link}",
         operation: "link",
-        query: &[],
+        query: ANY_QUERY,
         // The handler relays the requests, because only it can read the association in the URL.
         is_relayed: false,
         handler: Handler::Open(|api, exchange, parameters| Box::pin(api.serve_link(exchange, parameters))),
@@ -236,7 +236,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/",
         operation: "page",
-        query: &[],
+        query: ANY_QUERY,
         is_relayed: false,
         handler: Handler::Open(|_, exchange, _| Box::pin(web::send_start_page(exchange))),
     },
@@ -477,9 +477,12 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.delete_share(exchange, user, parameters))
     }),
     // The handlers of visitors relay the requests, because only they can find the association of the link.
-    Route::open("GET, HEAD, POST", "/s/{share}", |api, exchange, parameters| {
-        Box::pin(api.serve_share(exchange, parameters))
-    }),
+    Route {
+        query: ANY_QUERY,
+        ..Route::open("GET, HEAD, POST", "/s/{share}", |api, exchange, parameters| {
+            Box::pin(api.serve_share(exchange, parameters))
+        })
+    },
     Route::open("GET, HEAD", "/s/{share}/info", |api, exchange, parameters| {
         Box::pin(api.describe_to_visitor(exchange, parameters))
     }),
