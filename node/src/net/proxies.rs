@@ -5,6 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use filegrid_meta::registry::parse_network;
 use ipnet::IpNet;
 use ppp::{HeaderResult, PartialResult as _, v1, v2};
 
@@ -111,12 +112,7 @@ impl Proxies {
 ///
 /// Returns a message with the first text that is neither.
 pub(crate) fn parse_networks(networks: &[String]) -> Result<Vec<IpNet>, String> {
-    let parse = |text: &String| {
-        let single = text.parse::<IpAddr>().map(IpNet::from);
-        let network = single.or_else(|_| text.parse());
-        network.map_err(|_| format!("{text:?} is not a network; expected one such as 10.0.0.0/8"))
-    };
-    networks.iter().map(parse).collect()
+    networks.iter().map(|text| parse_network(text)).collect()
 }
 
 /// Result of looking for a PROXY header at the beginning of a connection.

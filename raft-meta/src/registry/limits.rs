@@ -91,15 +91,16 @@ impl Limits {
 
     /// Checks the limits, and returns them in the form in which they are stored.
     pub(super) fn checked(mut self) -> Result<Self, RegistryError> {
-        for (field, value) in [
-            ("maxBytes", self.max_bytes),
-            ("maxFiles", self.max_files),
-            ("maxSessions", self.max_sessions.map(u64::from)),
-            ("uploadBytesPerSecond", self.upload_bytes_per_second),
-            ("downloadBytesPerSecond", self.download_bytes_per_second),
+        let max_sessions = self.max_sessions.map(u64::from);
+        for (field, value, max) in [
+            ("maxBytes", self.max_bytes, CUSTOMER_LIMIT_MAX),
+            ("maxFiles", self.max_files, CUSTOMER_LIMIT_MAX),
+            ("maxSessions", max_sessions, u32::MAX.into()),
+            ("uploadBytesPerSecond", self.upload_bytes_per_second, CUSTOMER_LIMIT_MAX),
+            ("downloadBytesPerSecond", self.download_bytes_per_second, CUSTOMER_LIMIT_MAX),
         ] {
-            if value.is_some_and(|value| !(1..=CUSTOMER_LIMIT_MAX).contains(&value)) {
-                let reason = format!("must be from 1 to {CUSTOMER_LIMIT_MAX}, or null for no limit");
+            if value.is_some_and(|value| !(1..=max).contains(&value)) {
+                let reason = format!("must be from 1 to {max}, or null for no limit");
                 return Err(RegistryError::invalid(field, reason));
             }
         }
@@ -108,16 +109,33 @@ impl Limits {
             return Err(RegistryError::invalid("allowedNetworks", reason));
         }
         for text in &mut self.allowed_networks {
-            let single = text.parse::<IpAddr>();
-            let single = single.map(|address| IpNet::from(address.to_canonical()));
-            let network = single.or_else(|_| text.parse::<IpNet>()).map_err(|_| {
-                let reason = format!("{text:?} is not a network; expected one such as 10.0.0.0/8");
-                RegistryError::invalid("allowedNetworks", reason)
-            })?;
-            *text = network.trunc().to_string();
+            let network = parse_network(text);
+            *text = network
+                .map_err(|reason| RegistryError::invalid("allowedNetworks", reason))?
+                .to_string();
         }
         Ok(self)
     }
+}
+
+/// Parses a network such as `10.0.0.0/8`, or a single address.
+///
+/// One of IPv4-mapped addresses (`::ffff:10.0.0.0/104`) becomes that of the IPv4 addresses, as clients have these.
+///
+/// # Errors
+///
+/// Returns a message if the text is neither.
+pub fn parse_network(text: &str) -> Result<IpNet, String> {
+    let single = text.parse::<IpAddr>().map(IpNet::from);
+    let network = single.or_else(|_| text.parse::<IpNet>());
+    let network = network.map_err(|_| format!("{text:?} is not a network; expected one such as 10.0.0.0/8"))?;
+    let mapped = network.prefix_len().checked_sub(96).and_then(|prefix| {
+        let IpAddr::V6(address) = network.addr() else {
+            return None;
+        };
+        IpNet::new(address.to_ipv4_mapped()?.into(), prefix).ok()
+    });
+    Ok(mapped.unwrap_or(network).trunc())
 }
 
 /// Returns true for the value of an absent field.

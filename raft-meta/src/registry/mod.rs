@@ -34,7 +34,7 @@ pub use self::command::{
 };
 pub use self::error::RegistryError;
 pub use self::key::SigningKey;
-pub use self::limits::{Limits, LimitsChange};
+pub use self::limits::{Limits, LimitsChange, parse_network};
 pub use self::lookup::FoundAccount;
 pub use self::node::Node;
 pub use self::position::RegistryPosition;

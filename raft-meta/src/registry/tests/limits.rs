@@ -84,7 +84,7 @@ fn a_new_account_has_its_limits_at_once() {
 fn networks_are_stored_in_one_form_and_restrict_clients() {
     let mut registry = registry(1);
     assert!(limits(&registry).allows([192, 0, 2, 1].into()));
-    let some = ["10.1.2.3/8", "::ffff:192.0.2.7", "2001:DB8::/32"];
+    let some = ["::ffff:10.1.2.3/104", "::ffff:192.0.2.7", "2001:DB8::/32"];
     registry.apply(&change(networks(&some))).unwrap();
     let stored = ["10.0.0.0/8", "192.0.2.7/32", "2001:db8::/32"];
     assert_eq!(limits(&registry).allowed_networks, stored);
