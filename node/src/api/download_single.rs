@@ -32,7 +32,7 @@ impl Api {
         path: &TreePath,
         name: &str,
     ) -> Result<(), Error> {
-        let file = self.files(principal).open(path)?;
+        let file = self.files(principal).open_to_read(path)?;
         reply_with_file(exchange, file, name, |exchange, status| {
             let head = self.head(exchange, status);
             // Responses to a secret URL have a stricter one.

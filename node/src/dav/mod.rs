@@ -202,7 +202,7 @@ impl DavRequest<'_> {
             return Err(not_allowed());
         }
         let name = self.path.name().unwrap_or_default();
-        let file = self.files.open(&self.path)?;
+        let file = self.files.open_to_read(&self.path)?;
         reply_with_file(exchange, file, name, |_, status| {
             ResponseHead::new(status).field("Cache-Control", PRIVATE_CACHE)
         })

@@ -90,17 +90,32 @@ impl UserFiles {
         }
     }
 
-    /// Opens a file for reading.
+    /// Opens a file, to read it or to build new content on its extents.
     ///
     /// # Errors
     ///
     /// As for [`UserFiles::file`]; [`Error::Forbidden`] for a write-only account.
     pub fn open(&self, path: &TreePath) -> Result<OpenFile, Error> {
+        self.check_readable(path)?;
+        Ok(self.store.open(&self.association, path)?)
+    }
+
+    /// Opens a file only to read it, see [`Store::open_to_read`].
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::open`].
+    pub fn open_to_read(&self, path: &TreePath) -> Result<OpenFile, Error> {
+        self.check_readable(path)?;
+        Ok(self.store.open_to_read(&self.association, path)?)
+    }
+
+    fn check_readable(&self, path: &TreePath) -> Result<(), Error> {
         if self.own_uploads.is_some() {
             self.file(path)?;
             return Err(Error::Forbidden("this account cannot read files".to_owned()));
         }
-        Ok(self.store.open(&self.association, path)?)
+        Ok(())
     }
 
     /// Returns the size and SHA-256 of a file.

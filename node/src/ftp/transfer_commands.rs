@@ -18,7 +18,9 @@ use crate::files::{UploadTarget, send};
 impl Session {
     /// Executes RETR.
     pub(super) async fn retrieve(&mut self, text: &str, offset: u64) -> CommandResult {
-        let opened = self.files().and_then(|files| files.open(&self.file_path(text)?));
+        let opened = self
+            .files()
+            .and_then(|files| files.open_to_read(&self.file_path(text)?));
         let opened = match opened {
             Ok(opened) => opened,
             Err(error) => return self.refuse_transfer(error.into()),

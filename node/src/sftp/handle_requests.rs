@@ -22,7 +22,7 @@ impl Session {
         let open = if flags.changes() {
             OpenHandle::Writing(Box::new(self.open_to_write(path, flags).await?))
         } else {
-            let opened = self.files.open(&path)?;
+            let opened = self.files.open_to_read(&path)?;
             let protocol = self.files.protocol.into();
             OpenHandle::Reading(Box::new(ReadHandle::new(path, opened, protocol)))
         };

@@ -1,6 +1,6 @@
 //! Reads pinned files in chunks, from the log or from blob files.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -13,6 +13,7 @@ use filegrid_tree::{BlobId, Extent};
 use super::StoreError;
 use super::blob::blob_path;
 use super::blob_index::BlobLocation;
+use super::hot_files::NewHotFile;
 use super::log::{RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name, verify_record};
 use super::pins::PinSet;
 use super::record_payload::BLOB_ID_BYTES;
@@ -43,6 +44,8 @@ pub struct FileReader {
     pins: Option<Arc<PinSet>>,
     /// Reader of content at a storage target. There are no blobs then.
     remote: Option<Box<RemoteReader>>,
+    /// File to keep in memory once its blob is read.
+    new_hot_file: Cell<Option<Box<NewHotFile>>>,
 }
 
 /// A blob that is open.
@@ -158,7 +161,20 @@ impl FileReader {
             last: RefCell::default(),
             pins,
             remote: None,
+            new_hot_file: Cell::default(),
         }
+    }
+
+    /// Sets the bytes of the only blob, which are then not read from the log.
+    pub(super) fn with_bytes(self, blob: BlobId, bytes: Bytes) -> Self {
+        self.last.replace(Some((blob, Source::Record(bytes))));
+        self
+    }
+
+    /// Makes the reader keep a file in memory once its blob is read.
+    pub(super) fn with_new_hot_file(self, file: Option<NewHotFile>) -> Self {
+        self.new_hot_file.set(file.map(Box::new));
+        self
     }
 
     /// Makes the reader return the content at a storage target, if there is some.
@@ -239,7 +255,13 @@ impl FileReader {
                 blob,
                 file: self.reader.blob(self.log, blob, self.direct).await?,
             }),
-            BlobLocation::Inline(place) => Source::Record(self.record(blob, *place).await?),
+            BlobLocation::Inline(place) => {
+                let bytes = self.record(blob, *place).await?;
+                if let Some(file) = self.new_hot_file.take() {
+                    file.keep(&bytes);
+                }
+                Source::Record(bytes)
+            }
         };
         self.last.replace(Some((blob, source.clone())));
         Ok(source)

@@ -16,6 +16,7 @@ mod error;
 mod event_log;
 mod file_reader;
 mod file_stream;
+mod hot_files;
 pub mod kv;
 pub mod log;
 mod node_state;
@@ -45,6 +46,7 @@ use filegrid_tree::{BlobId, Extent, IdGenerator, View};
 
 use self::blob::BlobFiles;
 use self::file_reader::Reader;
+use self::hot_files::HotFiles;
 use self::kv::KvStore;
 use crate::disk::{Disk, DiskSpace};
 use crate::limits::BLOCK_BYTES;
@@ -174,6 +176,7 @@ struct Inner {
     /// Committers of this shard, by log.
     committers: RefCell<HashMap<u8, Rc<Committer>>>,
     reader: Rc<Reader>,
+    hot_files: Rc<HotFiles>,
     ids: RefCell<IdGenerator>,
     /// Versions with damaged bytes: each is reported once per start, and not hashed again.
     unreadable: RefCell<HashSet<u64>>,
@@ -187,6 +190,7 @@ impl Store {
         let reader = Rc::new(Reader::new(Rc::clone(&disk), shared.data.clone()));
         let pins = shared.pins.of(usize::from(shard));
         let files = Rc::new(BlobFiles::new(Rc::clone(&disk), shared.low_water_bytes));
+        let hot_files = HotFiles::new(shared.shards);
         Self(Rc::new(Inner {
             shared,
             disk,
@@ -194,6 +198,7 @@ impl Store {
             pins,
             committers: RefCell::default(),
             reader,
+            hot_files,
             ids: RefCell::new(ids),
             unreadable: RefCell::default(),
         }))

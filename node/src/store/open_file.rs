@@ -8,6 +8,8 @@ use filegrid_tree::{FileContent, FileRow, Row, TreeError, TreePath, View, lookup
 
 use super::committer::read_row;
 use super::file_reader::{FileReader, Located};
+use super::hot_files::{HotFile, Lookup};
+use super::kv::NotingView;
 use super::remote_content::{RemoteReader, remote_store};
 use super::{BlobLocation, PinSet, Pinned, Store, StoreError};
 use crate::limits::{FILE_EXTENTS_MAX_COUNT, REMOTE_RETRY_S};
@@ -44,13 +46,64 @@ impl Store {
     ///
     /// If nothing is at the path, a directory is, or the tree cannot be read.
     pub fn open(&self, association: &[u8; 16], path: &TreePath) -> Result<OpenFile, StoreError> {
-        let PinnedFile { row, located, pins } = self.pin_file(association, path)?;
-        let content = self.reader(association, located, Some(pins));
-        let remote = RemoteReader::new(&self.0.shared.remote, association, &row, Some(path));
+        let file = self.pin_file(association, path)?;
+        Ok(self.open_pinned(association, path, file))
+    }
+
+    /// Opens the file at a path, whose extents the caller will not use for new content.
+    ///
+    /// Small files that are read often come from memory. They have no pins, so their blobs may be removed while this
+    /// exists, but not their bytes.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Store::open`].
+    pub fn open_to_read(&self, association: &[u8; 16], path: &TreePath) -> Result<OpenFile, StoreError> {
+        let (hot_files, changes) = (&self.0.hot_files, self.0.shared.rows.changes());
+        if let Some(file) = hot_files.find(association, path, changes) {
+            return Ok(self.open_hot(association, &file));
+        }
+        if !hot_files.note_open(association, path) {
+            return self.open(association, path);
+        }
+        // Before the snapshot, or a change between the two would stay unnoticed.
+        let since = changes.now();
+        let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
+            let view = self.view();
+            let view = NotingView::new(view.as_ref(), changes);
+            let (row, located) = self.find_file(&view, association, path, pin)?;
+            Ok((row, located, view.into_rows()))
+        });
+        let (row, located, rows) = found?;
+        let new = since.and_then(|since| {
+            let lookup = Lookup { rows, since };
+            hot_files.prepare((association, path), (&row, &located), lookup)
+        });
+        let pins = Arc::new(pins);
+        let OpenFile { row, content } =
+            self.open_pinned(association, path, PinnedFile { row, located, pins });
         Ok(OpenFile {
             row,
-            content: content.with_remote(remote),
+            content: content.with_new_hot_file(new),
         })
+    }
+
+    fn open_hot(&self, association: &[u8; 16], file: &HotFile) -> OpenFile {
+        let content = self.reader(association, vec![file.located], None);
+        OpenFile {
+            row: file.row.clone(),
+            content: content.with_bytes(file.located.extent.blob, file.bytes.clone()),
+        }
+    }
+
+    fn open_pinned(&self, association: &[u8; 16], path: &TreePath, file: PinnedFile) -> OpenFile {
+        let PinnedFile { row, located, pins } = file;
+        let content = self.reader(association, located, Some(pins));
+        let remote = RemoteReader::new(&self.0.shared.remote, association, &row, Some(path));
+        OpenFile {
+            row,
+            content: content.with_remote(remote),
+        }
     }
 
     /// Pins the current version of a file, so that any shard can read it later.
@@ -59,22 +112,32 @@ impl Store {
     ///
     /// As for [`Store::open`].
     pub fn pin_file(&self, association: &[u8; 16], path: &TreePath) -> Result<PinnedFile, StoreError> {
-        let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
-            let view = self.view();
-            let row = match lookup(view.as_ref(), *association, path)? {
-                Some(Row::File(row)) => row,
-                Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
-                None => return Err(TreeError::NotFound(path.to_string()).into()),
-            };
-            let located = self.locate(association, view.as_ref(), &row, pin)?;
-            Ok((row, located))
-        });
+        // The snapshot must be taken while the pins are locked.
+        let find = |pin: &mut dyn FnMut(Pinned)| self.find_file(self.view().as_ref(), association, path, pin);
+        let (found, pins) = self.0.pins.pin_found(find);
         let (row, located) = found?;
         Ok(PinnedFile {
             row,
             located,
             pins: Arc::new(pins),
         })
+    }
+
+    /// Returns the row of the file at a path in `view`, and locates and pins its blobs.
+    fn find_file(
+        &self,
+        view: &dyn View,
+        association: &[u8; 16],
+        path: &TreePath,
+        pin: &mut dyn FnMut(Pinned),
+    ) -> Result<(FileRow, Vec<Located>), StoreError> {
+        let row = match lookup(view, *association, path)? {
+            Some(Row::File(row)) => row,
+            Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
+            None => return Err(TreeError::NotFound(path.to_string()).into()),
+        };
+        let located = self.locate(association, view, &row, pin)?;
+        Ok((row, located))
     }
 
     /// Pins a version of the file at a path. Returns `None` if the path has another version, or no file.

@@ -146,7 +146,7 @@ async fn send_file(
     path: TreePath,
     mtime: i64,
 ) -> Result<(), Stop> {
-    let opened = match session.files.open(&path) {
+    let opened = match session.files.open_to_read(&path) {
         Ok(opened) => opened,
         Err(error) => return pipe.refuse(error),
     };

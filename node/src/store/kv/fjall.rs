@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use super::checkpoint::{self, CheckpointError};
 use super::copies::Copies;
 use super::damage::Damage;
-use super::{KvBatch, KvError, KvStore};
+use super::{KvBatch, KvError, KvStore, RowChanges};
 use crate::atomic_file::set_aside;
 use crate::{clock, limits};
 
@@ -23,6 +23,9 @@ use crate::{clock, limits};
 const MEMTABLES_WAITING_MAX_COUNT: u64 = 2;
 /// Number of table runs that may wait for compaction before the committers wait. fjall blocks at 30.
 const RUNS_WAITING_MAX_COUNT: usize = 20;
+
+/// Slots of the record of changes, which take 512 KiB.
+const CHANGES_SLOTS_COUNT: usize = 1 << 16;
 
 /// Maximum time that a start searches for damage.
 const PROBE_MAX: Duration = Duration::from_millis(500);
@@ -43,6 +46,7 @@ pub struct FjallStore {
     keyspace: Keyspace,
     damage: Arc<Damage>,
     copies: Arc<Copies>,
+    changes: RowChanges,
 }
 
 impl FjallStore {
@@ -158,6 +162,7 @@ impl FjallStore {
             keyspace,
             damage: Arc::clone(damage),
             copies: Arc::clone(copies),
+            changes: RowChanges::new(CHANGES_SLOTS_COUNT),
         })
     }
 }
@@ -172,6 +177,7 @@ impl KvStore for FjallStore {
     }
 
     fn write(&self, batch: KvBatch) -> Result<(), KvError> {
+        let _running = self.changes.begin(&batch);
         let mut writes = self.database.batch();
         for (key, value) in batch.entries {
             match value {
@@ -183,6 +189,10 @@ impl KvStore for FjallStore {
             self.damage.look_at(&error);
             broken(error)
         })
+    }
+
+    fn changes(&self) -> &RowChanges {
+        &self.changes
     }
 
     fn is_behind(&self) -> bool {

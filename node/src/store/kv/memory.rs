@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use filegrid_tree::{View, ViewError, Visit};
 use futures::future::{BoxFuture, ready};
 
-use super::{KvBatch, KvError, KvStore};
+use super::{KvBatch, KvError, KvStore, RowChanges};
 use crate::store::log::Position;
 
 /// Rows of a store. Snapshots share the keys and values.
@@ -17,10 +17,12 @@ pub type Map = BTreeMap<Arc<[u8]>, Arc<[u8]>>;
 
 /// Number of [`KvStore::report_held_bytes`] calls after which the copy is written anew in any case.
 const LOOKS_MAX: u64 = 5;
+/// Slots of the record of changes. Tests create many stores, with few rows each.
+const CHANGES_SLOTS_COUNT: usize = 1 << 10;
 
 /// A key-value store in memory that can lose power.
-#[derive(Clone, Default)]
-pub struct MemoryStore(Arc<Mutex<Inner>>);
+#[derive(Clone)]
+pub struct MemoryStore(Arc<Mutex<Inner>>, Arc<RowChanges>);
 
 #[derive(Default)]
 struct Inner {
@@ -74,6 +76,12 @@ impl Failure {
     }
 }
 
+impl Default for MemoryStore {
+    fn default() -> Self {
+        Self::new(Inner::default())
+    }
+}
+
 impl MemoryStore {
     /// Creates a store that keeps a copy, from which [`MemoryStore::rebuilt`] restores it.
     #[must_use]
@@ -84,10 +92,15 @@ impl MemoryStore {
             looks: 0,
             bytes: Arc::default(),
         };
-        Self(Arc::new(Mutex::new(Inner {
+        Self::new(Inner {
             copies: Some(copies),
             ..Inner::default()
-        })))
+        })
+    }
+
+    fn new(inner: Inner) -> Self {
+        let changes = RowChanges::new(CHANGES_SLOTS_COUNT);
+        Self(Arc::new(Mutex::new(inner)), Arc::new(changes))
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -136,12 +149,12 @@ impl MemoryStore {
             bytes: Arc::default(),
             ..copies
         });
-        Self(Arc::new(Mutex::new(Inner {
+        Self::new(Inner {
             now: Arc::clone(&map),
             durable: map,
             copies,
             ..Inner::default()
-        })))
+        })
     }
 
     /// Returns all rows, to compare two stores.
@@ -171,6 +184,7 @@ impl KvStore for MemoryStore {
     }
 
     fn write(&self, batch: KvBatch) -> Result<(), KvError> {
+        let _running = self.1.begin(&batch);
         let mut inner = self.inner();
         inner.failure.count().map_err(KvError)?;
         change(Arc::make_mut(&mut inner.now), &batch);
@@ -183,6 +197,10 @@ impl KvStore for MemoryStore {
         }
         inner.since.push(batch);
         Ok(())
+    }
+
+    fn changes(&self) -> &RowChanges {
+        &self.1
     }
 
     fn is_behind(&self) -> bool {

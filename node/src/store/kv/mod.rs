@@ -9,10 +9,12 @@ mod copies;
 mod damage;
 mod fjall;
 mod memory;
+mod row_changes;
 
 pub use self::damage::is_panic_of_damage;
 pub use self::fjall::FjallStore;
 pub use self::memory::{Map, MemoryStore};
+pub use self::row_changes::{Moment, NotingView, RowChanges, RowSlot};
 
 use filegrid_tree::View;
 use futures::future::BoxFuture;
@@ -52,6 +54,9 @@ pub trait KvStore: Send + Sync {
     ///
     /// After an error the state is unknown and the process must stop.
     fn write(&self, batch: KvBatch) -> Result<(), KvError>;
+
+    /// Returns the record of changed rows, for caches. [`KvStore::write`] keeps it.
+    fn changes(&self) -> &RowChanges;
 
     /// Returns true while the store flushes rows more slowly than they arrive.
     ///

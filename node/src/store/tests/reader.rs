@@ -49,9 +49,13 @@ impl Reader {
             return;
         }
         let path = &paths[usize::try_from(self.random.below(paths.len() as u64)).unwrap()];
-        let held = match self.store.pin_file(&association, &TreePath::parse(path).unwrap()) {
+        let tree_path = TreePath::parse(path).unwrap();
+        // Files that are read often come from memory, which must show the same state.
+        let opened = self.store.open_to_read(&association, &tree_path);
+        let held = match self.store.pin_file(&association, &tree_path) {
             Ok(held) => held,
             Err(StoreError::Tree(TreeError::NotFound(_))) => {
+                assert!(opened.is_err(), "{path} is in memory, but not in the tree");
                 let group = group.borrow();
                 let mut may = group.candidates();
                 assert!(
@@ -71,7 +75,31 @@ impl Reader {
             let body = may.find(is).cloned();
             body.unwrap_or_else(|| panic!("{path} has content that no client has written"))
         };
+        match opened {
+            Ok(opened) => {
+                assert_eq!(opened.row, held.row, "{path} is outdated in memory");
+                // A read by a client would bring archived content back.
+                if !opened.row.is_remote() {
+                    self.read_opened(path, &opened.content, &body).await;
+                }
+            }
+            Err(_) if self.rows.is_damaged() => return,
+            Err(error) => panic!("{path}: {error}"),
+        }
         self.read_held(&association, path, &held, &body).await;
+    }
+
+    /// Reads the first chunk of an open file, which may put it into the memory for later reads.
+    async fn read_opened(&self, path: &str, content: &FileReader, body: &Body) {
+        match piece(content, 0, u64::MAX).await {
+            Ok((bytes, verified)) => {
+                let is_right = body.bytes.starts_with(&bytes);
+                assert!(is_right || !verified, "{path} has wrong bytes at its beginning");
+            }
+            Err(_) if self.disk.is_down() => {}
+            Err(StoreError::Damaged(_)) if body.damaged.get() => {}
+            Err(error) => panic!("{path}: {error}"),
+        }
     }
 
     /// Reads a pinned file in chunks, while other tasks run in between.

@@ -1,0 +1,161 @@
+//! Small files that clients read often, in the memory of a shard.
+//!
+//! A hit needs neither the tree nor the disk. The bytes were verified when they were read from the log, and blobs are
+//! immutable. [`RowChanges`] tells if the file or a directory above it has changed since, whoever changed it.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use filegrid_tree::{FileRow, TreePath};
+use quick_cache::unsync::Cache;
+use quick_cache::{Equivalent, Weighter};
+
+use super::file_reader::Located;
+use super::kv::{Moment, RowChanges, RowSlot};
+
+/// Memory for the files of all shards together.
+const ALL_FILES_BYTES: u64 = 64 << 20;
+/// Largest file that is kept. Reading larger ones costs more than finding them.
+const FILE_MAX_BYTES: usize = 16 << 10;
+/// Memory that a file takes besides its bytes.
+const FILE_EXTRA_BYTES: u64 = 1 << 10;
+/// Number of files that are remembered after their first read.
+const SEEN_FILES_COUNT: usize = 1 << 12;
+
+/// Hot files of a shard.
+pub(super) struct HotFiles {
+    files: RefCell<Cache<FileKey, Rc<HotFile>, FileWeighter>>,
+    /// Hashes of files that were opened lately.
+    ///
+    /// Only the second read of a file puts it into the cache, so files that are read once cost nothing.
+    seen: Box<[Cell<u32>]>,
+}
+
+/// A file with its content.
+pub(super) struct HotFile {
+    pub row: FileRow,
+    /// The only extent of the file.
+    pub located: Located,
+    pub bytes: Bytes,
+    lookup: Lookup,
+}
+
+/// Rows that led to a file, and the time before they were read.
+pub(super) struct Lookup {
+    pub rows: Vec<RowSlot>,
+    pub since: Moment,
+}
+
+/// A file whose content will be kept once it is read.
+pub(super) struct NewHotFile {
+    hot_files: Rc<HotFiles>,
+    key: FileKey,
+    row: FileRow,
+    located: Located,
+    lookup: Lookup,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct FileKey {
+    association: [u8; 16],
+    path: TreePath,
+}
+
+/// Has the hash of the [`FileKey`] with the same fields.
+#[derive(Hash)]
+struct FileKeyRef<'k> {
+    association: &'k [u8; 16],
+    path: &'k TreePath,
+}
+
+impl Equivalent<FileKey> for FileKeyRef<'_> {
+    fn equivalent(&self, key: &FileKey) -> bool {
+        *self.path == key.path && *self.association == key.association
+    }
+}
+
+struct FileWeighter;
+
+impl Weighter<FileKey, Rc<HotFile>> for FileWeighter {
+    fn weight(&self, _: &FileKey, file: &Rc<HotFile>) -> u64 {
+        file.bytes.len() as u64 + FILE_EXTRA_BYTES
+    }
+}
+
+impl HotFiles {
+    /// Creates the cache of one of `shards` shards.
+    pub(super) fn new(shards: usize) -> Rc<Self> {
+        let bytes = ALL_FILES_BYTES / shards.max(1) as u64;
+        let files = usize::try_from(bytes / (4 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
+        Rc::new(Self {
+            files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
+            seen: (0..SEEN_FILES_COUNT).map(|_| Cell::new(0)).collect(),
+        })
+    }
+
+    /// Returns the file at a path, if it is known and has not changed.
+    pub(super) fn find(
+        &self,
+        association: &[u8; 16],
+        path: &TreePath,
+        changes: &RowChanges,
+    ) -> Option<Rc<HotFile>> {
+        let files = self.files.borrow();
+        let file = files.get(&FileKeyRef { association, path })?;
+        let Lookup { rows, since } = &file.lookup;
+        changes.are_unchanged(rows, *since).then(|| Rc::clone(file))
+    }
+
+    /// Notes that a file is opened. Returns true if that has happened before, and not long ago.
+    pub(super) fn note_open(&self, association: &[u8; 16], path: &TreePath) -> bool {
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(association);
+        for name in path.components() {
+            hasher.update(b"/");
+            hasher.update(name.as_bytes());
+        }
+        let hash = hasher.finalize();
+        let seen = self.seen.get(hash as usize % SEEN_FILES_COUNT);
+        seen.is_some_and(|seen| seen.replace(hash) == hash)
+    }
+
+    /// Prepares to keep a file. Returns `None` for a large one, and for content in several blobs.
+    pub(super) fn prepare(
+        self: &Rc<Self>,
+        (association, path): (&[u8; 16], &TreePath),
+        (row, located): (&FileRow, &[Located]),
+        lookup: Lookup,
+    ) -> Option<NewHotFile> {
+        let [located] = located else { return None };
+        let is_whole = located.extent.offset == 0 && located.extent.length == row.size;
+        (is_whole && row.size <= FILE_MAX_BYTES as u64).then(|| NewHotFile {
+            hot_files: Rc::clone(self),
+            key: FileKey {
+                association: *association,
+                path: path.clone(),
+            },
+            row: row.clone(),
+            located: *located,
+            lookup,
+        })
+    }
+}
+
+impl NewHotFile {
+    /// Keeps the file with the bytes of its blob.
+    pub(super) fn keep(self, blob: &Bytes) {
+        // A file may be the beginning of a longer blob.
+        if blob.len() > FILE_MAX_BYTES {
+            return;
+        }
+        let file = HotFile {
+            row: self.row,
+            located: self.located,
+            // A copy, since the buffer of the read is longer, and will be reused.
+            bytes: Bytes::copy_from_slice(blob),
+            lookup: self.lookup,
+        };
+        self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));
+    }
+}
