@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::future::Future;
 use std::ops::Range;
+use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +11,7 @@ use uuid::Uuid;
 
 use super::conditional::{Validators, Verdict, file_etag, http_date};
 use super::content_headers::{Disposition, content_disposition, is_active, media_type, needs_content};
-use super::exchange::{BodyLength, Exchange, Response, ResponseHead};
+use super::exchange::{BodyLength, Exchange, RequestHead, Response, ResponseHead};
 use super::range::{Ranges, byte_ranges};
 use crate::error::Error;
 use crate::files::send;
@@ -63,49 +64,92 @@ pub async fn reply_with_file(
     name: &str,
     new_head: impl Fn(&Exchange, u16) -> ResponseHead,
 ) -> Result<(), Error> {
-    let OpenFile { row, content } = file;
-    let etag = file_etag(row.version, row.size);
-    let modified_s = u64::try_from(row.mtime / 1000).unwrap_or(0);
-    let validators = Validators {
-        etag: &etag,
-        modified_s: Some(modified_s),
-    };
-    let verdict = validators.evaluate(exchange.head());
-    let sends_content = matches!(verdict, Verdict::Proceed) && exchange.head().method() != "HEAD";
-    let kind = if sends_content || !content.is_remote() {
-        media_type_of(name, &content, row.size).await?
-    } else {
-        // An archived file returns to the disk only for a client that gets its bytes.
-        media_type(name, b"")
-    };
-    let head = |exchange: &Exchange, status: u16| {
-        let head = new_head(exchange, status)
-            .field("ETag", &etag)
-            .field("Last-Modified", &http_date(modified_s))
-            .field("Accept-Ranges", "bytes")
-            .field("X-Content-Type-Options", "nosniff");
-        if is_active(&kind) {
-            head.field("Content-Security-Policy", "sandbox; default-src 'none'")
-        } else {
-            head
+    let known = file.content.notes::<FileFields>();
+    let fields = match known.filter(|fields| fields.name == name) {
+        Some(fields) => fields,
+        None => {
+            let fields = Rc::new(FileFields::of(&file, name, exchange.head()).await?);
+            file.content.set_notes(&fields);
+            fields
         }
     };
-    match verdict {
+    let OpenFile { row, content } = file;
+    let validators = fields.validators();
+    match validators.evaluate(exchange.head()) {
         Verdict::Failed => return Err(Error::PreconditionFailed),
         Verdict::NotModified => {
-            let (head, body) = (head(exchange, 304), Cow::Borrowed(&[][..]));
+            let head = new_head(exchange, 304).with_fields_of(&fields.common);
+            let body = Cow::Borrowed(&[][..]);
             return exchange.reply(Response { head, body }).await;
         }
         Verdict::Proceed => {}
     }
     let ranges = validators.ranges(exchange.head(), row.size);
-    let disposition = content_disposition(Disposition::Inline, name);
-    let mut head = head(exchange, ranges.status()).field("Content-Disposition", &disposition);
+    let mut head = new_head(exchange, ranges.status())
+        .with_fields_of(&fields.common)
+        .field("Content-Disposition", &fields.disposition);
     let wants_digest = exchange.head().header("want-repr-digest").is_some();
     if let Some(sha256) = row.sha256.filter(|_| wants_digest) {
         head = head.field("Repr-Digest", &format!("sha-256=:{}:", STANDARD.encode(sha256)));
     }
-    reply_with_ranges(exchange, head, &content, ranges, row.size, &kind).await
+    reply_with_ranges(exchange, head, &content, ranges, row.size, &fields.kind).await
+}
+
+/// Fields of the responses with a file, which are the same until it changes.
+struct FileFields {
+    /// Name of the file in the response.
+    name: String,
+    etag: String,
+    /// Modification time in Unix seconds.
+    modified_s: u64,
+    /// Media type.
+    kind: String,
+    disposition: String,
+    /// Fields that a response without content has too.
+    common: ResponseHead,
+}
+
+impl FileFields {
+    /// Returns the fields of a file. Reads its first bytes if the media type depends on them.
+    async fn of(file: &OpenFile, name: &str, request: &RequestHead) -> Result<Self, Error> {
+        let OpenFile { row, content } = file;
+        let etag = file_etag(row.version, row.size);
+        let modified_s = u64::try_from(row.mtime / 1000).unwrap_or(0);
+        let validators = Validators {
+            etag: &etag,
+            modified_s: Some(modified_s),
+        };
+        let sends_content = || request.method() != "HEAD" && validators.evaluate(request) == Verdict::Proceed;
+        let kind = if !content.is_remote() || sends_content() {
+            media_type_of(name, content, row.size).await?
+        } else {
+            // An archived file returns to the disk only for a client that gets its bytes.
+            media_type(name, b"")
+        };
+        let mut common = ResponseHead::new(200)
+            .field("ETag", &etag)
+            .field("Last-Modified", &http_date(modified_s))
+            .field("Accept-Ranges", "bytes")
+            .field("X-Content-Type-Options", "nosniff");
+        if is_active(&kind) {
+            common = common.field("Content-Security-Policy", "sandbox; default-src 'none'");
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            etag,
+            modified_s,
+            kind,
+            disposition: content_disposition(Disposition::Inline, name),
+            common,
+        })
+    }
+
+    fn validators(&self) -> Validators<'_> {
+        Validators {
+            etag: &self.etag,
+            modified_s: Some(self.modified_s),
+        }
+    }
 }
 
 /// Replies with the requested ranges of content that has `length` bytes and the media type `kind`.

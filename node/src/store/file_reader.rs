@@ -1,5 +1,6 @@
 //! Reads pinned files in chunks, from the log or from blob files.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -13,7 +14,7 @@ use filegrid_tree::{BlobId, Extent};
 use super::StoreError;
 use super::blob::blob_path;
 use super::blob_index::BlobLocation;
-use super::hot_files::NewHotFile;
+use super::hot_files::{HotFile, NewHotFile};
 use super::log::{RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name, verify_record};
 use super::pins::PinSet;
 use super::record_payload::BLOB_ID_BYTES;
@@ -46,6 +47,8 @@ pub struct FileReader {
     remote: Option<Box<RemoteReader>>,
     /// File to keep in memory once its blob is read.
     new_hot_file: Cell<Option<Box<NewHotFile>>>,
+    /// The file, if it is in memory.
+    hot_file: Option<Rc<HotFile>>,
 }
 
 /// A blob that is open.
@@ -162,13 +165,33 @@ impl FileReader {
             pins,
             remote: None,
             new_hot_file: Cell::default(),
+            hot_file: None,
         }
     }
 
-    /// Sets the bytes of the only blob, which are then not read from the log.
-    pub(super) fn with_bytes(self, blob: BlobId, bytes: Bytes) -> Self {
-        self.last.replace(Some((blob, Source::Record(bytes))));
+    /// Makes the reader return the bytes of a file that is in memory.
+    pub(super) fn with_hot_file(mut self, file: Rc<HotFile>) -> Self {
+        let bytes = Source::Record(file.bytes.clone());
+        self.last.replace(Some((file.located.extent.blob, bytes)));
+        self.hot_file = Some(file);
         self
+    }
+
+    /// Returns what [`FileReader::set_notes`] has stored for the same state of the file.
+    #[must_use]
+    pub fn notes<T: 'static>(&self) -> Option<Rc<T>> {
+        let notes = self.hot_file.as_ref()?.notes.get()?;
+        Rc::clone(notes).downcast().ok()
+    }
+
+    /// Stores what a protocol has derived from the row and the content of the file. The first call wins.
+    ///
+    /// Does nothing unless the file is in memory.
+    pub fn set_notes<T: 'static>(&self, notes: &Rc<T>) {
+        if let Some(file) = &self.hot_file {
+            let notes: Rc<dyn Any> = Rc::<T>::clone(notes);
+            let _ = file.notes.set(notes);
+        }
     }
 
     /// Makes the reader keep a file in memory once its blob is read.

@@ -3,7 +3,8 @@
 //! A hit needs neither the tree nor the disk. The bytes were verified when they were read from the log, and blobs are
 //! immutable. [`RowChanges`] tells if the file or a directory above it has changed since, whoever changed it.
 
-use std::cell::{Cell, RefCell};
+use std::any::Any;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ const ALL_FILES_BYTES: u64 = 64 << 20;
 /// Largest file that is kept. Reading larger ones costs more than finding them.
 const FILE_MAX_BYTES: usize = 16 << 10;
 /// Memory that a file takes besides its bytes.
-const FILE_EXTRA_BYTES: u64 = 1 << 10;
+const FILE_EXTRA_BYTES: u64 = 2 << 10;
 /// Number of files that are remembered after their first read.
 const SEEN_FILES_COUNT: usize = 1 << 12;
 
@@ -38,6 +39,8 @@ pub(super) struct HotFile {
     /// The only extent of the file.
     pub located: Located,
     pub bytes: Bytes,
+    /// See [`FileReader::set_notes`](super::FileReader::set_notes).
+    pub notes: OnceCell<Rc<dyn Any>>,
     lookup: Lookup,
 }
 
@@ -87,7 +90,7 @@ impl HotFiles {
     /// Creates the cache of one of `shards` shards.
     pub(super) fn new(shards: usize) -> Rc<Self> {
         let bytes = ALL_FILES_BYTES / shards.max(1) as u64;
-        let files = usize::try_from(bytes / (4 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
+        let files = usize::try_from(bytes / (2 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
         Rc::new(Self {
             files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
             seen: (0..SEEN_FILES_COUNT).map(|_| Cell::new(0)).collect(),
@@ -154,6 +157,7 @@ impl NewHotFile {
             located: self.located,
             // A copy, since the buffer of the read is longer, and will be reused.
             bytes: Bytes::copy_from_slice(blob),
+            notes: OnceCell::new(),
             lookup: self.lookup,
         };
         self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));

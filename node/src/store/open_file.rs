@@ -61,7 +61,7 @@ impl Store {
     pub fn open_to_read(&self, association: &[u8; 16], path: &TreePath) -> Result<OpenFile, StoreError> {
         let (hot_files, changes) = (&self.0.hot_files, self.0.shared.rows.changes());
         if let Some(file) = hot_files.find(association, path, changes) {
-            return Ok(self.open_hot(association, &file));
+            return Ok(self.open_hot(association, file));
         }
         if !hot_files.note_open(association, path) {
             return self.open(association, path);
@@ -88,11 +88,11 @@ impl Store {
         })
     }
 
-    fn open_hot(&self, association: &[u8; 16], file: &HotFile) -> OpenFile {
+    fn open_hot(&self, association: &[u8; 16], file: Rc<HotFile>) -> OpenFile {
         let content = self.reader(association, vec![file.located], None);
         OpenFile {
             row: file.row.clone(),
-            content: content.with_bytes(file.located.extent.blob, file.bytes.clone()),
+            content: content.with_hot_file(file),
         }
     }
 

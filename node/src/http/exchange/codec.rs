@@ -389,6 +389,9 @@ pub(super) fn chunk_size(out: &mut Vec<u8>, len: u64) {
     out.extend_from_slice(format!("{len:x}\r\n").as_bytes());
 }
 
+/// Room for the fields of most responses.
+const FIELDS_BYTES: usize = 512;
+
 /// Status and fields of a response. `Date`, `Connection` and the framing are added when it is sent.
 #[derive(Debug)]
 pub struct ResponseHead {
@@ -408,8 +411,15 @@ impl ResponseHead {
     pub fn new(status: u16) -> Self {
         Self {
             status,
-            fields: Vec::new(),
+            fields: Vec::with_capacity(FIELDS_BYTES),
         }
+    }
+
+    /// Adds all fields of another head.
+    #[must_use]
+    pub fn with_fields_of(mut self, other: &Self) -> Self {
+        self.fields.extend_from_slice(&other.fields);
+        self
     }
 
     /// Adds a field. Ignores a value with a line break, which would inject another field.
