@@ -18,9 +18,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -63,6 +62,18 @@ impl RequestId {
         thread_local!(static NEXT: Cell<u64> = Cell::new(Uuid::new_v4().as_u64_pair().0));
         // An odd step visits all 64-bit values before one repeats.
         NEXT.with(|next| Self(next.replace(next.get().wrapping_add(0x9e37_79b9_7f4a_7c15))))
+    }
+
+    /// Appends the ID as [`Display`] shows it.
+    pub fn append_to(self, text: &mut Vec<u8>) {
+        let digits = (0..16_u32).rev().map(|place| (self.0 >> (4 * place)) as u8 & 15);
+        text.extend(digits.map(|digit| {
+            if digit < 10 {
+                b'0' + digit
+            } else {
+                b'a' - 10 + digit
+            }
+        }));
     }
 }
 
@@ -168,7 +179,12 @@ struct Now;
 
 impl Display for Now {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        SystemTime.format_time(&mut Writer::new(f))
+        let now_us = i64::try_from(clock::now_us()).unwrap_or(i64::MAX);
+        write!(
+            f,
+            "{:.6}",
+            Timestamp::from_microsecond(now_us).unwrap_or(Timestamp::MAX)
+        )
     }
 }
 
@@ -186,10 +202,7 @@ impl Entry<'_> {
         if let Some(reason) = self.failure {
             failures::keep(self, reason);
         }
-        if !tracing::enabled!(target: TARGET, tracing::Level::INFO) {
-            return;
-        }
-        if let Some(writer) = WRITER.get() {
+        if let Some(writer) = WRITER.get().filter(|writer| writer.is_enabled) {
             writer.append(&Self {
                 user: cut(self.user),
                 path: cut(self.path),
@@ -200,41 +213,49 @@ impl Entry<'_> {
         }
     }
 
-    /// Writes a line of text. Clients cannot add lines or fields, since their texts are escaped (`{:?}`).
+    /// Writes a line of text. Clients cannot add lines or fields, since their texts are escaped.
+    ///
+    /// Each request has a line, and the macros for formatting would take most of its time.
     fn write_text(&self, line: &mut Vec<u8>, time: &impl Display, duration: Duration) -> std::io::Result<()> {
+        let mut number = itoa::Buffer::new();
+        write!(line, "{time}  INFO {TARGET}: ")?;
         let (protocol, operation) = (self.protocol.name(), self.operation);
-        write!(
+        push(
             line,
-            "{time}  INFO {TARGET}: protocol=\"{protocol}\" operation=\"{operation}\""
-        )?;
+            ["protocol=\"", protocol, "\" operation=\"", operation, "\""],
+        );
         if let Some(association) = self.association {
-            write!(line, " association={}", Uuid::from_bytes(association))?;
+            let mut text = Uuid::encode_buffer();
+            let association = Uuid::from_bytes(association).hyphenated();
+            push(line, [" association=", association.encode_lower(&mut text)]);
         }
-        write!(
-            line,
-            " user={:?} client={} path={:?}",
-            self.user, self.client, self.path
-        )?;
+        push(line, [" user="]);
+        push_quoted(line, self.user)?;
+        write!(line, " client={} path=", self.client)?;
+        push_quoted(line, self.path)?;
         if !self.to.is_empty() {
-            write!(line, " to={:?}", self.to)?;
+            push(line, [" to="]);
+            push_quoted(line, self.to)?;
         }
         if self.more > 0 {
-            write!(line, " more={}", self.more)?;
+            push(line, [" more=", number.format(self.more)]);
         }
-        write!(
-            line,
-            " bytes={} ms={:.1}",
-            self.bytes,
-            duration.as_secs_f64() * 1000.0
-        )?;
+        push(line, [" bytes=", number.format(self.bytes)]);
+        let tenths_ms = u64::try_from((duration.as_micros() + 50) / 100).unwrap_or(u64::MAX);
+        push(line, [" ms=", number.format(tenths_ms / 10)]);
+        push(line, [".", number.format(tenths_ms % 10)]);
         if let Some(status) = self.status {
-            write!(line, " status={status}")?;
+            push(line, [" status=", number.format(status)]);
         }
-        write!(line, " result=\"{}\"", self.result())?;
+        push(line, [" result=\"", self.result(), "\""]);
         if let Some(reason) = self.failure {
-            write!(line, " reason={reason:?}")?;
+            push(line, [" reason="]);
+            push_quoted(line, reason)?;
         }
-        writeln!(line, " request={}", self.request_id)
+        push(line, [" request="]);
+        self.request_id.append_to(line);
+        line.push(b'\n');
+        Ok(())
     }
 
     fn write_json(&self, line: &mut Vec<u8>, duration: Duration) -> std::io::Result<()> {
@@ -266,6 +287,23 @@ impl Entry<'_> {
     }
 }
 
+/// Appends texts to a line.
+fn push<const N: usize>(line: &mut Vec<u8>, texts: [&str; N]) {
+    for text in texts {
+        line.extend_from_slice(text.as_bytes());
+    }
+}
+
+/// Appends a text of a client in quotes, and escapes it if necessary.
+fn push_quoted(line: &mut Vec<u8>, text: &str) -> std::io::Result<()> {
+    let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
+    if !text.bytes().all(is_plain) {
+        return write!(line, "{text:?}");
+    }
+    push(line, ["\"", text, "\""]);
+    Ok(())
+}
+
 /// Cuts a text of a client to `ACCESS_LOG_TEXT_MAX_BYTES`.
 fn cut(text: &str) -> &str {
     let end = text.floor_char_boundary(limits::ACCESS_LOG_TEXT_MAX_BYTES);
@@ -292,6 +330,8 @@ type Pending = Arc<Mutex<Vec<u8>>>;
 
 struct LogWriter {
     format: Format,
+    /// False if `FILEGRID_LOG` excludes [`TARGET`].
+    is_enabled: bool,
     thread: Thread,
     /// True from waking the log thread until it begins to write.
     is_awake: AtomicBool,
@@ -299,6 +339,8 @@ struct LogWriter {
 }
 
 /// Starts the thread that writes to standard error. Entries before the first call are lost.
+///
+/// `FILEGRID_LOG` must have been read before.
 ///
 /// Further calls have no effect.
 ///
@@ -309,6 +351,7 @@ pub fn start(format: Format) -> std::io::Result<()> {
     let thread = thread::Builder::new().name("access-log".to_owned()).spawn(run)?;
     let _ = WRITER.set(LogWriter {
         format,
+        is_enabled: tracing::enabled!(target: TARGET, tracing::Level::INFO),
         thread: thread.thread().clone(),
         is_awake: AtomicBool::new(false),
         pending: Mutex::default(),
@@ -458,6 +501,24 @@ mod tests {
             limits::ACCESS_LOG_TEXT_MAX_BYTES - 1
         );
         assert_eq!(cut("a"), "a");
+    }
+
+    #[test]
+    fn texts_are_escaped_only_if_necessary() {
+        for text in ["", "/a b/ü.txt", "/it's {:?}", "a\\b\"\u{7f}\t", "~ !#"] {
+            let mut line = Vec::new();
+            push_quoted(&mut line, text).unwrap();
+            assert_eq!(String::from_utf8(line).unwrap(), format!("{text:?}"));
+        }
+    }
+
+    #[test]
+    fn request_ids_have_16_digits() {
+        for number in [0, 0xab, u64::MAX, 0x0123_4567_89ab_cdef] {
+            let mut text = Vec::new();
+            RequestId(number).append_to(&mut text);
+            assert_eq!(String::from_utf8(text).unwrap(), RequestId(number).to_string());
+        }
     }
 
     #[test]

@@ -133,7 +133,10 @@ impl std::fmt::Display for TreePath {
         if self.names.is_empty() {
             return f.write_str("/");
         }
-        self.names.iter().try_for_each(|name| write!(f, "/{name}"))
+        self.names.iter().try_for_each(|name| {
+            f.write_str("/")?;
+            f.write_str(name)
+        })
     }
 }
 

@@ -1,7 +1,6 @@
 //! HTTP/1.1 codec: request heads, chunked bodies and response heads (RFC 9112).
 
 use std::cell::RefCell;
-use std::io::Write as _;
 use std::mem::MaybeUninit;
 use std::time::{Duration, SystemTime};
 
@@ -468,8 +467,9 @@ impl ResponseHead {
             (false, _) => b"Connection: close\r\n",
         };
         out.extend_from_slice(connection);
-        // Writing to a vector cannot fail.
-        let _ = write!(out, "Request-Id: {request_id}\r\n");
+        out.extend_from_slice(b"Request-Id: ");
+        request_id.append_to(out);
+        out.extend_from_slice(b"\r\n");
         write_date(out);
         out.extend_from_slice(b"\r\n");
     }
