@@ -116,9 +116,9 @@ async fn fill(file: &Rc<dyn DiskFile>, bytes: u32) -> std::io::Result<()> {
     file.allocate(0, u64::from(bytes)).await?;
     let (mut at, bytes) = (0, bytes as usize);
     let mut zeros = AlignedBuf::with_capacity(ZEROS_BYTES);
+    zeros.resize_zeroed(ZEROS_BYTES);
     while at < bytes {
-        zeros.clear();
-        zeros.resize_zeroed(ZEROS_BYTES.min(bytes - at));
+        zeros.truncate(bytes - at);
         let length = zeros.len();
         let (written, back) = file.write_at(zeros, at as u64).await;
         written?;
