@@ -12,15 +12,18 @@ use filegrid_tree::{FileRow, TreePath};
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, Weighter};
 
+use super::blob_index::BlobLocation;
 use super::file_reader::Located;
 use super::kv::{Moment, RowChanges, RowSlot};
 
-/// Memory for the files of all shards together.
-const ALL_FILES_BYTES: u64 = 64 << 20;
-/// Largest file that is kept. Reading larger ones costs more than finding them.
-const FILE_MAX_BYTES: usize = 16 << 10;
-/// Memory that a file takes besides its bytes.
-const FILE_EXTRA_BYTES: u64 = 2 << 10;
+/// Part of the machine's memory that the files of all shards may take.
+const MEMORY_PART: u64 = 64;
+/// Maximum memory for the files of all shards.
+const ALL_FILES_MAX_BYTES: u64 = 1 << 30;
+/// Largest file whose bytes are copied. The buffer of a longer one is kept as it was read.
+const COPIED_MAX_BYTES: usize = 16 << 10;
+/// Memory that a file takes besides its bytes, at most.
+const FILE_EXTRA_BYTES: u64 = 4 << 10;
 /// Number of files that are remembered after their first read.
 const SEEN_FILES_COUNT: usize = 1 << 12;
 
@@ -89,7 +92,10 @@ impl Weighter<FileKey, Rc<HotFile>> for FileWeighter {
 impl HotFiles {
     /// Creates the cache of one of `shards` shards.
     pub(super) fn new(shards: usize) -> Rc<Self> {
-        let bytes = ALL_FILES_BYTES / shards.max(1) as u64;
+        let memory = rustix::system::sysinfo();
+        let memory_bytes = memory.totalram.saturating_mul(u64::from(memory.mem_unit));
+        let all_bytes = (memory_bytes / MEMORY_PART).min(ALL_FILES_MAX_BYTES);
+        let bytes = all_bytes / shards.max(1) as u64;
         let files = usize::try_from(bytes / (2 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
         Rc::new(Self {
             files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
@@ -123,7 +129,7 @@ impl HotFiles {
         seen.is_some_and(|seen| seen.replace(hash) == hash)
     }
 
-    /// Prepares to keep a file. Returns `None` for a large one, and for content in several blobs.
+    /// Prepares to keep a file. Returns `None` for content in a file of its own, or in several blobs.
     pub(super) fn prepare(
         self: &Rc<Self>,
         (association, path): (&[u8; 16], &TreePath),
@@ -131,8 +137,9 @@ impl HotFiles {
         lookup: Lookup,
     ) -> Option<NewHotFile> {
         let [located] = located else { return None };
+        let is_inline = matches!(located.place, BlobLocation::Inline(_));
         let is_whole = located.extent.offset == 0 && located.extent.length == row.size;
-        (is_whole && row.size <= FILE_MAX_BYTES as u64).then(|| NewHotFile {
+        (is_inline && is_whole).then(|| NewHotFile {
             hot_files: Rc::clone(self),
             key: FileKey {
                 association: *association,
@@ -148,15 +155,16 @@ impl HotFiles {
 impl NewHotFile {
     /// Keeps the file with the bytes of its blob.
     pub(super) fn keep(self, blob: &Bytes) {
-        // A file may be the beginning of a longer blob.
-        if blob.len() > FILE_MAX_BYTES {
-            return;
-        }
+        // The buffer of the read is up to two blocks longer, and can be reused.
+        let bytes = if blob.len() <= COPIED_MAX_BYTES {
+            Bytes::copy_from_slice(blob)
+        } else {
+            blob.clone()
+        };
         let file = HotFile {
             row: self.row,
             located: self.located,
-            // A copy, since the buffer of the read is longer, and will be reused.
-            bytes: Bytes::copy_from_slice(blob),
+            bytes,
             notes: OnceCell::new(),
             lookup: self.lookup,
         };
