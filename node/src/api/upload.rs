@@ -1,6 +1,7 @@
 //! `POST /api/upload`.
 
-use std::collections::{HashMap, HashSet};
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use filegrid_tree::{Command, NewFile, Precondition, TreePath};
@@ -44,6 +45,8 @@ struct FieldTarget {
     name: Option<TreePath>,
     /// Modification time in Unix milliseconds.
     modified_at: Option<i64>,
+    /// True if a file has the field.
+    is_used: Cell<bool>,
 }
 
 impl Api {
@@ -120,23 +123,27 @@ fn new_files(principal: &Principal, upload: &mut MultipartUpload) -> Result<Vec<
             directory: path_of(principal, "/")?,
             name: None,
             modified_at: None,
+            is_used: Cell::default(),
         };
         return upload.files.drain(..).map(|file| new_file(&root, file)).collect();
     };
-    let mut targets: HashMap<String, FieldTarget> = HashMap::new();
+    let mut targets: BTreeMap<String, FieldTarget> = BTreeMap::new();
     for mapping in meta.files {
         let target = FieldTarget {
             directory: path_of(principal, &mapping.path)?,
             name: mapping.name.as_deref().map(parse_name).transpose()?,
             modified_at: mapping.modified_at,
+            is_used: Cell::default(),
         };
         let field = mapping.field;
-        if targets.insert(field.clone(), target).is_some() {
+        if targets.contains_key(&field) {
             return Err(Error::BadRequest(format!("meta maps the field {field} twice")));
         }
+        targets.insert(field, target);
     }
-    let fields: HashSet<&str> = upload.files.iter().map(|file| file.field.as_str()).collect();
-    if let Some(unused) = targets.keys().find(|field| !fields.contains(field.as_str())) {
+    let used = upload.files.iter().filter_map(|file| targets.get(&file.field));
+    used.for_each(|target| target.is_used.set(true));
+    if let Some((unused, _)) = targets.iter().find(|(_, target)| !target.is_used.get()) {
         return Err(Error::BadRequest(format!(
             "meta maps the field {unused}, but no file has it"
         )));

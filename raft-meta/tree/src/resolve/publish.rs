@@ -15,6 +15,12 @@ pub(super) const EMPTY_SHA256: [u8; 32] = [
 
 impl Resolver<'_> {
     pub(super) fn publish(&mut self, files: &[NewFile], make_parents: bool) -> Result<(), TreeError> {
+        // Most uploads have one file, and need no table of paths.
+        if let [file] = files
+            && !matches!(file.base, Precondition::Numbered { .. })
+        {
+            return self.publish_one(file, make_parents);
+        }
         let last: HashMap<&TreePath, usize> = files
             .iter()
             .enumerate()
