@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use super::checkpoint::{self, CheckpointError};
 use super::copies::Copies;
 use super::damage::Damage;
+use super::known_directories::SnapshotView;
 use super::{KvBatch, KvError, KvStore, RowChanges};
 use crate::atomic_file::set_aside;
 use crate::{clock, limits};
@@ -46,7 +47,7 @@ pub struct FjallStore {
     keyspace: Keyspace,
     damage: Arc<Damage>,
     copies: Arc<Copies>,
-    changes: RowChanges,
+    changes: Arc<RowChanges>,
 }
 
 impl FjallStore {
@@ -162,18 +163,18 @@ impl FjallStore {
             keyspace,
             damage: Arc::clone(damage),
             copies: Arc::clone(copies),
-            changes: RowChanges::new(CHANGES_SLOTS_COUNT),
+            changes: Arc::new(RowChanges::new(CHANGES_SLOTS_COUNT)),
         })
     }
 }
 
 impl KvStore for FjallStore {
     fn snapshot(&self) -> Box<dyn View + Send> {
-        Box::new(FjallView {
+        Box::new(SnapshotView::take(&self.changes, || FjallView {
             snapshot: self.database.snapshot(),
             keyspace: self.keyspace.clone(),
             damage: Arc::clone(&self.damage),
-        })
+        }))
     }
 
     fn write(&self, batch: KvBatch) -> Result<(), KvError> {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use filegrid_tree::{View, ViewError, Visit};
 use futures::future::{BoxFuture, ready};
 
+use super::known_directories::SnapshotView;
 use super::{KvBatch, KvError, KvStore, RowChanges};
 use crate::store::log::Position;
 
@@ -176,11 +177,13 @@ impl Inner {
 
 impl KvStore for MemoryStore {
     fn snapshot(&self) -> Box<dyn View + Send> {
-        let inner = self.inner();
-        Box::new(MemoryView {
-            rows: Arc::clone(&inner.now),
-            failure: inner.failure.clone(),
-        })
+        Box::new(SnapshotView::take(&self.1, || {
+            let inner = self.inner();
+            MemoryView {
+                rows: Arc::clone(&inner.now),
+                failure: inner.failure.clone(),
+            }
+        }))
     }
 
     fn write(&self, batch: KvBatch) -> Result<(), KvError> {

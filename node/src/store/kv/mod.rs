@@ -8,6 +8,7 @@ mod checkpoint;
 mod copies;
 mod damage;
 mod fjall;
+mod known_directories;
 mod memory;
 mod row_changes;
 

@@ -24,7 +24,7 @@ use super::KvBatch;
 const ENTRY: u8 = b't';
 
 /// Number of writes that had begun at some time.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 pub struct Moment(u64);
 
 /// Slot of a row. Rows that share one count as changed together.
@@ -68,7 +68,7 @@ impl RowChanges {
         self.running.fetch_add(1, Ordering::SeqCst);
         let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
         let keys = batch.entries.iter().map(|(key, _)| key);
-        for key in keys.filter(|key| key.first() == Some(&ENTRY)) {
+        for key in keys.filter(|key| is_entry(key)) {
             if let Some(last) = self.slots.get(self.slot_of(key).0) {
                 // Another log may write at the same time, and the higher number must stay.
                 last.fetch_max(number, Ordering::SeqCst);
@@ -95,9 +95,14 @@ impl RowChanges {
             .all(|slot| last(slot).is_some_and(|last| last <= since.0))
     }
 
-    fn slot_of(&self, key: &[u8]) -> RowSlot {
+    pub(super) fn slot_of(&self, key: &[u8]) -> RowSlot {
         RowSlot(crc32fast::hash(key) as usize % self.slots.len().max(1))
     }
+}
+
+/// Returns true for the key of a file or directory.
+pub(super) fn is_entry(key: &[u8]) -> bool {
+    key.first() == Some(&ENTRY)
 }
 
 /// View that notes which rows of files and directories are read.
@@ -127,7 +132,7 @@ impl<'v> NotingView<'v> {
 
 impl View for NotingView<'_> {
     fn get(&self, key: &[u8], with: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {
-        if key.first() == Some(&ENTRY) {
+        if is_entry(key) {
             self.rows.borrow_mut().push(self.changes.slot_of(key));
         }
         self.view.get(key, with)
