@@ -25,7 +25,7 @@ const COPIED_MAX_BYTES: usize = 16 << 10;
 /// Memory that a file takes besides its bytes, at most.
 const FILE_EXTRA_BYTES: u64 = 4 << 10;
 /// Number of files that are remembered after their first read.
-const SEEN_FILES_COUNT: usize = 1 << 12;
+const SEEN_FILES_COUNT: usize = 1 << 14;
 
 /// Hot files of a shard.
 pub(super) struct HotFiles {
