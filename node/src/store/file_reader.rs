@@ -138,8 +138,7 @@ impl FileChunk {
         };
         let skipped = usize::try_from(offset % limits::BLOCK_BYTES as u64).unwrap_or(0);
         let end = skipped.saturating_add(usize::try_from(*length).unwrap_or(usize::MAX));
-        buffer.clear();
-        buffer.resize_zeroed(end.next_multiple_of(limits::BLOCK_BYTES));
+        buffer.resize_to_fill(end.next_multiple_of(limits::BLOCK_BYTES));
         let (read, buffer) = file.read(buffer, offset - skipped as u64).await?;
         Ok((buffer, (end <= read).then_some(skipped..end)))
     }

@@ -9,6 +9,7 @@
 mod blob;
 mod blob_index;
 mod checksums;
+mod chunk_buffers;
 mod client;
 mod committer;
 mod committer_client;
@@ -40,11 +41,12 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use filegrid_tree::{BlobId, Extent, IdGenerator, View};
 
 use self::blob::BlobFiles;
+use self::chunk_buffers::ChunkBuffers;
 use self::file_reader::Reader;
 use self::hot_files::HotFiles;
 use self::kv::KvStore;
@@ -177,6 +179,8 @@ struct Inner {
     committers: RefCell<HashMap<u8, Rc<Committer>>>,
     reader: Rc<Reader>,
     hot_files: Rc<HotFiles>,
+    /// Memory for streams to other threads, while there are some.
+    chunk_buffers: RefCell<Weak<ChunkBuffers>>,
     ids: RefCell<IdGenerator>,
     /// Versions with damaged bytes: each is reported once per start, and not hashed again.
     unreadable: RefCell<HashSet<u64>>,
@@ -199,6 +203,7 @@ impl Store {
             committers: RefCell::default(),
             reader,
             hot_files,
+            chunk_buffers: RefCell::default(),
             ids: RefCell::new(ids),
             unreadable: RefCell::default(),
         }))

@@ -1,12 +1,14 @@
 //! Content that is stored, and that no file refers to yet.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use filegrid_tree::{Extent, FileContent, TreePath};
 use futures::channel::oneshot;
 use futures::{SinkExt as _, StreamExt as _};
 
+use super::chunk_buffers::ChunkBuffers;
 use super::{
     FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, Store, StoreError, sha256_of,
 };
@@ -137,7 +139,8 @@ impl Store {
             Ok(None) => return drop(reply.send(Ok(None))),
             Err(error) => return drop(reply.send(Err(error))),
         };
-        let first = match read_slice(&content, &range).await {
+        let buffers = ChunkBuffers::open(&self.0.chunk_buffers);
+        let first = match read_slice(&content, &range, &buffers).await {
             Ok(first) => first,
             Err(error) => return drop(reply.send(Err(error))),
         };
@@ -146,7 +149,7 @@ impl Store {
         // Most files have one chunk. It is in the stream before the other thread wakes, which so wakes only once.
         let _ = chunks.try_send(Ok(first));
         if reply.send(Ok(Some(stream))).is_ok() {
-            send_rest(&content, rest, chunks).await;
+            send_rest(&content, rest, chunks, &buffers).await;
         }
     }
 
@@ -161,7 +164,11 @@ impl Store {
 }
 
 /// Reads the first bytes of a range; none if it is empty.
-async fn read_slice(content: &FileReader, range: &Range<u64>) -> Result<Bytes, StoreError> {
+async fn read_slice(
+    content: &FileReader,
+    range: &Range<u64>,
+    buffers: &Arc<ChunkBuffers>,
+) -> Result<Bytes, StoreError> {
     let wanted = (range.end - range.start).min(SEND_SLICE_BYTES);
     if wanted == 0 {
         return Ok(Bytes::new());
@@ -173,16 +180,21 @@ async fn read_slice(content: &FileReader, range: &Range<u64>) -> Result<Bytes, S
         chunk @ FileChunk::File { .. } => chunk,
     };
     let length = usize::try_from(chunk.length()).unwrap_or(0);
-    let buffer = AlignedBuf::with_capacity(length + BLOCK_BYTES);
+    let buffer = buffers.take(length + BLOCK_BYTES);
     let (buffer, range) = chunk.read_blocks(buffer).await?;
     let range = range.ok_or_else(too_short)?;
-    Ok(Bytes::from_owner(buffer).slice(range))
+    Ok(buffers.share(buffer).slice(range))
 }
 
 /// Sends the chunks of a range, until the receiver is gone or the file cannot be read.
-async fn send_rest(content: &FileReader, mut range: Range<u64>, mut chunks: FileSender) {
+async fn send_rest(
+    content: &FileReader,
+    mut range: Range<u64>,
+    mut chunks: FileSender,
+    buffers: &Arc<ChunkBuffers>,
+) {
     while range.start < range.end {
-        let chunk = read_slice(content, &range).await;
+        let chunk = read_slice(content, &range, buffers).await;
         let read = chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
         if chunks.feed(chunk).await.is_err() || read == 0 {
             return;
