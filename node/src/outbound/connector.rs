@@ -13,6 +13,7 @@ use hyper::header::HeaderValue;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -26,6 +27,8 @@ use crate::limits::{OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOU
 
 /// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
 const ADDRESSES_MAX_COUNT: usize = 8;
+/// Bytes that a TLS connection reads at a time: two records. Without a buffer, `rustls` reads 4 KiB.
+const TLS_READ_BYTES: usize = 32 << 10;
 
 /// Opens connections to servers that customers choose. Cheap to clone.
 #[derive(Clone)]
@@ -145,6 +148,7 @@ impl Connector {
         let name = ServerName::try_from(without_brackets(host).to_owned())
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, "the URL has an invalid host"))?;
         let stream = self.connect(host, url.port_u16().unwrap_or(443)).await?;
+        let stream = BufReader::with_capacity(TLS_READ_BYTES, stream);
         let stream = self.settings.tls.connect(name, stream).await?;
         Ok(OutboundStream::new(IdleTimeout::new(stream), false))
     }
