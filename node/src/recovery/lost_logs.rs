@@ -62,7 +62,8 @@ pub(super) fn lost_trees(view: &dyn View) -> Result<BTreeMap<Uuid, LostTree>, Er
 
 /// Prepares a `DATA` without logs, and returns the sequence after which each log begins.
 ///
-/// Returns none if the metadata cluster does not respond. Then a node that has lost its logs recovers no files.
+/// Returns none if the metadata cluster does not respond in time. Once it responds, the node recovers only the files
+/// that the cluster knows.
 ///
 /// # Errors
 ///
