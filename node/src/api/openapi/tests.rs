@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::api::admin;
-use crate::api::router::{Handler, Route};
+use crate::api::router::{ANY_QUERY, Handler, Route};
 use crate::api::routes::ROUTES;
 use crate::http::problem::reason;
 use crate::limits;
@@ -69,7 +69,8 @@ fn routed<S: 'static>(routes: &[Route<S>]) -> BTreeMap<String, Facts> {
             Handler::Open(_) => None,
             Handler::Scoped(scopes, _) => Some(scopes.iter().map(|scope| scope.name().to_owned()).collect()),
         };
-        let query: BTreeSet<_> = route.query.iter().map(|name| (*name).to_owned()).collect();
+        let named = route.query.iter().filter(|_| route.query != ANY_QUERY);
+        let query: BTreeSet<_> = named.map(|name| (*name).to_owned()).collect();
         for method in methods {
             operations.insert(
                 format!("{method} {}", route.path),
