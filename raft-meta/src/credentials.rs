@@ -159,6 +159,7 @@ pub fn new_user(
         description: description.to_owned(),
         expires_at,
         created_at: Some(clock::now_ms()),
+        created_by: None,
     };
     let keys = UserKeys {
         association,

@@ -82,6 +82,10 @@ pub const RESOURCE_USES_MAX_COUNT: usize = 4;
 pub const ASSOCIATIONS_MAX_COUNT: usize = 100_000;
 /// Longest name of a cluster: each hello has it, and the header of a backup.
 pub const CLUSTER_NAME_MAX_BYTES: usize = 64;
+/// Operators with a name. Each request of an operator compares its token with all of theirs.
+pub const NAMED_OPERATORS_MAX_COUNT: usize = 100;
+/// Longest name of an operator: most mail addresses fit.
+pub const OPERATOR_NAME_MAX_BYTES: usize = 64;
 /// Storage nodes of a cluster, which are in memory too.
 pub const NODES_MAX_COUNT: usize = 4096;
 /// Longest address that a node announces: a host name has up to 253 bytes.

@@ -275,6 +275,7 @@ fn association_of(row: &Row) -> Uuid {
         | Row::Chain(_)
         | Row::Key(_)
         | Row::Operator(_)
+        | Row::NamedOperator(_)
         | Row::TakenOver(_)
         | Row::Node(_)
         | Row::Compare { .. } => Uuid::nil(),

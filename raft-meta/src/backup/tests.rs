@@ -113,6 +113,7 @@ fn tenant(number: u128) -> StoreCommand {
         name: "one".to_owned(),
         node: Some(7),
         created_at: None,
+        created_by: None,
     })
 }
 

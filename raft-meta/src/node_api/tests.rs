@@ -63,6 +63,7 @@ impl World {
                 name,
                 node: None,
                 created_at: None,
+                created_by: None,
             },
             registry::RegistryCommand::Place {
                 key,
@@ -403,6 +404,7 @@ fn user() -> registry::RegistryCommand {
             description: String::new(),
             expires_at: None,
             created_at: None,
+            created_by: None,
         },
     }
 }
@@ -504,6 +506,7 @@ async fn a_registry_goes_in_parts_that_fit() {
             name,
             node: None,
             created_at: None,
+            created_by: None,
         };
         world.ask(StoreCommand::Registry(create)).await;
     }

@@ -108,6 +108,7 @@ async fn nobody_else_is_answered_and_not_everything_may_be_asked_for() {
         name: "one".to_owned(),
         node: Some(NODE),
         created_at: None,
+        created_by: None,
     };
     let body = serde_json::to_vec(&association).unwrap();
     let refused = world.operator.call(REGISTER, body.into()).await;

@@ -40,6 +40,9 @@ pub struct Association {
     /// Time of the creation in Unix milliseconds; `None` in rows that are older than this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<i64>,
+    /// Operator who has created it; `None` for [`FIRST_OPERATOR`](super::FIRST_OPERATOR).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<String>,
     /// Limits of all its users and accounts together.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,

@@ -5,7 +5,8 @@ use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{
-    Access, Limits, LimitsChange, Resource, ResourceChange, Row, Scopes, SigningKey, Webhook, WebhookChange,
+    Access, Limits, LimitsChange, NamedOperator, Resource, ResourceChange, Row, Scopes, SigningKey, Webhook,
+    WebhookChange,
 };
 
 /// A requested change of the registry. It carries everything that is random or read from a clock.
@@ -23,6 +24,9 @@ pub enum RegistryCommand {
         /// Present time in Unix milliseconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         created_at: Option<i64>,
+        /// Operator who has created it; `None` for [`FIRST_OPERATOR`](super::FIRST_OPERATOR).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        created_by: Option<String>,
     },
     /// Changes name or state of an association. Only in old Raft logs.
     ///
@@ -174,6 +178,16 @@ pub enum RegistryCommand {
         /// SHA-256 of the token, in hexadecimal.
         sha256: String,
     },
+    /// Creates an operator with a name.
+    CreateOperator {
+        /// The new operator.
+        operator: NamedOperator,
+    },
+    /// Removes an operator with a name; its token becomes invalid.
+    DeleteOperator {
+        /// See [`NamedOperator::name`].
+        name: String,
+    },
     /// Publishes a signing key before its first use.
     PublishKey {
         /// The key.
@@ -269,6 +283,9 @@ pub struct NewUser {
     /// Present time in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<i64>,
+    /// Operator who has created it; `None` for [`FIRST_OPERATOR`](super::FIRST_OPERATOR).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<String>,
 }
 
 /// New values of an API user; `None` keeps the old one.

@@ -96,8 +96,16 @@ impl Limits {
             ("maxBytes", self.max_bytes, CUSTOMER_LIMIT_MAX),
             ("maxFiles", self.max_files, CUSTOMER_LIMIT_MAX),
             ("maxSessions", max_sessions, u32::MAX.into()),
-            ("uploadBytesPerSecond", self.upload_bytes_per_second, CUSTOMER_LIMIT_MAX),
-            ("downloadBytesPerSecond", self.download_bytes_per_second, CUSTOMER_LIMIT_MAX),
+            (
+                "uploadBytesPerSecond",
+                self.upload_bytes_per_second,
+                CUSTOMER_LIMIT_MAX,
+            ),
+            (
+                "downloadBytesPerSecond",
+                self.download_bytes_per_second,
+                CUSTOMER_LIMIT_MAX,
+            ),
         ] {
             if value.is_some_and(|value| !(1..=max).contains(&value)) {
                 let reason = format!("must be from 1 to {max}, or null for no limit");
@@ -128,7 +136,8 @@ impl Limits {
 pub fn parse_network(text: &str) -> Result<IpNet, String> {
     let single = text.parse::<IpAddr>().map(IpNet::from);
     let network = single.or_else(|_| text.parse::<IpNet>());
-    let network = network.map_err(|_| format!("{text:?} is not a network; expected one such as 10.0.0.0/8"))?;
+    let network =
+        network.map_err(|_| format!("{text:?} is not a network; expected one such as 10.0.0.0/8"))?;
     let mapped = network.prefix_len().checked_sub(96).and_then(|prefix| {
         let IpAddr::V6(address) = network.addr() else {
             return None;

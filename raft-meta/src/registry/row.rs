@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Account, ApiUser, Association, Node, Resource, SigningKey, Webhook};
+use super::{Account, ApiUser, Association, NamedOperator, Node, Resource, SigningKey, Webhook};
 
 /// One item of the registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub enum Row {
     Key(SigningKey),
     /// SHA-256, in hexadecimal, of the operator token.
     Operator(String),
+    /// An operator with a name.
+    NamedOperator(NamedOperator),
     /// A login name without `@`, and the association that used it first.
     ///
     /// Only registries that are older than [`Association::bare_names`] have such rows.
@@ -80,6 +82,8 @@ pub enum RowKey {
     Handle(String),
     /// The only [`Row::Operator`].
     Operator,
+    /// Name of the operator.
+    NamedOperator(String),
     /// ID of the node.
     TakenOver(u64),
     /// ID of the node.
@@ -112,6 +116,7 @@ impl Row {
             Self::Resource(row) => RowKey::Resource(row.association, row.id),
             Self::Key(row) => RowKey::Key(row.kid.clone()),
             Self::Operator(_) => RowKey::Operator,
+            Self::NamedOperator(row) => RowKey::NamedOperator(row.name.clone()),
             Self::BareName { name, .. } => RowKey::BareName(name.clone()),
             Self::Handle { handle, .. } => RowKey::Handle(handle.clone()),
             Self::TakenOver(node) => RowKey::TakenOver(*node),

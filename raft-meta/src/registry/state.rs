@@ -7,8 +7,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::{
-    Account, ApiUser, Association, Node, RegistryPosition, Resource, ResourceKind, Row, RowChange, RowKey,
-    SigningKey, Webhook,
+    Account, ApiUser, Association, NamedOperator, Node, RegistryPosition, Resource, ResourceKind, Row,
+    RowChange, RowKey, SigningKey, Webhook,
 };
 
 /// All rows of the registry, indexed. A clone shares its unchanged associations with the original.
@@ -33,6 +33,7 @@ pub struct Registry {
     /// Sorted by `signs_from`.
     keys: Vec<Arc<SigningKey>>,
     operator: Option<String>,
+    named_operators: Arc<BTreeMap<String, NamedOperator>>,
     /// Nodes whose own registries were imported.
     taken_over: BTreeSet<u64>,
     nodes: BTreeMap<u64, Arc<Node>>,
@@ -243,6 +244,17 @@ impl Registry {
         self.operator.as_deref()
     }
 
+    /// Returns an operator with a name.
+    #[must_use]
+    pub fn named_operator(&self, name: &str) -> Option<&NamedOperator> {
+        self.named_operators.get(name)
+    }
+
+    /// Returns these operators, sorted by name.
+    pub fn named_operators(&self) -> impl ExactSizeIterator<Item = &NamedOperator> {
+        self.named_operators.values()
+    }
+
     /// Returns all rows, each association before its users, accounts, webhooks and resources.
     ///
     /// Putting them into an empty registry creates an equal one.
@@ -267,6 +279,7 @@ impl Registry {
         .chain(self.operator_resources.values().map(resource_row))
         .chain(self.keys.iter().map(|key| Row::Key((**key).clone())))
         .chain(self.operator.iter().cloned().map(Row::Operator))
+        .chain(self.named_operators().cloned().map(Row::NamedOperator))
         .chain(bare)
         .chain(handles)
         .chain(self.taken_over.iter().copied().map(Row::TakenOver))
@@ -311,6 +324,9 @@ impl Registry {
                     .sort_by(|a, b| (a.signs_from, &a.kid).cmp(&(b.signs_from, &b.kid)));
             }
             RowChange::Put(Row::Operator(sha256)) => self.operator = Some(sha256),
+            RowChange::Put(Row::NamedOperator(row)) => {
+                Arc::make_mut(&mut self.named_operators).insert(row.name.clone(), row);
+            }
             RowChange::Put(Row::BareName { name, association }) => {
                 self.old_bare_names.insert(name, association);
             }
@@ -318,6 +334,9 @@ impl Registry {
                 self.handles.insert(handle, association);
             }
             RowChange::Remove(RowKey::Operator) => self.operator = None,
+            RowChange::Remove(RowKey::NamedOperator(name)) => {
+                Arc::make_mut(&mut self.named_operators).remove(&name);
+            }
             RowChange::Remove(RowKey::Revision) => self.position.revision = 0,
             RowChange::Remove(RowKey::Chain) => self.position.chain = 0,
             RowChange::Remove(RowKey::TakenOver(node)) => drop(self.taken_over.remove(&node)),

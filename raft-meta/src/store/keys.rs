@@ -86,6 +86,7 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Handle(handle) => (b'b', handle.as_bytes(), &[][..]),
         RowKey::Webhook(association, id) => (b'c', &association.as_bytes()[..], &id.as_bytes()[..]),
         RowKey::Resource(association, id) => (b'd', &association.as_bytes()[..], &id.as_bytes()[..]),
+        RowKey::NamedOperator(name) => (b'e', name.as_bytes(), &[][..]),
     };
     key.push(kind);
     key.extend_from_slice(first);

@@ -254,6 +254,7 @@ impl AccountRules {
             name: String::new(),
             node: None,
             created_at: None,
+            created_by: None,
         };
         // An empty registry accepts every association that exists.
         let _ = registry.apply(&create);

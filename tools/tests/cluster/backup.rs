@@ -19,6 +19,7 @@ fn a_cluster_begins_anew_from_its_backup() {
             name,
             node,
             created_at: None,
+            created_by: None,
         }));
     };
     let [early, late] = [1, 2].map(Uuid::from_u128);

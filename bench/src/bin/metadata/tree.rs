@@ -84,6 +84,7 @@ async fn create_association(client: &Client) -> Result<(), String> {
             name,
             node: None,
             created_at: None,
+            created_by: None,
         }),
         StoreCommand::Registry(registry::RegistryCommand::Place { key, node, from: 0 }),
         StoreCommand::Admit {

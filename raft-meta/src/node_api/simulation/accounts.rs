@@ -109,6 +109,7 @@ impl Accounts {
                     description: value.to_string(),
                     expires_at: None,
                     created_at: None,
+                    created_by: None,
                 },
             },
             OperationKind::Update(value) => registry::RegistryCommand::UpdateUser {

@@ -79,6 +79,7 @@ async fn found(client: &Client<SimTransport>, key: Uuid, node: u64) {
         name: String::new(),
         node: Some(node),
         created_at: None,
+        created_by: None,
     });
     let create = create.encode().unwrap();
     let reply = loop {

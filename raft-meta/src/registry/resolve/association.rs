@@ -23,6 +23,7 @@ impl Registry {
         name: &str,
         node: Option<u64>,
         created_at: Option<i64>,
+        created_by: Option<String>,
     ) -> Result<ResolvedCommand, RegistryError> {
         check_text("Name", name)?;
         // The tree keeps the roots of associations under the nil ID.
@@ -54,6 +55,7 @@ impl Registry {
             bare_names: Some(self.associations().len() == 0),
             cors_origins: Vec::new(),
             created_at,
+            created_by,
             limits: Limits::default(),
             bin_days: None,
             keep_replaced: false,

@@ -3,7 +3,9 @@
 use uuid::Uuid;
 
 use super::{ResolvedCommand, done};
-use crate::limits::{ASSOCIATIONS_MAX_COUNT, KEYS_MAX_COUNT, NODES_MAX_COUNT, WEBHOOKS_MAX_COUNT};
+use crate::limits::{
+    ASSOCIATIONS_MAX_COUNT, KEYS_MAX_COUNT, NAMED_OPERATORS_MAX_COUNT, NODES_MAX_COUNT, WEBHOOKS_MAX_COUNT,
+};
 use crate::registry::{Association, Home, Registry, Row, RowChange};
 
 impl Registry {
@@ -52,6 +54,10 @@ impl Registry {
                 self.keys().iter().all(|known| known.kid != key.kid) && self.keys().len() < KEYS_MAX_COUNT
             }
             Row::Operator(_) => self.operator_token_hash().is_none(),
+            Row::NamedOperator(operator) => {
+                self.named_operator(&operator.name).is_none()
+                    && self.named_operators().len() < NAMED_OPERATORS_MAX_COUNT
+            }
             Row::BareName { name, association } => {
                 self.old_bare_name(name).is_none() && self.association_state(*association).is_some()
             }

@@ -5,6 +5,7 @@ mod association;
 mod import;
 mod key;
 mod node;
+mod operator;
 mod resource;
 mod user;
 mod webhook;
@@ -53,7 +54,8 @@ impl Registry {
                 name,
                 node,
                 created_at,
-            } => self.create_association(*key, name, *node, *created_at),
+                created_by,
+            } => self.create_association(*key, name, *node, *created_at, created_by.clone()),
             RegistryCommand::UpdateAssociation { key, name, enabled } => {
                 let change = AssociationChange {
                     name: name.clone(),
@@ -107,6 +109,8 @@ impl Registry {
             RegistryCommand::DeleteResource { association, id } => self.delete_resource(*association, *id),
             RegistryCommand::Compare { node } => self.compare(*node),
             RegistryCommand::SetOperator { sha256 } => self.set_operator(sha256),
+            RegistryCommand::CreateOperator { operator } => self.create_operator(operator),
+            RegistryCommand::DeleteOperator { name } => self.delete_operator(name),
             RegistryCommand::PublishKey { key, now_s } => self.publish_key(key, *now_s),
             RegistryCommand::ForgetKeys { now_s, token_s } => Ok(self.forget_keys(*now_s, *token_s)),
             RegistryCommand::Announce {
@@ -160,18 +164,6 @@ impl Registry {
             rows: vec![RowChange::Put(Row::Compare { node, number })],
             outcome: Outcome::Compare { number },
         })
-    }
-
-    fn set_operator(&self, sha256: &str) -> Result<ResolvedCommand, RegistryError> {
-        if sha256.len() != 64 || !sha256.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(RegistryError::invalid(
-                "OperatorToken",
-                "is not a SHA-256 in hexadecimal",
-            ));
-        }
-        let known = self.operator_token_hash() == Some(sha256);
-        let row = (!known).then(|| RowChange::Put(Row::Operator(sha256.to_owned())));
-        Ok(done(row.into_iter().collect()))
     }
 }
 

@@ -45,6 +45,7 @@ impl Registry {
             enabled: true,
             expires_at: user.expires_at.map(parse_expiry).transpose()?.flatten(),
             created_at: user.created_at,
+            created_by: user.created_by.clone(),
         }))]))
     }
 

@@ -148,6 +148,7 @@ fn an_only_association_from_before_the_grant_has_bare_names() {
         name: String::new(),
         node: None,
         created_at: None,
+        created_by: None,
     };
     registry.apply(&second).unwrap();
     assert_eq!(registry.bare_name_association(), Some(key(1)));

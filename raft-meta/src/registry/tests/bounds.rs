@@ -28,6 +28,7 @@ fn an_association_has_so_many_users_and_no_more() {
             description: String::new(),
             expires_at: None,
             created_at: None,
+            created_by: None,
         },
     };
     for number in 0..USERS_MAX_COUNT {
@@ -86,6 +87,7 @@ fn a_cluster_has_so_many_associations_and_no_more() {
         name: String::new(),
         node: None,
         created_at: None,
+        created_by: None,
     };
     conflict(&mut registry, &create);
 }

@@ -6,6 +6,7 @@ mod bounds;
 mod key;
 mod limits;
 mod node;
+mod operator;
 mod property;
 mod resource;
 mod ssh_key;
@@ -34,6 +35,7 @@ pub(super) fn registry(count: u128) -> Registry {
             name: format!("tenant {number}"),
             node: None,
             created_at: None,
+            created_by: None,
         };
         registry.apply(&create).unwrap();
     }

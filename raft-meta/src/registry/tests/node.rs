@@ -61,6 +61,7 @@ fn a_drained_node_gets_no_associations() {
         name: String::new(),
         node: Some(node),
         created_at: None,
+        created_by: None,
     };
     conflict(&mut registry, &on(NODE));
     let place = RegistryCommand::Place {

@@ -147,6 +147,7 @@ fn command() -> impl Strategy<Value = RegistryCommand> {
             name: String::new(),
             node: None,
             created_at: None,
+            created_by: None,
         }),
         1 => association.clone().prop_map(|number| RegistryCommand::DeleteAssociation { key: key(number) }),
         6 => (association.clone(), name()).prop_map(|(number, name)| create(number, account(&name))),

@@ -15,6 +15,7 @@ fn own(association: u128) -> Registry {
         description: String::new(),
         expires_at: None,
         created_at: None,
+        created_by: None,
     };
     let signing = SigningKey {
         kid: format!("of {association}"),
@@ -28,6 +29,7 @@ fn own(association: u128) -> Registry {
             name: "mine".to_owned(),
             node: None,
             created_at: None,
+            created_by: None,
         },
         RegistryCommand::CreateUser {
             association: key(association),

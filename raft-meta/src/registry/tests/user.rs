@@ -11,6 +11,7 @@ fn user(access_key: &str) -> NewUser {
         description: String::new(),
         expires_at: None,
         created_at: None,
+        created_by: None,
     }
 }
 
@@ -125,6 +126,7 @@ fn a_deleted_association_takes_along_what_is_its_own() {
         name: String::new(),
         node: None,
         created_at: None,
+        created_by: None,
     };
     registry.apply(&create_two).unwrap();
     registry.apply(&super::create(2, account("joe"))).unwrap();
@@ -147,6 +149,7 @@ fn a_deleted_association_takes_along_what_is_its_own() {
         name: String::new(),
         node: None,
         created_at: None,
+        created_by: None,
     };
     invalid(&mut registry, &nil, "AssociationKey");
 }

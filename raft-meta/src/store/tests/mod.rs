@@ -45,6 +45,7 @@ impl World {
             name,
             node: None,
             created_at: None,
+            created_by: None,
         });
         world.registry(accounts::RegistryCommand::Place {
             key,

@@ -16,6 +16,7 @@ fn the_registry_outlives_a_restart() {
         description: String::new(),
         expires_at: None,
         created_at: None,
+        created_by: None,
     };
     let create = accounts::RegistryCommand::CreateUser {
         association: association(1),
@@ -52,6 +53,7 @@ fn entries_of_one_batch_see_each_other_and_blank_ones_move_the_mark() {
         name: String::new(),
         node: None,
         created_at: None,
+        created_by: None,
     });
     let create = create.encode().unwrap();
     let entries = vec![None, Some(create.clone()), Some(create), None];

@@ -300,6 +300,7 @@ fn a_node_with_rejected_changes_compares_once_when_the_association_appears() {
             name: "again".to_owned(),
             node: Some(node),
             created_at: None,
+            created_by: None,
         });
     };
     world.registry(accounts::RegistryCommand::TakeOver {
