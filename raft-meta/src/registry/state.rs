@@ -278,8 +278,9 @@ impl Registry {
         .chain(self.tenants.values().flat_map(|tenant| tenant.rows()))
         .chain(self.operator_resources.values().map(resource_row))
         .chain(self.keys.iter().map(|key| Row::Key((**key).clone())))
-        .chain(self.operator.iter().cloned().map(Row::Operator))
+        // An import takes the named operators only as long as the first one is missing.
         .chain(self.named_operators().cloned().map(Row::NamedOperator))
+        .chain(self.operator.iter().cloned().map(Row::Operator))
         .chain(bare)
         .chain(handles)
         .chain(self.taken_over.iter().copied().map(Row::TakenOver))

@@ -54,8 +54,10 @@ impl Registry {
                 self.keys().iter().all(|known| known.kid != key.kid) && self.keys().len() < KEYS_MAX_COUNT
             }
             Row::Operator(_) => self.operator_token_hash().is_none(),
+            // The operators of a node must not gain the customers of a cluster that has its own.
             Row::NamedOperator(operator) => {
-                self.named_operator(&operator.name).is_none()
+                self.operator_token_hash().is_none()
+                    && self.named_operator(&operator.name).is_none()
                     && self.named_operators().len() < NAMED_OPERATORS_MAX_COUNT
             }
             Row::BareName { name, association } => {

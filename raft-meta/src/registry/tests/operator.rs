@@ -43,3 +43,25 @@ fn their_number_is_limited() {
     }
     conflict(&mut registry, &create("another"));
 }
+
+#[test]
+fn only_a_cluster_without_operators_takes_those_of_a_node() {
+    let own = |name: &str| {
+        let (mut own, sha256) = (registry(0), "f".repeat(64));
+        own.apply(&RegistryCommand::SetOperator { sha256 }).unwrap();
+        own.apply(&create(name)).unwrap();
+        own
+    };
+    let mut cluster = registry(0);
+    for (node, name) in [(1, "anna"), (2, "bert")] {
+        let command = RegistryCommand::TakeOver {
+            node,
+            rows: own(name).rows().collect(),
+            is_all: true,
+            if_empty: false,
+        };
+        cluster.apply(&command).unwrap();
+    }
+    let names: Vec<_> = cluster.named_operators().map(|operator| &operator.name).collect();
+    assert_eq!(names, ["anna"]);
+}
