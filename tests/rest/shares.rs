@@ -114,6 +114,8 @@ fn programs_get_the_file_and_browsers_a_page() {
     }
     // Social networks and newsletters add parameters of their own.
     assert_eq!(share.get(&server, "?fbclid=x&utm_source=mail").text(), "hello");
+    let compressed = share.send(&server, "POST", "", &[("Content-Encoding", "gzip")], b"x");
+    compressed.is_problem(415);
     let page = share.send(&server, "GET", "", &[BROWSER], b"");
     assert_eq!(page.status, 200);
     assert_eq!(page.field("content-type"), Some(HTML));

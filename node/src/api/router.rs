@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::http::exchange::{Exchange, RequestHead};
 use crate::http::urlencoded::pairs;
 
-/// Query of routes whose URLs people pass on: newsletters and social networks add parameters of their own.
+/// Query of routes whose URLs people pass on: social networks add parameters of their own.
 pub(super) const ANY_QUERY: &[&str] = &["*"];
 
 /// Future of a handler.
@@ -125,10 +125,8 @@ impl<S: 'static> Route<S> {
 
     /// Refuses unknown query parameters, which would be ignored silently, and encoded bodies.
     pub(super) fn check(&self, head: &RequestHead) -> Result<(), Error> {
-        if self.query == ANY_QUERY {
-            return Ok(());
-        }
-        for (name, _) in pairs(head.query().unwrap_or_default().as_bytes())? {
+        let query = head.query().filter(|_| self.query != ANY_QUERY);
+        for (name, _) in pairs(query.unwrap_or_default().as_bytes())? {
             if self.query.contains(&name.as_ref()) {
                 continue;
             }
