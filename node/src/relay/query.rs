@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-use super::connection_pool::NodeConnectionPool;
+use super::connection_pool::{NodeConnection, NodeConnectionPool};
 use super::http::next_head;
 use crate::error::Error;
 use crate::http::exchange::{Exchange, Framing};
@@ -64,7 +64,20 @@ impl NodeQuery {
     }
 
     async fn exchange(&self, pool: &NodeConnectionPool, node: u64) -> Result<NodeResponse, Error> {
-        let mut connection = pool.connect(node).await?;
+        let (connection, was_idle) = pool.get(node).await?;
+        match self.exchange_on(connection, pool, node).await {
+            // The node may have closed the idle connection just then.
+            Err(_) if was_idle => self.exchange_on(pool.connect(node).await?, pool, node).await,
+            result => result,
+        }
+    }
+
+    async fn exchange_on(
+        &self,
+        mut connection: NodeConnection,
+        pool: &NodeConnectionPool,
+        node: u64,
+    ) -> Result<NodeResponse, Error> {
         connection.outbound.send(&self.0, b"").await?;
         connection.receiving.enter(Phase::Head);
         let head = next_head(&mut connection.inbound, None, false).await?;
