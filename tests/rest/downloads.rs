@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Response, Server, random_bytes};
+use crate::support::{Response, Server, random_bytes, request};
 
 fn prepare(server: &Server, list: Value) -> String {
     let reply = server.call("/api/download/prepare", json!({"Filelist": list}));
@@ -159,4 +159,26 @@ fn types_and_names_are_told_safely() {
             .field("content-disposition"),
         Some("inline; filename=\"Gr__e _.txt\"; filename*=UTF-8''Gr%C3%BC%C3%9Fe%20%E2%82%AC.txt")
     );
+}
+
+#[test]
+fn files_that_are_read_often_have_their_latest_content() {
+    let server = Server::start();
+    // One connection stays on one shard, which keeps the file in memory from the second download on.
+    let mut connection = server.connect();
+    let mut download = |fields: &[(&str, &str)]| {
+        let target = "/api/download/single?path=/d/hot";
+        connection.send(&request(&server.token, "GET", target, fields, b""));
+        connection.reply("GET")
+    };
+    for (seed, size) in (1..).zip([4000, 70_000, 70_000, 128 << 10, 30_000]) {
+        let content = random_bytes(size, seed);
+        server.put("/d/hot", &content);
+        for round in 0..4 {
+            assert!(download(&[]).body == content, "{size} bytes, download {round}");
+        }
+        assert!(download(&[("Range", "bytes=1001-")]).body == content[1001..]);
+    }
+    server.call("/api/move", json!({"Movelist": [{"from": "/d", "to": "/e"}]}));
+    download(&[]).is_problem(404);
 }

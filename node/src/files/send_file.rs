@@ -56,6 +56,7 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
         }
         let chunk = content.read_chunk(at, slice_bytes).await?;
         let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
+        let start = at;
         at += chunk.length();
         if let Some(throttle) = sink.throttle() {
             throttle.count(chunk.length());
@@ -64,7 +65,13 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
             metrics::mine().via(via).sent.add(chunk.length());
         }
         match &chunk {
-            FileChunk::Bytes { .. } => {
+            FileChunk::Bytes(_)
+                if sink.takes_files()
+                    && let Some(fd) = content.memory_file() =>
+            {
+                sink.send_file(fd, start, chunk.length()).await?;
+            }
+            FileChunk::Bytes(_) => {
                 for piece in chunk.bytes().chunks(COLD_READ_BYTES) {
                     sink.write(piece).await?;
                 }

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::ops::Deref;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -174,6 +175,12 @@ impl FileReader {
         self.last.replace(Some((file.located.extent.blob, bytes)));
         self.hot_file = Some(file);
         self
+    }
+
+    /// Returns a file with the whole verified content, if that is in memory and worth `sendfile`.
+    #[must_use]
+    pub fn memory_file(&self) -> Option<BorrowedFd<'_>> {
+        self.hot_file.as_ref()?.memory_file()
     }
 
     /// Returns what [`FileReader::set_notes`] has stored for the same state of the file.

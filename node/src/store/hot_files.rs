@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use quick_cache::{Equivalent, Weighter};
 use super::blob_index::BlobLocation;
 use super::file_reader::Located;
 use super::kv::{Moment, RowChanges, RowSlot};
+use super::memory_file::MemoryFile;
 
 /// Part of the machine's memory that the files of all shards may take.
 const MEMORY_PART: u64 = 64;
@@ -22,6 +24,8 @@ const MEMORY_PART: u64 = 64;
 const ALL_FILES_MAX_BYTES: u64 = 1 << 30;
 /// Largest file whose bytes are copied. The buffer of a longer one is kept as it was read.
 const COPIED_MAX_BYTES: usize = 16 << 10;
+/// Smallest file that gets a [`MemoryFile`]. Copying a shorter one costs less than a system call.
+const MEMORY_FILE_MIN_BYTES: usize = 24 << 10;
 /// Memory that a file takes besides its bytes, at most.
 const FILE_EXTRA_BYTES: u64 = 4 << 10;
 /// Number of files that are remembered after their first read.
@@ -44,7 +48,27 @@ pub(super) struct HotFile {
     pub bytes: Bytes,
     /// See [`FileReader::set_notes`](super::FileReader::set_notes).
     pub notes: OnceCell<Rc<dyn Any>>,
+    /// The same bytes for connections without encryption, once one has needed them.
+    memory_file: OnceCell<Option<MemoryFile>>,
     lookup: Lookup,
+}
+
+impl HotFile {
+    fn may_have_memory_file(&self) -> bool {
+        self.bytes.len() >= MEMORY_FILE_MIN_BYTES
+    }
+
+    /// See [`FileReader::memory_file`](super::FileReader::memory_file).
+    pub(super) fn memory_file(&self) -> Option<BorrowedFd<'_>> {
+        let create = || {
+            self.may_have_memory_file()
+                .then(|| MemoryFile::create(&self.bytes))?
+        };
+        self.memory_file
+            .get_or_init(create)
+            .as_ref()
+            .map(MemoryFile::as_fd)
+    }
 }
 
 /// Rows that led to a file, and the time before they were read.
@@ -85,7 +109,8 @@ struct FileWeighter;
 
 impl Weighter<FileKey, Rc<HotFile>> for FileWeighter {
     fn weight(&self, _: &FileKey, file: &Rc<HotFile>) -> u64 {
-        file.bytes.len() as u64 + FILE_EXTRA_BYTES
+        let copies = 1 + u64::from(file.may_have_memory_file());
+        copies * file.bytes.len() as u64 + FILE_EXTRA_BYTES
     }
 }
 
@@ -166,6 +191,7 @@ impl NewHotFile {
             located: self.located,
             bytes,
             notes: OnceCell::new(),
+            memory_file: OnceCell::new(),
             lookup: self.lookup,
         };
         self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));

@@ -20,6 +20,7 @@ mod file_stream;
 mod hot_files;
 pub mod kv;
 pub mod log;
+mod memory_file;
 mod node_state;
 mod notices;
 mod open_file;
