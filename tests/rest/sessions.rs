@@ -79,7 +79,8 @@ fn a_session_works_for_pages_of_this_server_alone() {
     let server = Server::start_with(&[("external_url", outside)]);
     server.add_account("anna", "secret", "/", "RW");
     let reply = log_in(&server, "anna", true);
-    assert_eq!(reply.json(), json!({"expires_in": 900}));
+    let scope = "file.create file.read file.list file.rename file.delete event.read link.create share.manage";
+    assert_eq!(reply.json(), json!({"expires_in": 900, "scope": scope}));
     let session = cookie(&reply).unwrap();
     // The tests send this host name.
     let host = "http://localhost";

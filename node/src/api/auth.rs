@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
+use filegrid_meta::registry::Scopes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Api, request_body, session};
-use crate::auth::{Credentials, Principal};
+use crate::auth::{AccessToken, Credentials, Principal};
 use crate::error::Error;
 use crate::http::exchange::{Caller, Exchange};
 use crate::limits::LOGIN_BODY_MAX_BYTES;
@@ -26,6 +27,8 @@ struct AccountLogin {
 #[derive(Serialize)]
 struct NewSession {
     expires_in: u64,
+    /// Rights of the token, which the page cannot read.
+    scope: Scopes,
 }
 
 impl Api {
@@ -67,9 +70,7 @@ impl Api {
         if !request.session.unwrap_or(false) {
             return self.json_of(exchange, &token).await;
         }
-        session::set_session(exchange, &token);
-        let expires_in = token.expires_in;
-        self.json_of(exchange, &NewSession { expires_in }).await
+        self.reply_with_session(exchange, &token).await
     }
 
     /// Replies with a new token for the owner of a valid one. A browser gets a new cookie.
@@ -82,9 +83,19 @@ impl Api {
         if !session::has_session(exchange.head()) {
             return self.json_of(exchange, &token).await;
         }
-        session::set_session(exchange, &token);
-        let expires_in = token.expires_in;
-        self.json_of(exchange, &NewSession { expires_in }).await
+        self.reply_with_session(exchange, &token).await
+    }
+
+    async fn reply_with_session(&self, exchange: &mut Exchange, token: &AccessToken) -> Result<(), Error> {
+        let session = NewSession {
+            expires_in: token.expires_in,
+            scope: self
+                .authenticator
+                .authenticate_token(token.token.as_bytes())?
+                .scopes,
+        };
+        session::set_session(exchange, token);
+        self.json_of(exchange, &session).await
     }
 
     /// Ends the session of a browser, which cannot remove the cookie itself.
