@@ -493,7 +493,8 @@ fn open_store(
 fn open_tls(config: &Config) -> Result<Option<Arc<Tls>>, String> {
     let addresses = config.addresses;
     let is_explicit = addresses.ftp.is_some() && config.ftp.policy.tls != TlsPolicy::Off;
-    if addresses.https.is_none() && addresses.ftps.is_none() && !is_explicit {
+    let is_remote = addresses.admin.is_some_and(|admin| !admin.ip().is_loopback());
+    if addresses.https.is_none() && addresses.ftps.is_none() && !is_explicit && !is_remote {
         return Ok(None);
     }
     let tls = match &config.acme {

@@ -24,7 +24,7 @@ use crate::dav::DavService;
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::ftp::{self, FtpService, Sessions};
-use crate::http::exchange::{self, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_tls};
+use crate::http::exchange::{self, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_tls};
 use crate::mailbox::Mailbox;
 use crate::metadata::MetadataClient;
 use crate::metrics::ClientProtocol;
@@ -427,8 +427,9 @@ impl Services {
             proxies: Arc::clone(&context.config.proxies),
         });
         let (shard, admin) = (Rc::clone(&self.http), Rc::clone(&self.api.admin));
+        let tls = context.tls.clone();
         listen(address, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
-            serve_plain(Rc::clone(&shard), Rc::clone(&admin), socket, permit)
+            serve_plain_or_tls(Rc::clone(&shard), Rc::clone(&admin), tls.clone(), socket, permit)
         })
     }
 

@@ -98,3 +98,26 @@ fn any_node_lists_and_ends_the_sessions_of_others() {
     poll(|| listed(other) == json!([]));
     assert_eq!(home.get("/large").status, 404);
 }
+
+#[test]
+fn any_node_shows_what_only_the_home_node_knows() {
+    let Pair { home, other, .. } = &Pair::start();
+    let get = |path: &str| {
+        let reply = until(200, || {
+            other.ask_admin(other.operator_token(), "GET", path, &Value::Null)
+        });
+        reply.json()
+    };
+    home.add_account("anna", "correct horse", "/anna", "RW");
+    // The server sends nothing to private addresses, so the delivery stays.
+    let webhook = json!({"url": "http://127.0.0.1:9/", "types": ["file.created"]});
+    let webhook = home.json(&home.token, "/webhooks", &webhook).json();
+    let webhook = format!("/admin/webhooks/{}", webhook["id"].as_str().unwrap());
+    home.put("/anna/a", b"12345");
+    let association = format!("/admin/associations/{}", home.association());
+    poll(|| get(&association)["usage"]["bytes"] == 5);
+    assert_eq!(get("/admin/associations")["items"][0]["usage"]["bytes"], 5);
+    poll(|| get(&format!("{association}/accounts"))["items"][0]["usage"]["bytes"] == 5);
+    poll(|| get("/admin/webhooks")["items"][0]["status"]["pending"] == 1);
+    poll(|| get(&format!("{webhook}/deliveries"))["items"][0]["path"] == "/anna/a");
+}

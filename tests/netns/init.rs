@@ -1,4 +1,4 @@
-//! Test of a server that `filegrid init` has configured, with the usual ports of its protocols.
+//! Tests of servers that other machines reach.
 
 use std::io::{Read, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -6,6 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use rustls::{ClientConnection, StreamOwned};
 
+use crate::built_programs;
 use crate::net::{HUB, Net};
 use crate::support::poll;
 use crate::wire;
@@ -88,4 +89,52 @@ fn a_configured_server_is_reachable_at_once() {
     for port in [8081, 9100] {
         assert!(connect(port).is_err(), "port {port} is open to other machines");
     }
+}
+
+#[test]
+fn operators_on_other_machines_need_tls() {
+    let Some(net) = Net::new(1) else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str| directory.path().join(name);
+    let (certificate, key) = filegrid::tls::create_self_signed(vec![HOST.to_owned()]).unwrap();
+    std::fs::write(file("chain.pem"), certificate).unwrap();
+    std::fs::write(file("key.pem"), key).unwrap();
+    let address = format!("{HOST}:8081");
+    let mut node = Command::new(env!("CARGO_BIN_EXE_filegrid"));
+    node.args([
+        "--admin",
+        &address,
+        "--listen-tls",
+        "off",
+        "--ftp",
+        "off",
+        "--ftps",
+        "off",
+        "--data",
+    ])
+    .arg(file("data"))
+    .env("FILEGRID_TLS_CERTIFICATES", file("chain.pem"))
+    .env("FILEGRID_TLS_KEYS", file("key.pem"))
+    .stdout(Stdio::null())
+    .stderr(Stdio::null());
+    let _node = Running(net.at(1, || node.spawn().unwrap()));
+    poll(|| file("data/ports.json").exists());
+    let token = std::fs::read_to_string(file("data/operator.token")).unwrap();
+    let token = token.trim();
+
+    let mut plain = net.at(HUB, || TcpStream::connect(&address)).unwrap();
+    let fields = format!("Host: localhost\r\nAuthorization: Bearer {token}");
+    write!(plain, "GET /admin/operators HTTP/1.1\r\n{fields}\r\n\r\n").unwrap();
+    assert_greeting(&mut plain, "HTTP/1.1 403 ");
+    let mut list = Command::new(built_programs::directory().join("filegridctl"));
+    list.args(["operator", "list"])
+        .env("FILEGRIDCTL_ADMIN", &address)
+        .env("FILEGRIDCTL_OPERATOR_TOKEN", token);
+    let refused = net.at(HUB, || list.output().unwrap());
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(errors.contains("SSL_CERT_FILE"), "{errors}");
+    let listed = net.at(HUB, || {
+        list.env("SSL_CERT_FILE", file("chain.pem")).output().unwrap()
+    });
+    assert!(listed.stdout.starts_with(b"operator (you)"), "{listed:?}");
 }

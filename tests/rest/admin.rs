@@ -351,6 +351,7 @@ fn the_token_is_in_a_private_file_on_the_machine() {
     until(200, || admin_as(&server, &new, "GET", "", &Value::Null));
     let client = AdminClient::new(AdminSettings {
         address: format!("127.0.0.1:{}", server.port_of("admin")),
+        tls: None,
         token: old,
         token_file: Some(file.clone()),
     });
@@ -432,6 +433,7 @@ fn the_operator_sees_webhooks_and_repeats_deliveries() {
     let operator = |token: &str| {
         AdminClient::new(AdminSettings {
             address: format!("127.0.0.1:{}", server.port_of("admin")),
+            tls: None,
             token: token.to_owned(),
             token_file: None,
         })

@@ -33,6 +33,7 @@ mod links;
 mod memory;
 mod metrics;
 mod openapi;
+mod operators;
 mod options;
 mod paths;
 mod proxies;

@@ -283,6 +283,7 @@ impl Server {
     pub(crate) fn operator_client(&self) -> AdminClient {
         AdminClient::new(AdminSettings {
             address: format!("127.0.0.1:{}", self.port_of("admin")),
+            tls: None,
             token: self.operator_token.clone(),
             token_file: None,
         })

@@ -49,16 +49,18 @@ impl AdminClient {
     /// Creates a client for the node and token of the configuration.
     #[must_use]
     pub fn new(settings: AdminSettings) -> Self {
-        let config = Agent::config_builder()
+        let mut config = Agent::config_builder()
             .timeout_global(Some(Duration::from_secs(TIMEOUT_S)))
             .timeout_connect(Some(Duration::from_secs(CONNECT_TIMEOUT_S)))
             .http_status_as_error(false)
             // Proxies and other servers must not receive the token.
             .proxy(None)
-            .max_redirects(0)
-            .build();
+            .max_redirects(0);
+        if let Some(tls) = &settings.tls {
+            config = config.tls_config(tls.clone());
+        }
         Self {
-            agent: config.into(),
+            agent: config.build().into(),
             settings,
         }
     }
@@ -143,7 +145,12 @@ impl AdminClient {
     }
 
     fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.settings.address)
+        let scheme = if self.settings.tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        format!("{scheme}://{}{path}", self.settings.address)
     }
 
     fn authorize<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
@@ -167,6 +174,11 @@ impl AdminClient {
                 format!(
                     "cannot reach the operator's API at {address}: {error}; check that the node runs, and that admin \
                      or FILEGRIDCTL_ADMIN is its address"
+                )
+            } else if error.to_string().contains("invalid peer certificate") {
+                format!(
+                    "cannot trust the operator's API at {address}: {error}; use a name that its certificate has, and \
+                     set SSL_CERT_FILE to the certificate if it is self-signed"
                 )
             } else {
                 format!("no response from the operator's API at {address}: {error}; {advice}")

@@ -4,6 +4,7 @@ mod account;
 mod bin;
 mod import;
 mod limits;
+mod named_operator;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use self::account::Account;
 use self::bin::Bin;
 use self::import::Import;
 use self::limits::{LimitArgs, number};
+use self::named_operator::NamedOperator;
 use crate::admin_client::AdminClient;
 use crate::ca::AuthorityDirectory;
 use crate::client::OperatorClient;
@@ -111,6 +113,9 @@ enum Topic {
     Session(Session),
     /// List recent failed logins and operations on all nodes.
     Failures,
+    /// Manage the people and programs that may use the operator's API and the console.
+    #[command(subcommand)]
+    Operator(NamedOperator),
 }
 
 #[derive(Debug, Subcommand)]
@@ -419,6 +424,7 @@ impl Cli {
             Topic::Session(Session::List) => self.admin_client()?.list_sessions(),
             Topic::Session(Session::End { id }) => self.admin_client()?.end_session(id),
             Topic::Failures => self.admin_client()?.list_failures(),
+            Topic::Operator(command) => command.run(&self.admin_client()?),
         }
     }
 

@@ -8,6 +8,9 @@ use filegrid_meta::config;
 use filegrid_meta::config_loader::{self, installed};
 use filegrid_meta::rpc::{Destination, Identity, Security};
 use serde::{Deserialize, Serialize};
+use ureq::tls::TlsConfig;
+
+use crate::tls;
 
 /// Name of the operator in its certificate.
 pub(crate) const OPERATOR: &str = "operator";
@@ -62,6 +65,8 @@ pub struct Settings {
 pub struct AdminSettings {
     /// Host and port.
     pub address: String,
+    /// Configuration of TLS; `None` for connections without.
+    pub tls: Option<TlsConfig>,
     /// The operator's token.
     pub token: String,
     /// File in `DATA` from which the token was read, unless it was configured.
@@ -80,17 +85,20 @@ pub fn load_admin(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Result<AdminSettings, String> {
     let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, "FILEGRIDCTL_")?;
+    let (address, has_tls) = parse_address(&raw.admin);
     let (token, token_file) = match raw.operator_token {
         // Another machine must not receive the token of this one.
-        token if token.is_empty() && is_loopback(&raw.admin) => {
+        token if token.is_empty() && is_loopback(address) => {
             let (token, file) = find_token(&data_directories())?;
             (token, Some(file))
         }
         token if token.is_empty() => return Err(format!("operator_token: it is missing; {SET_TOKEN}")),
         token => (token, None),
     };
+    let tls = has_tls.then(|| tls::config_for(address));
     Ok(AdminSettings {
-        address: raw.admin,
+        tls: tls.transpose()?,
+        address: address.to_owned(),
         token,
         token_file,
     })
@@ -99,6 +107,14 @@ pub fn load_admin(
 /// Returns the named configuration, or else that of the installed program.
 fn config_file(named: Option<&Path>) -> Option<PathBuf> {
     named.map(Path::to_owned).or_else(|| installed("filegridctl"))
+}
+
+/// Returns host and port of `admin`, and true for TLS. Without a scheme, only loopback has none.
+fn parse_address(admin: &str) -> (&str, bool) {
+    match admin.trim_end_matches('/').split_once("://") {
+        Some((scheme, address)) => (address, scheme != "http"),
+        None => (admin, !is_loopback(admin)),
+    }
 }
 
 /// Returns true if an address such as `localhost:8081` belongs to this machine alone.
@@ -197,6 +213,18 @@ mod tests {
             (token.as_str(), file),
             ("op_2", directories[1].join("operator.token"))
         );
+    }
+
+    #[test]
+    fn other_machines_need_tls_unless_a_scheme_decides() {
+        for (admin, expected) in [
+            ("127.0.0.1:8081", ("127.0.0.1:8081", false)),
+            ("a.example:8081", ("a.example:8081", true)),
+            ("https://localhost:8081/", ("localhost:8081", true)),
+            ("http://a.example:8081", ("a.example:8081", false)),
+        ] {
+            assert_eq!(parse_address(admin), expected);
+        }
     }
 
     #[test]

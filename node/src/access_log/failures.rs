@@ -104,10 +104,12 @@ impl KeptFailures {
 
 /// Returns true for failures that clients cause in normal use.
 ///
-/// WebDAV clients send their first request without a password, and look for files that do not exist.
+/// WebDAV clients send their first request without a password, and look for files that do not exist. An open
+/// console repeats its queries while an object or the cluster is missing.
 fn is_noise(entry: &Entry<'_>) -> bool {
     let is_anonymous = entry.user.is_empty() && entry.association.is_none();
-    is_anonymous || (entry.protocol == ClientProtocol::WebDav && entry.status == Some(404))
+    let is_polled = entry.operation == "admin" && matches!(entry.status, Some(404 | 503));
+    is_anonymous || is_polled || (entry.protocol == ClientProtocol::WebDav && entry.status == Some(404))
 }
 
 fn register() -> Arc<Mutex<KeptFailures>> {

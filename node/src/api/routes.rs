@@ -238,7 +238,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         operation: "page",
         query: ANY_QUERY,
         is_relayed: false,
-        handler: Handler::Open(|_, exchange, _| Box::pin(web::send_start_page(exchange))),
+        handler: Handler::Open(|_, exchange, _| Box::pin(web::send_start_page(exchange, "index.html"))),
     },
     Route {
         methods: "GET, HEAD",

@@ -36,6 +36,7 @@ pub fn first_registry(secrets: &SecretBox, now_s: u64) -> Result<(Registry, Boot
             name,
             node: None,
             created_at: i64::try_from(now_s * 1000).ok(),
+            created_by: None,
         },
         publish,
         user,

@@ -39,7 +39,7 @@ pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason}
 pub use self::jwt::{Authenticator, Principal};
 pub use self::login::{AccessToken, Credentials, Login};
 pub use self::login_throttle::LoginThrottle;
-pub(crate) use self::operator_token::{new_operator_token, save_operator_token};
+pub(crate) use self::operator_token::{new_named_operator, new_operator_token, save_operator_token};
 pub use self::own_uploads::OwnUploads;
 pub use self::registry_cache::RegistryCache;
 pub use self::registry_file::has_registry;

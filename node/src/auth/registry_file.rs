@@ -329,6 +329,7 @@ mod tests {
             name: "one".to_owned(),
             node: Some(1),
             created_at: None,
+            created_by: None,
         };
         let rows = next.apply(&create).unwrap().rows;
         (next, rows)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use filegrid_meta::credentials::{self, UserKeys, new_user};
-use filegrid_meta::registry::{Outcome, Registry, RegistryCommand, RegistryError, Scopes};
+use filegrid_meta::registry::{Outcome, Registry, RegistryCommand, RegistryError, Scopes, stored_creator};
 use futures::future::BoxFuture;
 use uuid::Uuid;
 
@@ -98,7 +98,7 @@ impl RegistryWriter {
 
     /// Creates an API user with new keys.
     ///
-    /// `expires_at` is the Unix time in milliseconds at which it loses all rights.
+    /// `expires_at` is the Unix time in milliseconds at which it loses all rights. `creator` is an operator.
     ///
     /// # Errors
     ///
@@ -110,9 +110,13 @@ impl RegistryWriter {
         root: &str,
         description: &str,
         expires_at: Option<i64>,
+        creator: &str,
     ) -> Result<UserKeys, Error> {
         let created = new_user(association, scopes, root, description, expires_at);
-        let (command, keys) = created.map_err(Error::Internal)?;
+        let (mut command, keys) = created.map_err(Error::Internal)?;
+        if let RegistryCommand::CreateUser { user, .. } = &mut command {
+            user.created_by = stored_creator(creator);
+        }
         self.submit(command).await.map(|_| keys)
     }
 
@@ -126,13 +130,13 @@ impl RegistryWriter {
         self.submit(command).await.map(|_| keys.secret_key)
     }
 
-    /// Checks that an `Authorization` field contains the operator's token.
+    /// Returns the name of the operator whose token an `Authorization` field contains.
     ///
     /// # Errors
     ///
     /// [`Error::Unauthorized`] or [`Error::InvalidToken`].
-    pub fn check_operator(&self, authorization: Option<&[u8]>) -> Result<(), Error> {
-        operator_token::check(&self.current(), authorization)
+    pub fn authenticate_operator(&self, authorization: Option<&[u8]>) -> Result<String, Error> {
+        operator_token::authenticate(&self.current(), authorization)
     }
 
     /// Rotates the signing keys if that is due.

@@ -95,6 +95,7 @@ mod tests {
             name: String::new(),
             node: None,
             created_at: None,
+            created_by: None,
         };
         registry.apply(&create).unwrap();
         let unlimited = UserLimits::of(&registry, key, Some(1));

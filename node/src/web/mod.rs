@@ -1,4 +1,4 @@
-//! Web client: pages, scripts and styles, which are part of the program.
+//! Web client and console: pages, scripts and styles, which are part of the program.
 //!
 //! They are files in `assets/`, which need no build step. The program compresses each one at its first use.
 
@@ -32,6 +32,19 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         "base.css",
         "bin_view.js",
         "change_feed.js",
+        "console.html",
+        "console.js",
+        "console_activity.js",
+        "console_association.js",
+        "console_associations.js",
+        "console_limits.js",
+        "console_logins.js",
+        "console_mirrors.js",
+        "console_operators.js",
+        "console_overview.js",
+        "console_parts.js",
+        "console_texts.js",
+        "console_webhooks.js",
         "dialogs.js",
         "directory_dialog.js",
         "dom.js",
@@ -43,6 +56,7 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         "file_requests.js",
         "files.css",
         "files_view.js",
+        "form_dialog.js",
         "format.js",
         "icon.svg",
         "icons.js",
@@ -58,7 +72,11 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         "share.css",
         "share.html",
         "share.js",
+        "share_dialog.js",
+        "shares_view.js",
         "shortcuts.js",
+        "table.js",
+        "tables.css",
         "texts.js",
         "toasts.js",
         "transfers_panel.js",
@@ -67,6 +85,7 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         "upload_start.js",
         "upload_store.js",
         "virtual_rows.js",
+        "workspace.js",
     ];
     assets.into()
 });
@@ -114,17 +133,17 @@ pub fn accepts_page(head: &RequestHead) -> bool {
     })
 }
 
-/// Replies to `GET /` with the start page.
+/// Replies to `GET /` with the start page of a listener.
 ///
 /// # Errors
 ///
 /// [`Error::NotFound`] for programs, which have no use for it.
-pub async fn send_start_page(exchange: &mut Exchange) -> Result<(), Error> {
+pub async fn send_start_page(exchange: &mut Exchange, name: &str) -> Result<(), Error> {
     if !accepts_page(exchange.head()) {
         return Err(Error::NotFound("there is no route /".to_owned()));
     }
     let head = ResponseHead::new(200).field("Cache-Control", "no-cache");
-    send(exchange, "index.html", head).await
+    send(exchange, name, head).await
 }
 
 /// Replies with the page of a share link, whose URL is a secret. `status` is that of the link.
@@ -169,10 +188,15 @@ async fn send(exchange: &mut Exchange, name: &str, head: ResponseHead) -> Result
     let head = head
         .field("ETag", &etag)
         .field("Vary", "Accept, Accept-Encoding")
-        .field("Content-Security-Policy", POLICY)
         .field("Cross-Origin-Resource-Policy", "same-origin")
-        .field("Referrer-Policy", "no-referrer")
         .field("X-Content-Type-Options", "nosniff");
+    // Scripts and styles follow the policies of their page. Repeating these would be a tenth of its first load.
+    let head = if name.ends_with(".js") || name.ends_with(".css") {
+        head
+    } else {
+        head.field("Content-Security-Policy", POLICY)
+            .field("Referrer-Policy", "no-referrer")
+    };
     let (head, body) = match (is_known, is_compressed) {
         (true, _) => (head, &[][..]),
         (false, true) => (head.field("Content-Encoding", "gzip"), asset.compressed()),

@@ -63,6 +63,7 @@ mod tests {
             name: "one".to_owned(),
             node: None,
             created_at: None,
+            created_by: None,
         };
         registry.apply(&create).unwrap();
         let (create, keys) = new_user(ASSOCIATION, Scopes::all(), "/in", "", None).unwrap();

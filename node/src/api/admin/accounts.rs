@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::associations::missing;
 use super::pages::PageRequest;
-use super::{Admin, OPERATOR, Parameters, association_key, request_body};
+use super::{Admin, Parameters, association_key, operator_of, request_body};
 use crate::api::account_request::AccountRequest;
 use crate::api::usage_json::{LimitsJson, UsageJson};
 use crate::error::Error;
@@ -32,11 +32,11 @@ struct AccountJson<'a> {
     enabled: bool,
     #[serde(flatten)]
     limits: LimitsJson<'a>,
-    /// `None` if another node has the files.
+    /// `None` if another node has the files, until that node has replied.
     usage: Option<UsageJson>,
     /// Time in Unix milliseconds; `None` if it was not stored yet.
     created_at: Option<i64>,
-    /// AccessKey of an API user, or `operator`; `None` if it was not stored yet.
+    /// AccessKey of an API user, or name of an operator; `None` if it was not stored yet.
     created_by: Option<&'a str>,
     /// Fields that lists omit.
     #[serde(flatten)]
@@ -85,7 +85,8 @@ impl Admin {
             }
             account.usage = self.usage(key, Some((account.id, account.chroot)));
         }
-        self.json_of(exchange, &page).await
+        self.reply_with_home_fields(exchange, &page, [key], &["usage"])
+            .await
     }
 
     pub(super) async fn get_account(
@@ -119,7 +120,12 @@ impl Admin {
             }
         };
         let id = request
-            .create(&self.registrar, association, password_hash, OPERATOR)
+            .create(
+                &self.registrar,
+                association,
+                password_hash,
+                &operator_of(exchange),
+            )
             .await?;
         self.reply_account(exchange, 201, association, id).await
     }
@@ -172,7 +178,11 @@ impl Admin {
             details: Some(details),
             ..describe(&registry, account)
         };
-        self.object(exchange, status, &described).await
+        if status == 201 {
+            return self.object(exchange, status, &described).await;
+        }
+        self.reply_with_home_fields(exchange, &described, [association], &["usage"])
+            .await
     }
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use filegrid_meta::limits::BIN_DAYS_DEFAULT;
 use filegrid_meta::registry::{
-    AssociationChange, AssociationState, Edit, LimitsChange, Registry, RegistryCommand,
+    AssociationChange, AssociationState, Edit, FIRST_OPERATOR, LimitsChange, Registry, RegistryCommand,
+    stored_creator,
 };
 use filegrid_tree::{Command as TreeCommand, Protocol, TreePath};
 use serde::de::IgnoredAny;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use super::nodes::parse_node;
 use super::pages::PageRequest;
-use super::{Admin, OPERATOR, Parameters, association_key, request_body};
+use super::{Admin, Parameters, association_key, operator_of, request_body};
 use crate::api::events::number;
 use crate::api::usage_json::{LimitsJson, UsageJson, usage_json};
 use crate::error::Error;
@@ -112,11 +113,11 @@ struct AssociationJson<'a> {
     home: Option<String>,
     api_users: usize,
     ftp_accounts: usize,
-    /// `None` if another node has the files.
+    /// `None` if another node has the files, until that node has replied.
     usage: Option<UsageJson>,
     /// Time in Unix milliseconds; `None` if it was not stored yet.
     created_at: Option<i64>,
-    created_by: &'static str,
+    created_by: &'a str,
     /// True if the home node serves the association. Only in responses to requests that wait for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_ready: Option<bool>,
@@ -144,6 +145,7 @@ impl Admin {
             name: request.name,
             node: Some(node),
             created_at: Some(clock::now_ms()),
+            created_by: stored_creator(&operator_of(exchange)),
         };
         self.registrar.submit(create).await?;
         if node == own {
@@ -171,7 +173,9 @@ impl Admin {
             }
             association.usage = self.usage(association.id, None);
         }
-        self.json_of(exchange, &page).await
+        let keys = page.items.iter().map(|association| association.id);
+        self.reply_with_home_fields(exchange, &page, keys, &["usage"])
+            .await
     }
 
     /// Returns an association. With `wait`, first gives the home node time to create or delete it.
@@ -205,7 +209,12 @@ impl Admin {
             usage: self.usage(key, None),
             ..describe(&registry, association)
         };
-        self.object(exchange, status, &association).await
+        // A new association stores nothing yet, and a request that waits must not wait at the home node again.
+        if status == 201 || is_ready.is_some() {
+            return self.object(exchange, status, &association).await;
+        }
+        self.reply_with_home_fields(exchange, &association, [key], &["usage"])
+            .await
     }
 
     pub(super) async fn update_association(
@@ -344,7 +353,7 @@ fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> Association
         ftp_accounts: state.accounts().len(),
         usage: None,
         created_at: association.created_at,
-        created_by: OPERATOR,
+        created_by: association.created_by.as_deref().unwrap_or(FIRST_OPERATOR),
         is_ready: None,
     }
 }

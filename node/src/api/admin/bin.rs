@@ -14,7 +14,6 @@ use crate::api::bin::{RestoreRequest, VisibleBin, parse_cursor};
 use crate::api::origin_of;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
-use crate::relay::{relay_request, remote_home};
 use crate::store::ChangeSource;
 
 impl Admin {
@@ -87,10 +86,8 @@ impl Admin {
         let key = association_key(parameters)?;
         let registry = self.registrar.current();
         registry.association_state(key).ok_or_else(|| missing(key))?;
-        match remote_home(self.registrar.registry(), exchange, key.as_bytes())? {
-            None => Ok(Some(key)),
-            Some(node) => relay_request(&self.links, node, exchange).await.map(|()| None),
-        }
+        let is_relayed = self.relay_to_home_node(exchange, key).await?;
+        Ok((!is_relayed).then_some(key))
     }
 
     fn bin<'a>(&'a self, key: Uuid, root: &'a TreePath) -> VisibleBin<'a> {

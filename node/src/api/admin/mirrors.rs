@@ -29,7 +29,7 @@ struct OperatorMirrorJson {
     association_key: Uuid,
     /// Home node, which has the status.
     node: Option<String>,
-    /// Null if another node has it.
+    /// Null if another node has it, until that node has replied.
     status: Option<MirrorStatus>,
 }
 
@@ -59,7 +59,10 @@ impl Admin {
             .iter()
             .map(|mirror| self.describe_mirror(&registry, mirror));
         let items = items.filter(is_not_missing).collect::<Result<Vec<_>, _>>()?;
-        self.json_of(exchange, &ItemPage { items, cursor }).await
+        let keys = mirrors.iter().map(|mirror| mirror.association);
+        let page = ItemPage { items, cursor };
+        self.reply_with_home_fields(exchange, &page, keys, &["status"])
+            .await
     }
 
     pub(super) async fn get_mirror(
@@ -88,7 +91,9 @@ impl Admin {
             mirror: described,
             missing_objects,
         };
-        self.json_of(exchange, &details).await
+        let fields = ["status", "missingObjects"];
+        self.reply_with_home_fields(exchange, &details, [mirror.association], &fields)
+            .await
     }
 
     fn describe_mirror(&self, registry: &Registry, mirror: &Resource) -> Result<OperatorMirrorJson, Error> {

@@ -1,4 +1,6 @@
-//! `/admin`: REST API of the operator, on a listener of its own. Requests need the operator's token.
+//! `/admin`: REST API of the operator, on a listener of its own. Requests need an operator's token.
+//!
+//! The listener also serves the console, a page that uses this API.
 
 mod accounts;
 mod associations;
@@ -7,11 +9,13 @@ mod failures;
 mod lost;
 mod mirrors;
 mod nodes;
+mod operators;
 mod other_nodes;
 mod pages;
 mod resources;
 mod sessions;
 mod targets;
+mod transport;
 mod users;
 mod webhooks;
 
@@ -36,9 +40,16 @@ use crate::relay::NodeConnectionPool;
 use crate::storage::StorageService;
 use crate::store::Store;
 use crate::targets::{TargetSettings, Targets};
+use crate::web;
 use crate::webhooks::WebhookService;
 
 pub(super) const ROUTES: &[Route<Admin>] = &[
+    Route::open("GET, HEAD", "/", |_, exchange, _| {
+        Box::pin(web::send_start_page(exchange, "console.html"))
+    }),
+    Route::open("GET, HEAD", "/web/{file}", |_, exchange, parameters| {
+        Box::pin(async move { web::send_file(exchange, parameters.get(0)).await })
+    }),
     Route::open("GET, HEAD", DOCUMENT, |admin, exchange, _| {
         Box::pin(admin.openapi(exchange))
     }),
@@ -195,6 +206,18 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
     Route::open("GET, HEAD", "/admin/failures", |admin, exchange, _| {
         Box::pin(admin.list_failures(exchange))
     }),
+    Route::open("GET, HEAD", "/admin/operators", |admin, exchange, _| {
+        Box::pin(admin.list_operators(exchange))
+    }),
+    Route::open("POST", "/admin/operators", |admin, exchange, _| {
+        Box::pin(admin.create_operator(exchange))
+    }),
+    Route::open("GET, HEAD", OPERATOR, |admin, exchange, parameters| {
+        Box::pin(admin.get_operator(exchange, parameters))
+    }),
+    Route::open("DELETE", OPERATOR, |admin, exchange, parameters| {
+        Box::pin(admin.delete_operator(exchange, parameters))
+    }),
 ];
 
 const DOCUMENT: &str = "/openapi.json";
@@ -216,9 +239,7 @@ const TARGET: &str = "/admin/targets/{id}";
 const TARGET_TEST: &str = "/admin/targets/{id}/test";
 const MIRROR: &str = "/admin/mirrors/{id}";
 const SESSION: &str = "/admin/sessions/{id}";
-
-/// Name of the operator in the log and as the creator of objects.
-pub(super) const OPERATOR: &str = "operator";
+const OPERATOR: &str = "/admin/operators/{name}";
 
 /// REST API of the operator, for a shard.
 pub struct Admin {
@@ -252,13 +273,12 @@ impl Admin {
     async fn route(&self, exchange: &mut Exchange) -> Result<(), Error> {
         exchange.log().operation = "admin";
         exchange.log().path = exchange.head().path().to_owned();
-        if !matches!(exchange.head().path(), DOCUMENT | DOCUMENT_PAGE) {
+        transport::check(exchange)?;
+        if !is_public(exchange.head().path()) {
             let authorization = exchange.head().header("authorization");
-            self.registrar.check_operator(authorization)?;
-            exchange.log().caller = Caller::Named {
-                association: None,
-                name: OPERATOR.to_owned(),
-            };
+            let name = self.registrar.authenticate_operator(authorization)?;
+            let association = None;
+            exchange.log().caller = Caller::Named { association, name };
         }
         let (route, parameters) = find(ROUTES, exchange.head())?;
         route.check(exchange.head())?;
@@ -298,6 +318,20 @@ impl Admin {
     ) -> Result<(), Error> {
         let head = ResponseHead::new(status).field("Content-Type", "application/json");
         exchange.reply(Response { head, body }).await
+    }
+}
+
+/// Returns true for the paths of pages and documents, which need no token.
+fn is_public(path: &str) -> bool {
+    matches!(path, "/" | DOCUMENT | DOCUMENT_PAGE) || path.starts_with("/web/")
+}
+
+/// Returns the name of the operator who has sent a request.
+fn operator_of(exchange: &Exchange) -> String {
+    match exchange.caller() {
+        Caller::Named { name, .. } => name.clone(),
+        // Only public paths have no operator, and they create nothing.
+        Caller::Unknown | Caller::User(_) => String::new(),
     }
 }
 

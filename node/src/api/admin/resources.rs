@@ -1,15 +1,17 @@
 //! Resources of the operator, such as storage targets that all associations may use.
 
-use super::{Admin, Parameters};
+use filegrid_meta::registry::FIRST_OPERATOR;
+
+use super::{Admin, Parameters, operator_of};
 use crate::api::resources::{ResourceAccess, ResourceRequest, ResourceSettings};
 use crate::api::webhooks::ItemPage;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
 
 impl Admin {
-    /// Returns the resources of the operator.
+    /// Returns the resources of the operators, for requests that store no name.
     pub(super) fn resources(&self) -> ResourceAccess<'_> {
-        ResourceAccess::new(&self.registrar, None)
+        ResourceAccess::of_operator(&self.registrar, FIRST_OPERATOR)
     }
 
     pub(super) async fn create_resource<S: ResourceSettings>(
@@ -17,8 +19,10 @@ impl Admin {
         exchange: &mut Exchange,
     ) -> Result<(), Error> {
         let request = ResourceRequest::read::<S>(exchange).await?;
-        let created = self.resources().create::<S>(request).await?;
-        let created = self.resources().describe::<S>(&created)?;
+        let operator = operator_of(exchange);
+        let resources = ResourceAccess::of_operator(&self.registrar, &operator);
+        let created = resources.create::<S>(request).await?;
+        let created = resources.describe::<S>(&created)?;
         self.object(exchange, 201, &created).await
     }
 
@@ -52,7 +56,9 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let request = ResourceRequest::read::<S>(exchange).await?;
-        self.resources().update::<S>(parameters.get(0), request).await?;
+        let operator = operator_of(exchange);
+        let resources = ResourceAccess::of_operator(&self.registrar, &operator);
+        resources.update::<S>(parameters.get(0), request).await?;
         self.get_resource::<S>(exchange, parameters).await
     }
 

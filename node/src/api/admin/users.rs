@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use filegrid_meta::registry::{ApiUser, Registry, RegistryCommand, Scopes, UserChange};
+use filegrid_meta::registry::{ApiUser, FIRST_OPERATOR, Registry, RegistryCommand, Scopes, UserChange};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::associations::missing;
 use super::pages::PageRequest;
-use super::{Admin, OPERATOR, Parameters, association_key, request_body};
+use super::{Admin, Parameters, association_key, operator_of, request_body};
 use crate::clock;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
@@ -65,7 +65,7 @@ struct UserJson<'a> {
     expires_at: Option<i64>,
     /// Time in Unix milliseconds; `None` if it was not stored yet.
     created_at: Option<i64>,
-    created_by: &'static str,
+    created_by: &'a str,
 }
 
 /// New API user with its keys. No other response has the secret.
@@ -102,7 +102,14 @@ impl Admin {
         }
         let keys = self
             .registrar
-            .create_user(association, request.scopes, root, description, expires_at)
+            .create_user(
+                association,
+                request.scopes,
+                root,
+                description,
+                expires_at,
+                &operator_of(exchange),
+            )
             .await?;
         let registry = self.registrar.current();
         let created = NewUserJson {
@@ -213,6 +220,6 @@ fn describe(user: &ApiUser) -> UserJson<'_> {
         enabled: user.enabled,
         expires_at: user.expires_at,
         created_at: user.created_at,
-        created_by: OPERATOR,
+        created_by: user.created_by.as_deref().unwrap_or(FIRST_OPERATOR),
     }
 }

@@ -27,7 +27,7 @@ struct OperatorWebhookJson<'a> {
     association_key: Uuid,
     /// Home node, which has the status and the deliveries.
     node: Option<String>,
-    /// Null if another node has it.
+    /// Null if another node has it, until that node has replied.
     status: Option<WebhookStatus>,
 }
 
@@ -45,7 +45,10 @@ impl Admin {
         let cursor = last.map(|webhook| format!("{}.{}", webhook.association, webhook.id));
         let items = webhooks.iter().map(|webhook| self.describe(&registry, webhook));
         let items = items.filter(is_not_missing).collect::<Result<Vec<_>, _>>()?;
-        self.json_of(exchange, &ItemPage { items, cursor }).await
+        let keys = webhooks.iter().map(|webhook| webhook.association);
+        let page = ItemPage { items, cursor };
+        self.reply_with_home_fields(exchange, &page, keys, &["status"])
+            .await
     }
 
     pub(super) async fn get_webhook(
@@ -55,7 +58,9 @@ impl Admin {
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
         let webhook = find_webhook(&registry, &parameters)?;
-        self.json_of(exchange, &self.describe(&registry, webhook)?).await
+        let described = self.describe(&registry, webhook)?;
+        self.reply_with_home_fields(exchange, &described, [webhook.association], &["status"])
+            .await
     }
 
     pub(super) async fn list_deliveries(
@@ -63,7 +68,9 @@ impl Admin {
         exchange: &mut Exchange,
         parameters: Parameters,
     ) -> Result<(), Error> {
-        let webhook = self.local_webhook(&parameters)?;
+        let Some(webhook) = self.local_webhook(exchange, &parameters).await? else {
+            return Ok(());
+        };
         let query = DeliveryQuery::parse(exchange.head())?;
         let page = query.page(&self.webhooks, &webhook).await?;
         self.json_of(exchange, &page).await
@@ -74,7 +81,9 @@ impl Admin {
         exchange: &mut Exchange,
         parameters: Parameters,
     ) -> Result<(), Error> {
-        let webhook = self.local_webhook(&parameters)?;
+        let Some(webhook) = self.local_webhook(exchange, &parameters).await? else {
+            return Ok(());
+        };
         let delivery = parameters.get(1);
         self.webhooks
             .retry(webhook.association, webhook.id, delivery)
@@ -82,17 +91,16 @@ impl Admin {
         self.no_content(exchange).await
     }
 
-    /// Returns the webhook of a request, if this node has its deliveries.
-    fn local_webhook(&self, parameters: &Parameters) -> Result<Arc<Webhook>, Error> {
+    /// Returns the webhook of a request. Returns `None` if the home node has replied to the request.
+    async fn local_webhook(
+        &self,
+        exchange: &mut Exchange,
+        parameters: &Parameters,
+    ) -> Result<Option<Arc<Webhook>>, Error> {
         let registry = self.registrar.current();
         let webhook = find_webhook(&registry, parameters)?;
-        let association = webhook.association.as_bytes();
-        match self.registrar.registry().remote_home(association)? {
-            None => Ok(Arc::clone(webhook)),
-            Some(node) => Err(Error::Conflict(format!(
-                "node {node:016x} has the deliveries of this webhook: send the request to its operator's API"
-            ))),
-        }
+        let is_relayed = self.relay_to_home_node(exchange, webhook.association).await?;
+        Ok((!is_relayed).then(|| Arc::clone(webhook)))
     }
 
     fn describe<'a>(

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use filegrid_meta::registry::{Registry, RegistryCommand, Resource, ResourceChange};
+use filegrid_meta::registry::{FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange};
 use filegrid_tree::TreePath;
 use uuid::Uuid;
 
 use super::json::{Fields, change_settings, merge, parse_stored, read_fields, settings_of, write_fields};
 use super::{ResourceJson, ResourceRequest, ResourceSettings, SettingsContext};
-use crate::api::admin::OPERATOR;
 use crate::api::webhooks::is_below;
 use crate::api::{root_prefix, strip_root};
 use crate::auth::{Principal, RegistryWriter, Scope, is_inside, missing_right, resource_context};
@@ -20,22 +19,33 @@ pub(in crate::api) struct ResourceAccess<'a> {
     registrar: &'a RegistryWriter,
     /// The API user; `None` for the operator.
     principal: Option<&'a Principal>,
+    /// AccessKey of the API user, or name of the operator.
+    name: &'a str,
 }
 
 impl<'a> ResourceAccess<'a> {
-    /// Returns the resources of an API user, or of the operator without one.
-    pub(in crate::api) fn new(registrar: &'a RegistryWriter, principal: Option<&'a Principal>) -> Self {
-        Self { registrar, principal }
+    /// Returns the resources of an API user.
+    pub(in crate::api) fn of_user(registrar: &'a RegistryWriter, user: &'a Principal) -> Self {
+        Self {
+            registrar,
+            principal: Some(user),
+            name: &user.access_key,
+        }
+    }
+
+    /// Returns the resources that all operators share, for the one with this name.
+    pub(in crate::api) fn of_operator(registrar: &'a RegistryWriter, name: &'a str) -> Self {
+        Self {
+            registrar,
+            principal: None,
+            name,
+        }
     }
 
     /// Returns the association whose resources may be changed; nil for those of the operator.
     fn association(&self) -> Uuid {
         self.principal
             .map_or(Uuid::nil(), |user| Uuid::from_bytes(user.association))
-    }
-
-    fn name(&self) -> &str {
-        self.principal.map_or(OPERATOR, |user| user.access_key.as_str())
     }
 
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
@@ -121,7 +131,7 @@ impl<'a> ResourceAccess<'a> {
             enabled: true,
             disabled_reason: String::new(),
             root: root.unwrap_or_else(|| "/".to_owned()),
-            created_by: self.name().to_owned(),
+            created_by: self.name.to_owned(),
             account: self.principal.and_then(|user| user.account),
             created_at: clock::now_ms(),
             revision: 1,
@@ -183,8 +193,11 @@ impl<'a> ResourceAccess<'a> {
         resource: &Resource,
     ) -> Result<ResourceJson, Error> {
         let mut settings = write_fields(&settings_of::<S>(resource)?)?;
+        let mut created_by = resource.created_by.as_str();
         if self.principal.is_some() && resource.association.is_nil() {
             settings.retain(|name, _| S::SHARED_FIELDS.contains(&name.as_str()));
+            // The names of operators may be mail addresses.
+            created_by = FIRST_OPERATOR;
         }
         let prefix = self.principal.map_or_else(String::new, root_prefix);
         let reason = Some(&resource.disabled_reason).filter(|reason| !reason.is_empty());
@@ -195,7 +208,7 @@ impl<'a> ResourceAccess<'a> {
             disabled_reason: reason.cloned(),
             root: strip_root(&prefix, &resource.root).to_owned(),
             created_at: resource.created_at,
-            created_by: resource.created_by.clone(),
+            created_by: created_by.to_owned(),
             status: None,
         })
     }
@@ -240,7 +253,7 @@ impl<'a> ResourceAccess<'a> {
             settings.scopes(),
         );
         if S::HAS_SUCCESSORS && request.enabled == Some(true) && lacks.is_some() {
-            self.name().clone_into(&mut resource.created_by);
+            self.name.clone_into(&mut resource.created_by);
         }
         Ok(())
     }

@@ -104,7 +104,7 @@ pub(super) struct NoCredentials {}
 impl Api {
     /// Returns the resources that an API user may see and change.
     pub(super) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
-        ResourceAccess::new(&self.registrar, Some(principal))
+        ResourceAccess::of_user(&self.registrar, principal)
     }
 
     pub(super) async fn create_resource<S: ResourceSettings>(

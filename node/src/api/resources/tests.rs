@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use filegrid_meta::registry::{Outcome, RegistryCommand, Scopes, UserChange};
+use filegrid_meta::registry::{FIRST_OPERATOR, Outcome, RegistryCommand, Scopes, UserChange};
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 use serde_json::json;
 
 use super::*;
-use crate::api::admin::OPERATOR;
 use crate::auth::{
     Authenticator, Credentials, Login, RegistryBackend, RegistryCache, RegistryWriter, SecretBox,
     open_registry, resource_context,
@@ -116,7 +115,7 @@ impl World {
         let scopes = Scopes::parse(scopes).unwrap();
         let created = self
             .registrar
-            .create_user(self.association, scopes, root, "", None);
+            .create_user(self.association, scopes, root, "", None, FIRST_OPERATOR);
         let keys = block_on(created).unwrap();
         let credentials = json!({
             "AssociationKey": keys.association, "AccessKey": keys.access_key, "SecretKey": keys.secret_key,
@@ -128,11 +127,11 @@ impl World {
     }
 
     fn of<'a>(&'a self, user: &'a Principal) -> ResourceAccess<'a> {
-        ResourceAccess::new(&self.registrar, Some(user))
+        ResourceAccess::of_user(&self.registrar, user)
     }
 
     fn of_operator(&self) -> ResourceAccess<'_> {
-        ResourceAccess::new(&self.registrar, None)
+        ResourceAccess::of_operator(&self.registrar, "maria")
     }
 }
 
@@ -270,7 +269,7 @@ fn the_operators_targets_can_be_used_and_not_changed() {
     let shown = get::<Server>(&resources, &id);
     assert_eq!(
         (&shown["host"], &shown["createdBy"]),
-        (&json!("one"), &json!(OPERATOR))
+        (&json!("one"), &json!(FIRST_OPERATOR))
     );
     assert_eq!(shown.get("maxSize"), None);
     assert_eq!(get::<Server>(&operator, &id)["maxSize"], 7);

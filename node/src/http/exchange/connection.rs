@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::body::Body;
 use super::codec::{self, RequestHead};
+use super::forwarded::{client_of, has_https_proxy};
 use super::log::RequestLog;
 use super::{Exchange, ResponseState};
 use crate::access_log::RequestId;
@@ -19,7 +20,7 @@ use crate::metrics::ClientProtocol;
 use crate::net::{
     ConnectionLimiter, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeError, HandshakeLimiter,
     Phase, Proxies, RelayHeader, ShardSenders, Stream, StreamReader, StreamWriter, TimeoutSweeper,
-    accept_tls, names_https,
+    accept_tls,
 };
 use crate::tls::{self, Tls};
 use crate::uring::Socket;
@@ -145,7 +146,43 @@ pub async fn serve_tls<S: Service>(
 ) {
     let socket = Rc::new(socket);
     let watch = shard.sweeper.watch(Rc::clone(&socket));
-    match accept_tls(&shard.handshakes, tls.http(), &socket, &watch, &[]).await {
+    serve_handshake(shard, service, &tls, (socket, watch, Vec::new()), permit).await;
+}
+
+/// Serves a connection with or without TLS, as its first byte shows, until it closes.
+pub async fn serve_plain_or_tls<S: Service>(
+    shard: Rc<Shard>,
+    service: Rc<S>,
+    tls: Option<Arc<Tls>>,
+    socket: Socket,
+    permit: ConnectionPermit,
+) {
+    let socket = Rc::new(socket);
+    let watch = shard.sweeper.watch(Rc::clone(&socket));
+    let mut connection = Connection::new(Stream::plain(Rc::clone(&socket)), Rc::clone(&watch), Vec::new());
+    watch.enter(Phase::Idle);
+    if !connection.inbound.wait_for_request().await.unwrap_or(false) {
+        return close_idle(&connection);
+    }
+    match tls.filter(|_| connection.inbound.bytes().first() == Some(&tls::FIRST_BYTE)) {
+        Some(tls) => {
+            let early = connection.inbound.take_unread();
+            drop(connection);
+            serve_handshake(shard, service, &tls, (socket, watch, early), permit).await;
+        }
+        None => serve(shard, service, connection, permit).await,
+    }
+}
+
+/// Serves a TLS connection whose handshake begins with the bytes that were `early` read.
+async fn serve_handshake<S: Service>(
+    shard: Rc<Shard>,
+    service: Rc<S>,
+    tls: &Tls,
+    (socket, watch, early): (Rc<Socket>, Rc<ConnectionTimer>, Vec<u8>),
+    permit: ConnectionPermit,
+) {
+    match accept_tls(&shard.handshakes, tls.http(), &socket, &watch, &early).await {
         Ok(accepted) => {
             // A connection without a request is idle, and the node closes idle connections when it stops.
             if !shard.drain.is_draining() {
@@ -440,31 +477,6 @@ fn exchange(
         session: None,
     };
     (exchange, relay)
-}
-
-/// Returns the address of the client, which a trusted proxy may have named.
-fn client_of(head: &RequestHead, peer: SocketAddr, proxies: &Proxies) -> SocketAddr {
-    if !proxies.contains(peer.ip()) {
-        return peer;
-    }
-    let (forwarded, x_forwarded_for) = (joined(head, "forwarded"), joined(head, "x-forwarded-for"));
-    let client = proxies.client(peer.ip(), forwarded.as_deref(), x_forwarded_for.as_deref());
-    SocketAddr::new(client, if client == peer.ip() { peer.port() } else { 0 })
-}
-
-/// Returns true if a trusted proxy says that the client uses HTTPS.
-fn has_https_proxy(head: &RequestHead, peer: SocketAddr, proxies: &Proxies) -> bool {
-    if !proxies.contains(peer.ip()) {
-        return false;
-    }
-    let (forwarded, x_forwarded_proto) = (joined(head, "forwarded"), joined(head, "x-forwarded-proto"));
-    names_https(forwarded.as_deref(), x_forwarded_proto.as_deref())
-}
-
-/// Returns the values of all fields with a name, joined by commas.
-fn joined(head: &RequestHead, name: &str) -> Option<String> {
-    let values: Vec<_> = head.headers(name).map(String::from_utf8_lossy).collect();
-    (!values.is_empty()).then(|| values.join(","))
 }
 
 /// Returns the request ID of a relayed request, or a new one.

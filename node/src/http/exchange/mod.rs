@@ -4,6 +4,7 @@ mod apply_limits;
 mod body;
 mod codec;
 mod connection;
+mod forwarded;
 mod log;
 mod target;
 mod upstream_head;
@@ -20,7 +21,8 @@ use futures::future::{Either, select};
 
 pub use codec::{ChunkStep, Chunks, Framing, RequestHead, ResponseHead, parse as parse_head};
 pub use connection::{
-    Service, Shard, TOO_MANY_CONNECTIONS, next_relay_header, resume, serve_plain, serve_relayed, serve_tls,
+    Service, Shard, TOO_MANY_CONNECTIONS, next_relay_header, resume, serve_plain, serve_plain_or_tls,
+    serve_relayed, serve_tls,
 };
 pub use log::{Caller, RequestLog};
 pub use upstream_head::UpstreamHead;

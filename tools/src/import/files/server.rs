@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use ureq::http::{Response, StatusCode};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::WithBody;
 use ureq::{Agent, Body, RequestBuilder, SendBody};
 use uuid::Uuid;
@@ -15,6 +14,7 @@ use super::CONNECTIONS_COUNT;
 use super::form::{BOUNDARY, LargeForm, SourceError};
 use crate::admin_client::{AdminClient, read};
 use crate::nodes::now_ms;
+use crate::tls;
 
 /// Description of the API users that imports create.
 const DESCRIPTION: &str = "filegridctl import files";
@@ -293,22 +293,7 @@ fn agent(url: &str) -> Result<Agent, String> {
         .max_idle_connections(CONNECTIONS_COUNT)
         .max_idle_connections_per_host(CONNECTIONS_COUNT);
     if url.starts_with("https:") {
-        let found = rustls_native_certs::load_native_certs();
-        if found.certs.is_empty() {
-            return Err(format!(
-                "cannot check the certificate of {url}: this machine has no certificates of authorities; install \
-                 ca-certificates, or set SSL_CERT_FILE"
-            ));
-        }
-        let authorities = found
-            .certs
-            .iter()
-            .map(|der| Certificate::from_der(der).to_owned());
-        let provider = rustls::crypto::aws_lc_rs::default_provider();
-        let tls = TlsConfig::builder()
-            .root_certs(RootCerts::from(authorities))
-            .unversioned_rustls_crypto_provider(Arc::new(provider));
-        config = config.tls_config(tls.build());
+        config = config.tls_config(tls::config_for(url)?);
     }
     Ok(config.build().into())
 }

@@ -1,0 +1,29 @@
+//! TLS for connections to the HTTP listeners of nodes.
+
+use std::sync::Arc;
+
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+/// Returns a configuration that trusts the authorities of this machine, or those in `SSL_CERT_FILE`.
+///
+/// # Errors
+///
+/// Message that names `url`, if there are none.
+pub(crate) fn config_for(url: &str) -> Result<TlsConfig, String> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        return Err(format!(
+            "cannot check the certificate of {url}: this machine has no certificates of authorities; install \
+             ca-certificates, or set SSL_CERT_FILE"
+        ));
+    }
+    let authorities = found
+        .certs
+        .iter()
+        .map(|der| Certificate::from_der(der).to_owned());
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = TlsConfig::builder()
+        .root_certs(RootCerts::from(authorities))
+        .unversioned_rustls_crypto_provider(Arc::new(provider));
+    Ok(config.build())
+}
