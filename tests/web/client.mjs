@@ -1,28 +1,23 @@
 // Uses the web client in Chromium as a person would: uploads a folder while the network breaks and the page is
-// reloaded, sees it appear in a second window, downloads it as a ZIP archive, and compares every byte.
+// reloaded, sees it appear in a second window, downloads it as a ZIP archive, and compares every byte. Then shares it,
+// and receives a file by a link.
 //
 // Arguments: URL of filegrid, name and password of an account, empty directory for the files of the test. The account
-// may change files and has none. NODE_PATH must contain playwright-core and axe-core.
+// may change files and has none.
 
 import assert from "node:assert";
-import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import { dirname, join, relative } from "node:path";
-
-const require = createRequire(import.meta.url);
-const { chromium } = require("playwright-core");
-const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
+import { HOSTILE, PHONE, TIMEOUT_MS, checkState, choose, logIn, openWindow, press, withBrowser } from "./browser.mjs";
 
 const [url, user, password, directory] = process.argv.slice(2);
-const SMALL_COUNT = 200;
-const LARGE_BYTES = [12_000_000, 20_000_000];
+const SMALL_COUNT = 2000;
+const LARGE_BYTES = [12_000_000, 16_000_000, 20_000_000];
 /** Slow enough that the uploads last for some seconds. */
 const UPLOAD_BYTES_PER_S = 4_000_000;
-const TIMEOUT_MS = 120_000;
-const HOSTILE = '<img src=x onerror="window.hacked=1">.txt';
+const FIRST_LOAD_MAX_BYTES = 100_000;
 
 /** Creates the folder that is uploaded. */
 function createFolder(root) {
@@ -31,18 +26,18 @@ function createFolder(root) {
     writeFileSync(join(root, path), content);
   };
   for (let index = 0; index < SMALL_COUNT - 2; index += 1) {
-    write(`day ${index % 7}/picture ${index}.jpg`, randomBytes((index * 977) % 40_000));
+    write(`day ${index % 7}/picture ${index}.jpg`, randomBytes((index * 977) % 8000));
   }
   write(HOSTILE, "<script>window.hacked=1</script>");
   write("day 1/grüße 日本.txt", "hello, world");
   LARGE_BYTES.forEach((bytes, index) => write(`film ${index}.mp4`, randomBytes(bytes)));
 }
 
-/** Returns the files below a directory by their path. */
-function readFolder(root) {
+/** Returns the files below a directory by their path from `base`. */
+function readFolder(root, base) {
   const paths = readdirSync(root, { recursive: true }).map((path) => join(root, path));
   const files = paths.filter((path) => statSync(path).isFile());
-  return new Map(files.map((path) => [relative(dirname(root), path), readFileSync(path)]));
+  return new Map(files.map((path) => [relative(base, path), readFileSync(path)]));
 }
 
 /** Returns the files of a ZIP archive without compression. */
@@ -62,17 +57,6 @@ function readArchive(archive) {
   return files;
 }
 
-/** Fails if axe finds a fault in the present state of a page. */
-async function checkAccessibility(page, state) {
-  // Colours of an element that is being faded in are those of no state.
-  await page.evaluate(() => Promise.all(document.getAnimations().map((one) => one.finished.catch(() => {}))));
-  await page.evaluate(axe);
-  const { violations } = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
-  const found = violations.map(({ id, help, nodes }) => `${id}: ${help}: ${nodes.map((node) => node.target)}`);
-  assert.deepEqual(found, [], `axe on ${state}`);
-  console.log(`accessible: ${state}`);
-}
-
 /**
  * Starts a proxy for the connections to filegrid, which can cut them. The offline mode of Chromium cannot: it lets
  * running uploads finish, and at full speed.
@@ -84,7 +68,10 @@ async function startProxy() {
   const server = createServer((client) => {
     if (proxy.isCut) return client.destroy();
     const upstream = connect(port, hostname);
-    for (const [socket, other] of [[client, upstream], [upstream, client]]) {
+    for (const [socket, other] of [
+      [client, upstream],
+      [upstream, client],
+    ]) {
       sockets.add(socket);
       socket.on("error", () => {});
       socket.on("close", () => {
@@ -101,33 +88,6 @@ async function startProxy() {
     if (isCut) for (const socket of sockets) socket.destroy();
   };
   return proxy;
-}
-
-/** Opens a window with the login page. */
-async function openWindow(browser, address, options) {
-  const context = await browser.newContext({ locale: "en-GB", ...options });
-  context.setDefaultTimeout(TIMEOUT_MS);
-  const page = await context.newPage();
-  page.on("pageerror", (error) => assert.fail(`the page has failed: ${error.stack}`));
-  page.on("console", (message) => {
-    assert(!message.text().includes("Content Security Policy"), message.text());
-  });
-  await page.goto(address);
-  await page.getByLabel("Account").waitFor();
-  return page;
-}
-
-async function logIn(page) {
-  await page.getByLabel("Account").fill(user);
-  await page.getByLabel("Password", { exact: true }).fill(password);
-  await page.getByRole("button", { name: "Log in" }).click();
-  await page.getByRole("heading", { name: "Files" }).waitFor();
-}
-
-/** Runs an action that opens the file chooser of the browser, and selects a path there. */
-async function choose(page, path, act) {
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), act()]);
-  await chooser.setFiles(path);
 }
 
 const statesOf = (page) =>
@@ -173,14 +133,17 @@ async function uploadWithInterruptions(page, proxy, folder) {
   proxy.setCut(true);
   await page.getByText("No connection to the server").waitFor();
   const before = await statesOf(page);
-  assert(before.some(({ state }) => state !== "done"), "all files were stored before the network was cut");
-  await checkAccessibility(page, "uploads without a network");
+  assert(
+    before.some(({ state }) => state !== "done"),
+    "all files were stored before the network was cut",
+  );
+  await checkState(page, "uploads without a network");
   proxy.setCut(false);
   await waitForUploads(page, (states) => isLargePartial(states, before));
 
   await page.reload();
   await page.getByText(`Select the folder “${relative(dirname(folder), folder)}” again`).waitFor();
-  await checkAccessibility(page, "interrupted uploads");
+  await checkState(page, "interrupted uploads");
   const offsets = [];
   page.on("request", (request) => {
     if (request.method() === "PATCH") offsets.push(Number(request.headers()["upload-offset"]));
@@ -188,74 +151,142 @@ async function uploadWithInterruptions(page, proxy, folder) {
   await limitUploads(-1);
   await choose(page, folder, () => page.getByRole("button", { name: "Select folder" }).click());
   await waitForUploads(page, (states) => states.every(({ state }) => state === "done"));
-  assert(offsets.some((offset) => offset > 0), `no upload has continued: ${offsets}`);
+  assert(
+    offsets.some((offset) => offset > 0),
+    `no upload has continued: ${offsets}`,
+  );
   console.log(`uploaded; continued from the bytes ${offsets}`);
 }
 
 async function checkStates(page, folderName) {
-  await checkAccessibility(page, "list");
+  await checkState(page, "list");
   await row(page, folderName).focus();
   await page.keyboard.press("Space");
-  await checkAccessibility(page, "selection");
+  await checkState(page, "selection");
   await page.getByRole("button", { name: "Move", exact: true }).click();
   await page.getByRole("dialog").getByText(folderName, { exact: true }).waitFor();
-  await checkAccessibility(page, "choice of a folder");
+  await checkState(page, "choice of a folder");
   await page.keyboard.press("Escape");
   await page.getByRole("link", { name: folderName, exact: true }).click();
   await page.getByRole("link", { name: HOSTILE, exact: true }).click();
   await page.getByText("<script>window.hacked=1</script>").waitFor();
-  await checkAccessibility(page, "preview");
+  await checkState(page, "preview");
   await page.keyboard.press("Escape");
   await page.getByRole("link", { name: "Bin" }).click();
   await page.getByRole("heading", { name: "Bin", exact: true }).waitFor();
-  await checkAccessibility(page, "bin");
+  await checkState(page, "bin");
   await page.getByRole("link", { name: "Files", exact: true }).click();
-  assert.equal(await page.evaluate(() => window.hacked), undefined, "a file has run a script");
 }
 
-async function downloadArchive(page, folderName) {
-  await row(page, folderName).getByRole("checkbox").click({ force: true });
-  const [download] = await Promise.all([
-    page.waitForEvent("download"),
-    page.getByRole("button", { name: "Download" }).click(),
-  ]);
-  assert.equal(download.suggestedFilename(), `${folderName}.zip`);
-  const path = join(directory, "download.zip");
-  await download.saveAs(path);
-  return readArchive(readFileSync(path));
-}
-
-async function main() {
-  const folderName = "holiday";
-  const folder = join(directory, folderName);
-  createFolder(folder);
-  const browser = await chromium.launch({
-    executablePath: execFileSync("which", ["chromium"], { encoding: "utf8" }).trim(),
-    // Chromium cannot create its sandbox as root.
-    chromiumSandbox: process.getuid() !== 0,
-  });
-  const proxy = await startProxy();
-  const page = await openWindow(browser, proxy.url, {});
-  await checkAccessibility(page, "login");
-  await logIn(page);
-  await page.getByText("This folder is empty").waitFor();
-  await checkAccessibility(page, "empty folder");
-  const second = await openWindow(browser, url, { colorScheme: "dark", viewport: { width: 390, height: 844 } });
-  await logIn(second);
-
-  await uploadWithInterruptions(page, proxy, folder);
-  await second.getByRole("link", { name: folderName, exact: true }).waitFor();
-  await checkAccessibility(second, "list on a phone in the dark");
-  await checkStates(page, folderName);
-
-  const sent = readFolder(folder);
-  const received = await downloadArchive(page, folderName);
+/** Runs an action that downloads the folder, and compares the archive with it. Its paths begin at `base`. */
+async function compareArchive(page, folder, base, click) {
+  const [download] = await Promise.all([page.waitForEvent("download"), click()]);
+  assert.equal(download.suggestedFilename(), "holiday.zip");
+  const [sent, received] = [readFolder(folder, base), readArchive(readFileSync(await download.path()))];
   assert.deepEqual([...received.keys()].sort(), [...sent.keys()].sort());
   for (const [path, content] of sent) assert(content.equals(received.get(path)), `${path} differs`);
   console.log(`compared ${sent.size} files`);
-  await browser.close();
 }
 
-// An error in a listener ends the program too, and the browser with it.
-await main();
-process.exit(0);
+/** Creates a link to the selected folder, and returns it. `fill` changes the form. */
+async function createLink(page, fill) {
+  await press(page, "Share");
+  await fill();
+  await press(page, "Create link");
+  const link = await page.getByLabel("Link", { exact: true }).inputValue();
+  await checkState(page, "new link");
+  await press(page, "Done");
+  return link;
+}
+
+async function shareFolder(page, visitor, folder) {
+  const link = await createLink(page, async () => {
+    await page.getByLabel("Password").fill("open sesame");
+    await checkState(page, "share dialog");
+  });
+  await visitor.goto(link);
+  await visitor.getByLabel("Password").fill("wrong");
+  await press(visitor, "Open");
+  await visitor.getByText("This password is not right.").waitFor();
+  await checkState(visitor, "link with a password");
+  await visitor.getByLabel("Password").fill("open sesame");
+  await press(visitor, "Open");
+  await visitor.getByText(HOSTILE).waitFor();
+  await checkState(visitor, "shared folder");
+  await compareArchive(visitor, folder, folder, () => visitor.getByRole("link", { name: "Download all" }).click());
+}
+
+async function receiveFile(page, visitor) {
+  const link = await createLink(page, () =>
+    page.getByLabel("People with the link").selectOption("Upload, and see nothing"),
+  );
+  await visitor.goto(link);
+  await visitor.getByText("Drop files or folders here").waitFor();
+  assert.doesNotMatch(await visitor.locator("body").innerText(), /holiday|film|day 1/);
+  await checkState(visitor, "upload link");
+  // The name is taken, and the file is large enough for a resumable upload.
+  const [name, buffer] = ["film 0.mp4", randomBytes(9_000_000)];
+  await choose(visitor, { name, mimeType: "video/mp4", buffer }, () => press(visitor, "Choose files"));
+  await visitor.getByText("1 file has arrived.").first().waitFor();
+  await checkState(visitor, "thank you");
+
+  await page.getByRole("link", { name: "holiday", exact: true }).click();
+  await row(page, "film 0 (1).mp4").getByRole("checkbox").click({ force: true });
+  const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
+  assert(buffer.equals(readFileSync(await download.path())), "the received file differs");
+
+  await page.getByRole("link", { name: "Shared links" }).click();
+  const listed = page.getByRole("row").filter({ hasText: "1 upload" });
+  await listed.waitFor();
+  await checkState(page, "shared links");
+  await press(listed, "Actions for holiday");
+  await page.getByRole("menuitem", { name: "Delete link" }).click();
+  await press(page, "Delete link");
+  await listed.waitFor({ state: "detached" });
+  await visitor.reload();
+  await visitor.getByText("This link does not work any more").waitFor();
+  await checkState(visitor, "ended link");
+}
+
+/** Logs in, and fails if the browser needs too many bytes until it shows the files. */
+async function loadFirstTime(page, address) {
+  const sizes = [];
+  const count = (request) => sizes.push(request.sizes());
+  page.on("requestfinished", count);
+  await page.goto(address);
+  await page.getByLabel("Account").waitFor();
+  await checkState(page, "login");
+  await logIn(page, user, password);
+  await page.getByText("This folder is empty").waitFor();
+  page.off("requestfinished", count);
+  const bytes = (await Promise.all(sizes)).reduce(
+    (sum, one) => sum + one.responseHeadersSize + one.responseBodySize,
+    0,
+  );
+  console.log(`first load: ${bytes} bytes in ${sizes.length} responses`);
+  assert(bytes < FIRST_LOAD_MAX_BYTES, `the first load takes ${bytes} bytes`);
+}
+
+await withBrowser(async (browser) => {
+  const folderName = "holiday";
+  const folder = join(directory, folderName);
+  createFolder(folder);
+  const proxy = await startProxy();
+  const page = await openWindow(browser);
+  await loadFirstTime(page, proxy.url);
+  await checkState(page, "empty folder");
+  const second = await openWindow(browser, PHONE);
+  await second.goto(url);
+  await logIn(second, user, password);
+
+  await uploadWithInterruptions(page, proxy, folder);
+  await second.getByRole("link", { name: folderName, exact: true }).waitFor();
+  await second.close();
+  await checkStates(page, folderName);
+
+  await row(page, folderName).getByRole("checkbox").click({ force: true });
+  await compareArchive(page, folder, directory, () => press(page, "Download"));
+  const visitor = await openWindow(browser);
+  await shareFolder(page, visitor, folder);
+  await receiveFile(page, visitor);
+});

@@ -1,4 +1,4 @@
-//! Test of the web client in a real browser, against the built program.
+//! Tests of the web client and the console in a real browser, against the built program.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 #![allow(missing_docs, reason = "test names describe the behaviour")]
@@ -22,31 +22,67 @@ use crate::support::Server;
 const SECURE: bool = false;
 /// Folder with the installed packages of Node.js. `.ci/run` creates it.
 const NODE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/web/client.mjs");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/web");
 const USER: &str = "anna";
 const PASSWORD: &str = "correct horse";
 
-/// The script uploads, lists, downloads and shares.
+/// Returns the command for a script, which also looks for barriers for people with disabilities.
 ///
-/// It also looks for barriers for people with disabilities.
-#[test]
-fn people_exchange_files_in_a_browser() {
+/// Returns `None` if a program is missing.
+fn script(name: &str) -> Option<Command> {
     for package in ["playwright-core", "axe-core"] {
         if !Path::new(NODE_PATH).join(package).exists() {
-            return report_missing(package);
+            report_missing(package);
+            return None;
         }
     }
-    if !installed(&["node", "chromium"]) {
-        return;
-    }
-    let server = Server::start();
-    server.add_account(USER, PASSWORD, "/", "RW");
     let mut node = Command::new("node");
-    node.arg(SCRIPT)
-        .arg(format!("http://127.0.0.1:{}", server.port))
-        .args([USER, PASSWORD])
-        .arg(directory(&server, "web"))
+    node.arg(Path::new(SCRIPTS).join(name))
         .env("NODE_PATH", NODE_PATH)
         .env("NO_PROXY", "127.0.0.1");
+    installed(&["node", "chromium"]).then_some(node)
+}
+
+fn url(server: &Server, listener: &str) -> String {
+    format!("http://127.0.0.1:{}", server.port_of(listener))
+}
+
+/// Runs a script that uses the web client with a new account.
+fn check_client(name: &str) {
+    let Some(mut node) = script(name) else { return };
+    let server = Server::start();
+    server.add_account(USER, PASSWORD, "/", "RW");
+    node.args([&url(&server, "http"), USER, PASSWORD]);
+    assert_success(&run(node.arg(directory(&server, "web"))).unwrap());
+}
+
+#[test]
+fn people_exchange_files_in_a_browser() {
+    check_client("client.mjs");
+}
+
+#[test]
+fn the_client_is_usable_in_unusual_states() {
+    check_client("states.mjs");
+}
+
+#[test]
+fn operators_manage_customers_in_the_console() {
+    let Some(mut node) = script("console.mjs") else {
+        return;
+    };
+    let targets = tempfile::tempdir().unwrap();
+    let mut server = Server::start_with(&[
+        ("WEBHOOK_NETWORKS", "127.0.0.0/8"),
+        ("TARGET_DIRECTORIES", targets.path().to_str().unwrap()),
+    ]);
+    // The script lets one fail.
+    server.allow_log("webhook");
+    node.args([
+        &url(&server, "admin"),
+        server.operator_token(),
+        &url(&server, "http"),
+    ]);
+    node.arg(server.port_of("ftp").to_string()).arg(targets.path());
     assert_success(&run(&mut node).unwrap());
 }

@@ -8,10 +8,6 @@ export class ApiError extends Error {
   }
 }
 
-/** Rights that the page needs to know. Accounts have all or some of them; API users name theirs in the token. */
-const ALL_SCOPES = ["file.create", "file.read", "file.list", "file.rename", "file.delete", "event.read", "link.create"];
-const READ_SCOPES = ["file.read", "file.list", "event.read", "link.create"];
-
 /** Who is logged in. `token` is that of an API user. An account has a cookie instead, which scripts cannot read. */
 export const session = { name: "", token: null, renewAt: 0, scopes: new Set() };
 
@@ -76,10 +72,27 @@ export async function request(method, route, { body, headers = {}, signal } = {}
   return response;
 }
 
-/** Sends an object as JSON and returns the one in the response. */
-export async function post(route, object = {}, signal) {
-  const headers = { "Content-Type": "application/json" };
-  return (await request("POST", route, { headers, signal, body: JSON.stringify(object) })).json();
+/** Sends an object, if there is one, as JSON. Returns the one in the response, or null. */
+export async function call(method, route, object, signal) {
+  const headers = object ? { "Content-Type": "application/json" } : {};
+  const text = await (await request(method, route, { headers, signal, body: JSON.stringify(object) })).text();
+  return text ? JSON.parse(text) : null;
+}
+
+export function post(route, object = {}, signal) {
+  return call("POST", route, object, signal);
+}
+
+/** Returns the first pages of a list as one: `{items, cursor}`, and other fields of the last one. */
+export async function readPages(route, count = 1) {
+  const items = [];
+  let page = {};
+  for (let read = 0; read < count && (read === 0 || page.cursor); read += 1) {
+    const query = read === 0 ? "" : `${route.includes("?") ? "&" : "?"}cursor=${encodeURIComponent(page.cursor)}`;
+    page = await call("GET", route + query);
+    items.push(...page.items);
+  }
+  return { ...page, items };
 }
 
 async function logInAt(route, object) {
@@ -92,10 +105,12 @@ async function logInAt(route, object) {
 
 /** Logs an account in. */
 export async function logIn(username, password) {
-  await logInAt("/apiaccess/login", { username, password, session: true });
-  Object.assign(session, { name: username, token: null });
+  useSession(username, await logInAt("/apiaccess/login", { username, password, session: true }));
   localStorage.setItem("account", username);
-  await readRights();
+}
+
+function useSession(name, { scope }) {
+  Object.assign(session, { name, token: null, scopes: new Set(scope.split(" ")) });
 }
 
 /** Logs an API user in. Its token stays in memory, so the page forgets it when it is closed or reloaded. */
@@ -109,26 +124,12 @@ export async function logInWithKeys(keys) {
 export async function resumeSession() {
   const name = localStorage.getItem("account");
   if (!name) return false;
-  session.name = name;
   try {
-    await readRights();
+    useSession(name, await call("POST", "/apiaccess/renew"));
     return true;
   } catch (error) {
     if (error.status === 401) return false;
     throw error;
-  }
-}
-
-/** Finds out if the account may change files: deleting nothing needs the same right as deleting something. */
-async function readRights() {
-  try {
-    await post("/api/delete", { Filelist: [] });
-    session.scopes = new Set(ALL_SCOPES);
-  } catch (error) {
-    if (error.status !== 403) throw error;
-    session.scopes = new Set(READ_SCOPES);
-    const canList = await post("/api/list/entries", { limit: 1 }).then(() => true, (refusal) => refusal.status !== 403);
-    if (!canList) session.scopes = new Set(["file.create"]);
   }
 }
 

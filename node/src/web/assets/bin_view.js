@@ -138,7 +138,7 @@ export class BinView {
       this.toolbar.replaceChildren(
         iconButton("close", t("clearSelection"), () => this.grid.clearSelection()),
         element("span", { class: "count", role: "status" }, t("selected", { count })),
-        ...this.#operations(entries).map(({ icon: name, label, run }) => button(name, label, run)),
+        ...this.#operations(entries).map(({ icon: name, label, run }) => button(name, label, run, { title: label })),
       );
       return;
     }

@@ -24,7 +24,9 @@ export function showDialog(title, className, build) {
     });
     // A click that begins in a field may end outside the dialog.
     dialog.addEventListener("pointerdown", (event) => {
-      if (event.target === dialog) close();
+      const { left, right, top, bottom } = dialog.getBoundingClientRect();
+      const { clientX: x, clientY: y } = event;
+      if (event.target === dialog && (x < left || x > right || y < top || y > bottom)) close();
     });
     document.body.append(dialog);
     dialog.showModal();

@@ -39,6 +39,17 @@ export function setIconButton(changed, iconName, text) {
   changed.replaceChildren(icon(iconName));
 }
 
+const FULL_PERCENT = 90;
+
+/** Creates a bar that shows how much of a whole is used. */
+export function meter(used, whole, label) {
+  const percent = Math.min(100, Math.round((used / (whole || 1)) * 100));
+  const bar = element("span", {});
+  bar.style.width = `${percent}%`;
+  const className = `meter${percent >= FULL_PERCENT ? " full" : ""}`;
+  return element("div", { class: className, role: "meter", "aria-label": label, "aria-valuenow": percent }, bar);
+}
+
 /** Lets screen readers say a text when they have finished the present sentence. */
 export function announce(text) {
   const live = document.getElementById("live");

@@ -104,6 +104,7 @@ export class EntryGrid {
     row.setAttribute("aria-rowindex", index + 2);
     row.tabIndex = index === this.#active ? 0 : -1;
     row.classList.toggle("unread", !entry);
+    row.ariaBusy = entry ? null : "true";
     if (!entry) {
       for (const cell of row.querySelectorAll(".cell:not(.pick, .more)")) cell.replaceChildren();
       return;

@@ -164,6 +164,14 @@ export class FileActions {
     showToast(t("deleted", { what: named(entries) }), { undo: canUndo ? undo : undefined });
   }
 
+  /** Creates a link for people without an account. */
+  async share(entries) {
+    const { askForShare } = await import("./share_dialog.js");
+    const paths = entries.map((entry) => join(this.directory, entry.name));
+    const isDirectory = entries.length === 1 && entries[0].type === "directory";
+    await askForShare(t("shareTitle", { what: named(entries) }), paths, isDirectory && can("file.create"));
+  }
+
   /** Downloads one file as it is, and several or a directory as a ZIP archive. */
   async download(entries) {
     await run(t("cannotDownload", { what: named(entries) }), async () => {

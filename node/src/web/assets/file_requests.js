@@ -1,6 +1,6 @@
 // Requests for files and directories. A list in a request has at most 10,000 entries.
 
-import { can, post, request, session } from "./api.js";
+import { call, can, post, request, session } from "./api.js";
 import { splitName } from "./paths.js";
 
 const LIST_MAX = 10_000;
@@ -110,15 +110,13 @@ export async function archiveUrlOf(paths, fileName) {
 }
 
 /** Returns the newest deleted entries: `{items, cursor}`. */
-export async function binPage(cursor, signal) {
+export function binPage(cursor, signal) {
   const query = cursor ? `?cursor=${encodeURIComponent(cursor)}` : "";
-  return (await request("GET", `/bin${query}`, { signal })).json();
+  return call("GET", `/bin${query}`, undefined, signal);
 }
 
-export async function restoreFromBin(id, to) {
-  const headers = { "Content-Type": "application/json" };
-  const body = JSON.stringify(to ? { to } : {});
-  return (await request("POST", `/bin/${id}/restore`, { headers, body })).json();
+export function restoreFromBin(id, to) {
+  return post(`/bin/${id}/restore`, { to });
 }
 
 /** Removes an entry of the bin for good, or all of them. */

@@ -170,6 +170,7 @@ export class FilesView {
     const [first] = entries;
     return [
       can("file.read") && { icon: "download", label: t("download"), run: () => actions.download(entries) },
+      can("share.manage") && { icon: "link", label: t("share"), run: () => actions.share(entries) },
       can("file.rename") && { icon: "move", label: t("move"), run: () => actions.move(entries) },
       can("file.create") && can("file.read") && { icon: "copy", label: t("copy"), run: () => actions.copy(entries) },
       can("file.rename") &&

@@ -22,6 +22,10 @@ export function formatSize(bytes) {
   return `${format.format(value)} ${UNITS[unit]}`;
 }
 
+export function formatNumber(count) {
+  return WHOLE.format(count);
+}
+
 export function formatPercent(part, whole) {
   // A file is complete when the server has confirmed it, not when its last byte is on the way.
   const percent = whole === 0 ? 0 : Math.min(99, Math.floor((part / whole) * 100));

@@ -1,21 +1,9 @@
-// Page on which an account, or an API user, logs in.
+// Page on which people log in.
 
-import { logIn, logInWithKeys } from "./api.js";
 import { button, element, iconButton, setIconButton } from "./dom.js";
 import { reasonOf } from "./errors.js";
 import { brandMark } from "./icons.js";
 import { changeLanguage, t } from "./texts.js";
-
-const ACCOUNT_FIELDS = [
-  { name: "username", label: "accountName", autocomplete: "username" },
-  { name: "password", label: "password", autocomplete: "current-password", isSecret: true },
-];
-/** The keys as the first start of a node prints them. */
-const KEY_FIELDS = [
-  { name: "AssociationKey", label: "associationKey", placeholder: "00000000-0000-…" },
-  { name: "AccessKey", label: "accessKey", placeholder: "AK_…", autocomplete: "username" },
-  { name: "SecretKey", label: "secretKey", placeholder: "sk_…", autocomplete: "current-password", isSecret: true },
-];
 
 /** Returns a field with its label. */
 function fieldOf({ name, label, placeholder, autocomplete = "off", isSecret }, value) {
@@ -41,52 +29,50 @@ function fieldOf({ name, label, placeholder, autocomplete = "off", isSecret }, v
 }
 
 /**
- * Returns the page. `loggedIn` is called after the login, and `text` says why the page is shown if a session has ended.
+ * Returns the page. `methods` are the ways to log in: `{fields, logIn, wrongText, choiceText}`. `loggedIn` is called
+ * after the login, and `text` says what to enter, or why the page is shown.
  */
-export function loginPage({ loggedIn, text = t("loginText"), name = "" }) {
+export function loginPage({ title, text, methods, loggedIn, name = "" }) {
   const page = element("main", { class: "login" });
-  const show = (usesKeys) => {
+  const focus = () => [...page.querySelectorAll("input")].find((input) => !input.value)?.focus();
+  const show = (method) => {
     const error = element("p", { class: "field-error", id: "login-error", role: "alert" });
     const submit = element("button", { class: "button main" }, t("logIn"));
     const logInNow = async (event) => {
       event.preventDefault();
-      const values = Object.fromEntries([...new FormData(event.target)].map(([key, value]) => [key, value.trim()]));
       // A password may begin or end with a space.
-      const password = event.target.elements.password?.value;
+      const trim = ([key, value]) => [key, key === "password" ? value : value.trim()];
       error.replaceChildren();
       submit.disabled = true;
       try {
-        await (usesKeys ? logInWithKeys(values) : logIn(values.username, password));
+        await method.logIn(Object.fromEntries([...new FormData(event.target)].map(trim)));
         loggedIn();
       } catch (failure) {
         submit.disabled = false;
-        const isWrong = failure.status === 401;
-        error.replaceChildren(isWrong ? t(usesKeys ? "wrongKeys" : "wrongPassword") : loginReasonOf(failure));
+        error.replaceChildren(failure.status === 401 ? t(method.wrongText) : loginReasonOf(failure));
         const secret = event.target.querySelector("[autocomplete=current-password]");
         secret.focus();
         secret.select();
       }
     };
-    const fields = (usesKeys ? KEY_FIELDS : ACCOUNT_FIELDS).map((field) =>
-      fieldOf(field, field.name === "username" ? name : undefined),
-    );
-    const other = button(null, t(usesKeys ? "useAccount" : "useKeys"), () => show(!usesKeys), { class: "link" });
+    const fields = method.fields.map((field) => fieldOf(field, field.name === "username" ? name : undefined));
+    const others = methods.filter((other) => other !== method);
     page.replaceChildren(
       element(
         "div",
         { class: "login-card" },
         brandMark(),
-        element("h1", {}, t("loginTitle")),
+        element("h1", {}, title),
         element("p", { class: "soft" }, text),
         element("form", { onsubmit: logInNow }, fields, error, submit),
-        other,
+        others.map((other) => button(null, t(other.choiceText), () => show(other), { class: "link" })),
       ),
       element("footer", {}, button("language", t("otherLanguage"), changeLanguage, { class: "link" })),
     );
-    page.querySelector(name && !usesKeys ? "#password" : "input").focus();
+    focus();
   };
-  show(false);
-  requestAnimationFrame(() => page.querySelector(name ? "#password" : "input")?.focus());
+  show(methods[0]);
+  requestAnimationFrame(focus);
   return page;
 }
 

@@ -1,40 +1,34 @@
-// Navigation at the left side: places, used space, and the account. On small screens a button opens it.
+// Navigation at the left side: places, and who is logged in. On small screens a button opens it.
 
-import { can, logOut, session } from "./api.js";
+import { session } from "./api.js";
 import { button, element } from "./dom.js";
-import { readSpace } from "./file_requests.js";
-import { formatSize, visibleName } from "./format.js";
+import { visibleName } from "./format.js";
 import { brandMark, icon } from "./icons.js";
 import { openMenu } from "./menu.js";
-import { showShortcuts } from "./shortcuts.js";
 import { changeLanguage, t } from "./texts.js";
 
-const SPACE_REFRESH_MS = 60_000;
-const FULL_PERCENT = 90;
-
 export class Navigation {
-  constructor(loggedOut) {
-    const link = (view, href, iconName, text) => element("a", { href, "data-view": view }, icon(iconName), text);
-    this.links = [link("files", "#/", "folderOutline", t("files"))];
-    if (can("file.delete")) this.links.push(link("bin", "#bin", "bin", t("bin")));
-    this.space = element("div", { class: "space", hidden: true });
-    const leave = async () => {
-      await logOut().catch(() => {});
-      loggedOut();
-    };
+  /**
+   * `places` are `{view, href, icon, label}`, and `menuItems` come first in the menu of the user. `note` stands above
+   * the user's name.
+   */
+  constructor({ places, menuItems = [], note, logOut }) {
+    this.links = places.map(({ view, href, icon: name, label }) =>
+      element("a", { href, "data-view": view }, icon(name), label),
+    );
     const name = visibleName(session.name);
     const open = ({ currentTarget }) =>
       openMenu(currentTarget, [
-        { icon: "keyboard", label: t("shortcuts"), run: showShortcuts },
+        ...menuItems,
         { icon: "language", label: t("otherLanguage"), run: changeLanguage },
-        { icon: "logOut", label: t("logOut"), run: leave },
+        { icon: "logOut", label: t("logOut"), run: logOut },
       ]);
     this.root = element(
       "nav",
       { class: "side", id: "side", popover: "auto", "aria-label": t("navigation") },
-      element("a", { class: "brand", href: "#/" }, brandMark(), "filegrid"),
+      element("a", { class: "brand", href: places[0].href }, brandMark(), "filegrid"),
       element("div", { class: "places" }, this.links),
-      this.space,
+      note,
       element(
         "button",
         { type: "button", class: "account", "aria-haspopup": "menu", onclick: open },
@@ -46,7 +40,6 @@ export class Navigation {
     this.root.addEventListener("click", (event) => {
       if (event.target.closest("a") && this.root.matches(":popover-open")) this.root.hidePopover();
     });
-    this.#showSpace();
   }
 
   /** Returns the button that opens the navigation on small screens. */
@@ -64,26 +57,5 @@ export class Navigation {
       if (link.dataset.view === view) link.setAttribute("aria-current", "page");
       else link.removeAttribute("aria-current");
     }
-  }
-
-  /** Shows the used space, if the server tells it. */
-  async #showSpace() {
-    const space = await readSpace().catch(() => null);
-    if (!space) return;
-    const { usedBytes, freeBytes } = space;
-    const all = usedBytes + freeBytes;
-    const percent = Math.round((usedBytes / (all || 1)) * 100);
-    const bar = element("span", {});
-    bar.style.width = `${percent}%`;
-    const meter = element(
-      "div",
-      { class: `meter${percent >= FULL_PERCENT ? " full" : ""}`, role: "meter", "aria-label": t("space") },
-      bar,
-    );
-    meter.ariaValueNow = percent;
-    const text = t("spaceUsed", { used: formatSize(usedBytes), free: formatSize(freeBytes) });
-    this.space.replaceChildren(meter, element("p", {}, text));
-    this.space.hidden = false;
-    setTimeout(() => this.root.isConnected && this.#showSpace(), SPACE_REFRESH_MS);
   }
 }

@@ -22,7 +22,7 @@ export function addressOf(directory, file) {
 
 /** Returns what the address of the page names: `{view, directory, file}`. */
 export function readAddress(hash = location.hash) {
-  if (hash === "#bin") return { view: "bin" };
+  if (hash === "#bin" || hash === "#shares") return { view: hash.slice(1) };
   const [path, query = ""] = hash.slice(1).split("?");
   const decode = (text) => {
     try {

@@ -2,33 +2,23 @@
 
 import { announce, button, element, oncePerFrame } from "./dom.js";
 import { readDrop, readSelection } from "./dropped_files.js";
-import { formatNumber, formatPercent, formatSize, formatTime, kindOf, visibleName } from "./format.js";
+import { formatPercent, formatSize, formatTime, kindOf, visibleName } from "./format.js";
 import { entryIcon, icon } from "./icons.js";
-import { language } from "./texts.js";
+import { addTexts, language, t } from "./texts.js";
 
-/** Texts in English and German. "{count} file|{count} files" has a form for one and one for others. */
-const TEXTS = {
+addTexts({
   title: ["Shared files", "Geteilte Dateien"],
   expires: ["Available until {time}", "Verfügbar bis {time}"],
-  download: ["Download", "Herunterladen"],
   downloadAll: ["Download all", "Alles herunterladen"],
   downloadName: ["Download {name}", "{name} herunterladen"],
   openFolder: ["Open folder {name}", "Ordner {name} öffnen"],
-  path: ["Folder path", "Ordnerpfad"],
   empty: ["Nothing is here yet.", "Hier ist noch nichts."],
-  more: ["Show more", "Mehr anzeigen"],
   locked: ["This link has a password", "Dieser Link hat ein Passwort"],
   lockedText: [
     "You have got it from the person who shared the files.",
     "Sie haben es von der Person, die die Dateien teilt.",
   ],
-  password: ["Password", "Passwort"],
-  open: ["Open", "Öffnen"],
   wrongPassword: ["This password is not right.", "Dieses Passwort stimmt nicht."],
-  needsTls: [
-    "The server accepts passwords only over an encrypted connection. Open this page with https://.",
-    "Der Server nimmt Passwörter nur verschlüsselt an. Öffnen Sie diese Seite mit https://.",
-  ],
   tooManyTries: [
     "Too many attempts. Try again in {count} s.",
     "Zu viele Versuche. Versuchen Sie es in {count} s noch einmal.",
@@ -67,17 +57,7 @@ const TEXTS = {
   closed: ["The link takes no more files.", "Der Link nimmt keine Dateien mehr an."],
   noSpace: ["The server has no space left.", "Der Server hat keinen Platz mehr."],
   refused: ["The server has refused the file.", "Der Server hat die Datei abgelehnt."],
-};
-const COLUMN = language.startsWith("de") ? 1 : 0;
-
-function say(key, values = {}) {
-  const forms = TEXTS[key][COLUMN].split("|");
-  const text = values.count === 1 ? forms[0] : forms.at(-1);
-  return text.replace(/\{(\w+)\}/g, (_, name) => {
-    const value = values[name];
-    return typeof value === "number" ? formatNumber(value) : value;
-  });
-}
+});
 
 const LINK = location.pathname.replace(/\/+$/, "");
 // Without this type, browsers would ask for a password themselves.
@@ -128,9 +108,9 @@ function message(iconName, title, text, ...more) {
 }
 
 function showFailure(error) {
-  if (error.status === 404 || error.status === 410) return show(message("warning", say("gone"), say("goneText")));
-  const again = button(null, say("tryAgain"), start, { class: "button main" });
-  show(message("offline", say("failed"), say("failedText"), again));
+  if (error.status === 404 || error.status === 410) return show(message("warning", t("gone"), t("goneText")));
+  const again = button(null, t("tryAgain"), start, { class: "button main" });
+  show(message("offline", t("failed"), t("failedText"), again));
 }
 
 async function start() {
@@ -165,16 +145,16 @@ function showPassword() {
       await request("POST", `${LINK}/password`, { headers, body: JSON.stringify({ password: input.value }) });
       await start();
     } catch (failure) {
-      const reasons = { 401: say("wrongPassword"), 403: say("needsTls") };
-      reasons[429] = say("tooManyTries", { count: failure.retryAfterS });
-      error.replaceChildren(reasons[failure.status] ?? say("failedText"));
+      const reasons = { 401: t("wrongPassword"), 403: t("loginNeedsTls") };
+      reasons[429] = t("tooManyTries", { count: failure.retryAfterS });
+      error.replaceChildren(reasons[failure.status] ?? t("failedText"));
       input.select();
     }
   };
-  const label = element("label", { for: "password" }, say("password"));
-  const submit = element("button", { class: "button main" }, say("open"));
+  const label = element("label", { for: "password" }, t("password"));
+  const submit = element("button", { class: "button main" }, t("open"));
   const form = element("form", { onsubmit: unlock }, label, input, error, submit);
-  show(message("eye", say("locked"), say("lockedText"), form));
+  show(message("eye", t("locked"), t("lockedText"), form));
   input.focus();
 }
 
@@ -182,11 +162,11 @@ function showPassword() {
 class FileList {
   constructor({ name, expiresAt }) {
     this.shared = name;
-    this.name = name ? visibleName(name) : say("title");
-    this.trail = element("nav", { "aria-label": say("path") });
+    this.name = name ? visibleName(name) : t("title");
+    this.trail = element("nav", { "aria-label": t("path") });
     this.rows = element("ul", { class: "entries" });
     this.downloadAll = element("a", { class: "button main", download: "" }, icon("download"), element("span"));
-    this.until = expiresAt && say("expires", { time: formatTime(expiresAt) });
+    this.until = expiresAt && t("expires", { time: formatTime(expiresAt) });
     this.details = element("p", { class: "soft" });
     const title = element("div", {}, element("h1", {}, this.name), this.details);
     const header = element("header", {}, title, this.downloadAll);
@@ -211,7 +191,7 @@ class FileList {
     this.rows.hidden = isOneFile;
     this.details.textContent = [isOneFile && formatSize(first.size), this.until].filter(Boolean).join(" · ");
     this.downloadAll.href = path === "/" ? `${LINK}/files` : filesUrl(path);
-    this.downloadAll.lastChild.textContent = say(isOneFile ? "download" : "downloadAll");
+    this.downloadAll.lastChild.textContent = t(isOneFile ? "download" : "downloadAll");
     this.downloadAll.hidden = page.total === 0;
   }
 
@@ -233,9 +213,9 @@ class FileList {
 
   #add(path, { items, cursor }) {
     for (const entry of items) this.rows.append(this.#rowOf(path, entry));
-    if (this.rows.childElementCount === 0) this.rows.append(element("li", { class: "soft none" }, say("empty")));
+    if (this.rows.childElementCount === 0) this.rows.append(element("li", { class: "soft none" }, t("empty")));
     if (!cursor) return;
-    const more = button(null, say("more"), async () => {
+    const more = button(null, t("showMore"), async () => {
       more.disabled = true;
       try {
         const page = await this.#read(path, cursor);
@@ -255,8 +235,8 @@ class FileList {
     const facts = isDirectory ? formatTime(modifiedAt) : `${formatSize(size)} · ${formatTime(modifiedAt)}`;
     const fragment = below.split("/").map(encodeURIComponent).join("/");
     const link = isDirectory
-      ? { href: `#${fragment}`, "aria-label": say("openFolder", { name: shown }) }
-      : { href: filesUrl(below), download: name, "aria-label": say("downloadName", { name: shown }) };
+      ? { href: `#${fragment}`, title: t("openFolder", { name: shown }) }
+      : { href: filesUrl(below), download: name, title: t("downloadName", { name: shown }) };
     return element(
       "li",
       {},
@@ -319,15 +299,15 @@ class Uploads {
     return element(
       "div",
       { class: "choices" },
-      this.#chooser(say("chooseFiles"), {}, mainClass),
-      hasFolders && this.#chooser(say("chooseFolder"), { webkitdirectory: true }, "button"),
+      this.#chooser(t("chooseFiles"), {}, mainClass),
+      hasFolders && this.#chooser(t("chooseFolder"), { webkitdirectory: true }, "button"),
     );
   }
 
   #showStart() {
     const sign = element("span", { class: "sign" }, icon("upload"));
-    const title = element(this.heading, {}, say("send"));
-    const text = element("p", { class: "soft" }, say("drop"));
+    const title = element(this.heading, {}, t("send"));
+    const text = element("p", { class: "soft" }, t("drop"));
     this.root.replaceChildren(sign, title, text, this.#choosers("button main"));
   }
 
@@ -396,14 +376,14 @@ class Uploads {
     const total = sum(this.#files.map(({ file }) => file.size));
     const sent = sum(this.#files.map(({ sentBytes }) => sentBytes));
     if (!this.bar?.isConnected) {
-      this.bar = element("progress", { max: 1, "aria-label": say("progress") });
+      this.bar = element("progress", { max: 1, "aria-label": t("progress") });
       this.title = element(this.heading, {}, "");
       this.details = element("p", { class: "soft" });
       this.rows = element("ul", { class: "transfers" });
       this.root.replaceChildren(this.title, this.details, this.bar, this.rows, this.#choosers());
     }
-    this.title.textContent = say("sending", { count: this.#files.length });
-    this.details.textContent = this.#isWaiting ? say("waiting") : `${formatPercent(sent, total)} · ${say("keepOpen")}`;
+    this.title.textContent = t("sending", { count: this.#files.length });
+    this.details.textContent = this.#isWaiting ? t("waiting") : `${formatPercent(sent, total)} · ${t("keepOpen")}`;
     this.bar.value = total === 0 ? 0 : sent / total;
     this.#showRows(left);
   }
@@ -416,7 +396,7 @@ class Uploads {
       return element("li", {}, entryIcon(kindOf({ name: path })), name, state);
     });
     const count = files.length - rows.length;
-    const others = element("span", { class: "soft" }, say("others", { count }));
+    const others = element("span", { class: "soft" }, t("others", { count }));
     if (count > 0) rows.push(element("li", {}, element("span"), others));
     this.rows.replaceChildren(...rows);
   }
@@ -424,15 +404,15 @@ class Uploads {
   #showEnd() {
     const failed = this.#files.filter(({ state }) => state === "failed");
     const count = this.#files.length - failed.length;
-    const arrived = say("arrived", { count });
+    const arrived = t("arrived", { count });
     if (failed.length === 0) {
       const sign = element("span", { class: "sign check" }, icon("check"));
-      const more = button(null, say("sendMore"), () => this.#showStart());
-      this.root.replaceChildren(sign, element(this.heading, {}, say("thanks")), element("p", {}, arrived), more);
-      return announce(`${say("thanks")} ${arrived}`);
+      const more = button(null, t("sendMore"), () => this.#showStart());
+      this.root.replaceChildren(sign, element(this.heading, {}, t("thanks")), element("p", {}, arrived), more);
+      return announce(`${t("thanks")} ${arrived}`);
     }
-    const title = say("notSent", { count: failed.length });
-    const retry = button(null, say("tryAgain"), () => {
+    const title = t("notSent", { count: failed.length });
+    const retry = button(null, t("tryAgain"), () => {
       for (const one of failed) Object.assign(one, { state: "waiting", reason: undefined, sentBytes: 0 });
       this.#queue(failed);
     });
@@ -447,7 +427,7 @@ class Uploads {
 
 function reasonOf({ status }) {
   const reasons = { 404: "closed", 410: "closed", 413: "tooLarge", 507: "noSpace" };
-  return say(reasons[status] ?? "refused");
+  return t(reasons[status] ?? "refused");
 }
 
 /** Waits, but no longer than until the browser has a network again. */

@@ -22,6 +22,10 @@ const TEXTS = {
     "The server accepts passwords only over an encrypted connection. Open this page with https://.",
     "Der Server nimmt Passwörter nur verschlüsselt an. Öffnen Sie diese Seite mit https://.",
   ],
+  pageIsIncomplete: [
+    "A part of this page could not be loaded. Reload it.",
+    "Ein Teil dieser Seite ließ sich nicht laden. Laden Sie sie neu.",
+  ],
   sessionEnded: ["Your session has ended. Log in to continue.", "Ihre Sitzung ist zu Ende. Melden Sie sich wieder an."],
 
   // Navigation
@@ -159,6 +163,53 @@ const TEXTS = {
   cannotRestore: ["Cannot restore this.", "Das lässt sich nicht wiederherstellen."],
   cannotPurge: ["Cannot delete this.", "Das lässt sich nicht löschen."],
 
+  // Share links
+  share: ["Share", "Teilen"],
+  shares: ["Shared links", "Geteilte Links"],
+  sharesText: [
+    "Whoever has such a link needs no account.",
+    "Wer einen solchen Link hat, braucht kein Konto.",
+  ],
+  shareTitle: ["Share {what}", "{what} teilen"],
+  shareAccess: ["People with the link can", "Wer den Link hat, darf"],
+  access_read: ["Download", "Herunterladen"],
+  access_upload: ["Upload, and see nothing", "Hochladen, aber nichts sehen"],
+  access_both: ["Download and upload", "Herunterladen und hochladen"],
+  shareLifetime: ["The link ends", "Der Link endet"],
+  afterDays: ["After {count} day|After {count} days", "Nach {count} Tag|Nach {count} Tagen"],
+  never: ["Never", "Nie"],
+  uploadLinksEnd: ["A link for uploads must end some day.", "Ein Link zum Hochladen muss irgendwann enden."],
+  tooManyLinks: ["There are too many links. Delete some.", "Es gibt zu viele Links. Löschen Sie einige."],
+  optional: ["Optional", "Optional"],
+  maxDownloads: ["Downloads at most", "Höchstzahl der Downloads"],
+  maxUploadSize: ["Uploads at most", "Uploads höchstens"],
+  noLimit: ["No limit", "Unbegrenzt"],
+  createLink: ["Create link", "Link erstellen"],
+  linkIsReady: ["Your link is ready", "Ihr Link ist bereit"],
+  linkText: ["You find it again under “Shared links”.", "Sie finden ihn unter „Geteilte Links“ wieder."],
+  link: ["Link", "Link"],
+  showLink: ["Show link", "Link anzeigen"],
+  ends: ["Ends", "Endet"],
+  used: ["Used", "Genutzt"],
+  hasPassword: ["with a password", "mit Passwort"],
+  linkHasEnded: ["Has ended", "Ist beendet"],
+  downloadCount: ["{count} download|{count} downloads", "{count} Download|{count} Downloads"],
+  uploadCount: ["{count} upload|{count} uploads", "{count} Upload|{count} Uploads"],
+  noShares: [
+    "There are no links yet. Select a file or folder, and choose “Share”.",
+    "Es gibt noch keine Links. Wählen Sie eine Datei oder einen Ordner aus, und dann „Teilen“.",
+  ],
+  deleteLink: ["Delete link", "Link löschen"],
+  deleteLinkText: ["It stops working at once. The files stay.", "Er endet sofort. Die Dateien bleiben."],
+
+  // Tables and forms
+  showMore: ["Show more", "Mehr anzeigen"],
+  nothingMatches: ["Nothing matches the filter.", "Nichts passt zum Filter."],
+  unit: ["Unit of {name}", "Einheit für {name}"],
+  copyValue: ["Copy {name}", "{name} kopieren"],
+  valueCopied: ["Copied.", "Kopiert."],
+  done: ["Done", "Fertig"],
+
   // Uploads
   upload: ["Upload", "Hochladen"],
   uploadFiles: ["Upload files", "Dateien hochladen"],
@@ -292,6 +343,11 @@ export const language =
   navigator.languages.find((tag) => tag.startsWith(LANGUAGES[column])) ?? LANGUAGES[column];
 
 const numbers = new Intl.NumberFormat(language);
+
+/** Adds the texts of a page that has its own. */
+export function addTexts(texts) {
+  Object.assign(TEXTS, texts);
+}
 
 /** Returns a text with its values. */
 export function t(key, values = {}) {

@@ -1,5 +1,6 @@
 // Short messages at the edge of the page, with a button that undoes what they report.
 
+import { connection } from "./api.js";
 import { announce, element, iconButton } from "./dom.js";
 import { icon } from "./icons.js";
 import { t } from "./texts.js";
@@ -51,4 +52,15 @@ export function undoLast() {
   if (!current?.undo) return false;
   current.undo();
   return true;
+}
+
+/** Shows a message while the server cannot be reached. */
+export function watchConnection() {
+  const dock = document.getElementById("dock");
+  const notice = element("div", { class: "toast error", role: "alert", hidden: true }, icon("offline"));
+  notice.append(element("p", {}, t("offline")));
+  dock.setAttribute("aria-label", t("messages"));
+  dock.prepend(notice);
+  connection.addEventListener("offline", () => (notice.hidden = false));
+  connection.addEventListener("online", () => (notice.hidden = true));
 }

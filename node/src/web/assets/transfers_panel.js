@@ -33,7 +33,9 @@ class SpeedMeter {
   }
 }
 
-/** Shows the list in an element, while there is something to show. */
+/** Shows the list in an element, while there is something to show. *//** The list would cover most of such a screen. */
+const PHONE = matchMedia("(max-width: 40rem)");
+
 export class TransfersPanel {
   #meter = new SpeedMeter();
   #meters = new WeakMap();
@@ -41,6 +43,7 @@ export class TransfersPanel {
   #timer = 0;
   #announced = 0;
   #wasFinished = true;
+  #wasComplete = false;
   #isDismissed = false;
 
   constructor(dock) {
@@ -48,7 +51,7 @@ export class TransfersPanel {
     this.details = element("p", { class: "soft" });
     this.bar = element("progress", { max: 1, "aria-label": t("progress") });
     this.pauseAll = iconButton("pause", t("pauseAll"), () => this.#togglePause());
-    this.fold = iconButton("down", t("hideList"), () => this.#toggleFold(), { "aria-expanded": "true" });
+    this.fold = iconButton("down", t("hideList"), () => this.#setFolded(this.fold.ariaExpanded === "true"));
     this.close = iconButton("close", t("close"), () => this.#closeOrCancel());
     this.notices = element("div", { class: "interrupted" });
     this.scroller = element("div", { class: "transfer-rows", role: "list", tabindex: 0, "aria-label": t("uploads") });
@@ -65,8 +68,7 @@ export class TransfersPanel {
       fill: (row, index) => this.#fillRow(row, this.#sorted[index]),
     });
     dock.append(this.root);
-    // The list would cover most of a phone.
-    if (matchMedia("(max-width: 40rem)").matches) this.#toggleFold();
+    this.#setFolded(PHONE.matches);
     uploads.addEventListener("change", () => this.#schedule());
     this.#schedule();
   }
@@ -137,6 +139,10 @@ export class TransfersPanel {
     this.pauseAll.hidden = isFinished;
     setIconButton(this.pauseAll, active > 0 ? "pause" : "resume", t(active > 0 ? "pauseAll" : "resumeAll"));
     setIconButton(this.close, "close", t(isFinished ? "close" : "cancelAll"));
+    // A list of files that are all stored would only cover the directory.
+    const isComplete = all > 0 && done === all;
+    if (isComplete !== this.#wasComplete) this.#setFolded(isComplete || PHONE.matches);
+    this.#wasComplete = isComplete;
     this.#announceProgress(isFinished, (sentBytes / (totalBytes || 1)) * 100);
   }
 
@@ -253,8 +259,8 @@ export class TransfersPanel {
     else uploads.resume(transfers);
   }
 
-  #toggleFold() {
-    const isFolded = this.root.classList.toggle("folded");
+  #setFolded(isFolded) {
+    this.root.classList.toggle("folded", isFolded);
     this.fold.setAttribute("aria-expanded", !isFolded);
     setIconButton(this.fold, isFolded ? "up" : "down", t(isFolded ? "showList" : "hideList"));
     this.rows.refresh();
