@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::clients::compare;
 use crate::mirrors::{get, uploads};
 use crate::programs::installed;
-use crate::recovery::{lose_disk, run, scripts};
+use crate::recovery::{lose_disk, run, scripts, with_node_of_cluster};
 use crate::servers::{BUCKET, TargetServer};
 use crate::support::{Server, poll, random_bytes};
 
@@ -149,21 +149,33 @@ fn wait_until_current(node: &Server, mirror: &str) {
     });
 }
 
+/// Place of the metadata member of a node.
+#[derive(Clone, Copy, PartialEq)]
+enum MemberPlace {
+    /// In `DATA`, with which it is lost.
+    Embedded,
+    /// In a directory that stays.
+    Separate,
+}
+
 /// Mirrors files in several rounds, each of which ends with a kill.
-fn check(count: usize, rounds: usize) {
+fn check(node: Server, member: MemberPlace, count: usize, rounds: usize) {
     if !installed(&["bash", "curl", "rclone"]) {
         return;
     }
     let scripts = scripts();
-    let [prepare @ .., restore] = scripts.as_slice() else {
+    let [prepare @ .., keep_key, restore] = scripts.as_slice() else {
         panic!("the guide has no scripts")
     };
     // The node ends first, which otherwise would complain about its target.
-    let (mut s3, mut node) = (TargetServer::durable_s3(), Server::start());
+    let (mut s3, mut node) = (TargetServer::durable_s3(), node);
     // The node cannot write backups while the target is down.
     node.allow_log("storage target");
     run(&node, &s3, &prepare.join("\n"));
-    poll(|| node.log().contains("wrote an encrypted cluster backup"));
+    if member == MemberPlace::Embedded {
+        run(&node, &s3, keep_key);
+        poll(|| node.log().contains("wrote an encrypted cluster backup"));
+    }
     let mirrors = get(&node, "/mirrors");
     let mirror = format!("/mirrors/{}", mirrors["items"][0]["id"].as_str().unwrap());
     let mut files = Files {
@@ -200,7 +212,9 @@ fn check(count: usize, rounds: usize) {
     s3.start_again();
 
     lose_disk(&mut node);
-    run(&node, &s3, restore);
+    if member == MemberPlace::Embedded {
+        run(&node, &s3, restore);
+    }
     node.start_again();
     for (number, (path, seed)) in files.seeds.iter().enumerate() {
         if number.is_multiple_of(READS_PER_TOKEN) {
@@ -218,7 +232,12 @@ fn check(count: usize, rounds: usize) {
 
 #[test]
 fn a_mirror_is_equal_after_kills_of_node_and_target() {
-    check(2000, 6);
+    check(Server::start(), MemberPlace::Embedded, 2000, 6);
+}
+
+#[test]
+fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
+    with_node_of_cluster(|node, _| check(node, MemberPlace::Separate, 1000, 3));
 }
 
 /// Run it alone:
@@ -227,5 +246,11 @@ fn a_mirror_is_equal_after_kills_of_node_and_target() {
 #[test]
 #[ignore = "takes minutes"]
 fn a_hundred_thousand_files_are_equal_after_kills() {
-    check(100_000, 40);
+    check(Server::start(), MemberPlace::Embedded, 100_000, 40);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_hundred_thousand_files_of_a_node_of_a_cluster_are_equal_after_kills() {
+    with_node_of_cluster(|node, _| check(node, MemberPlace::Separate, 100_000, 40));
 }

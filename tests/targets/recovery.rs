@@ -1,5 +1,6 @@
 //! A node that has lost its disk gets its files back from a mirror.
 
+use std::path::Path;
 use std::process::Command;
 
 use filegrid_meta::rpc::Identity;
@@ -163,19 +164,15 @@ fn a_single_node_survives_the_loss_of_its_disk() {
     node.allow_log("mirror");
 }
 
-#[test]
-fn a_node_of_a_cluster_gets_lost_files_from_a_mirror() {
+/// Runs a test with a node whose metadata member has data of its own. Storage targets may be below the directory.
+pub(crate) fn with_node_of_cluster(test: impl FnOnce(Server, &Path)) {
     let directory = tempfile::tempdir().unwrap();
     let authority = AuthorityDirectory::create(&directory.path().join("made")).unwrap();
     let (runtime, serving, address) = member(&authority, &directory.path().join("member"));
     let own = authority.certify(&Identity::node("00000000000000ab")).unwrap();
     let [root, certificate, key] = certificates(&own);
-    let (secrets_key, bucket) = (
-        directory.path().join("made/secrets.key"),
-        directory.path().join("bucket"),
-    );
-    std::fs::create_dir(&bucket).unwrap();
-    let mut node = Server::start_with(&[
+    let secrets_key = directory.path().join("made/secrets.key");
+    let node = Server::start_with(&[
         ("metadata_members", &address),
         ("metadata_tls_authority", &root),
         ("metadata_tls_certificate", &certificate),
@@ -184,6 +181,18 @@ fn a_node_of_a_cluster_gets_lost_files_from_a_mirror() {
         ("relay", "127.0.0.1:0"),
         ("target_directories", directory.path().to_str().unwrap()),
     ]);
+    test(node, directory.path());
+    runtime.block_on(serving.stop());
+}
+
+#[test]
+fn a_node_of_a_cluster_gets_lost_files_from_a_mirror() {
+    with_node_of_cluster(recover_from_directory);
+}
+
+fn recover_from_directory(mut node: Server, directory: &Path) {
+    let bucket = directory.join("bucket");
+    std::fs::create_dir(&bucket).unwrap();
     let files = upload(&node);
     let target = json!({"name": "backup", "kind": "directory", "path": bucket});
     let target = node.ask_admin(node.operator_token(), "POST", "/admin/targets", &target);
@@ -223,6 +232,4 @@ fn a_node_of_a_cluster_gets_lost_files_from_a_mirror() {
     // Clients that follow events learn that they have missed some.
     let missed = node.request(&node.token, "GET", &format!("/events?cursor={cursor}"), &[], b"");
     assert_eq!(missed.status, 410, "{}", missed.text());
-    drop(node);
-    runtime.block_on(serving.stop());
 }
