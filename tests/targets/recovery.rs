@@ -164,7 +164,7 @@ fn a_single_node_survives_the_loss_of_its_disk() {
     node.allow_log("mirror");
 }
 
-/// Runs a test with a node whose metadata member has data of its own. Storage targets may be below the directory.
+/// Runs a test with a node whose member is separate, and a directory for storage targets.
 pub(crate) fn with_node_of_cluster(test: impl FnOnce(Server, &Path)) {
     let directory = tempfile::tempdir().unwrap();
     let authority = AuthorityDirectory::create(&directory.path().join("made")).unwrap();
