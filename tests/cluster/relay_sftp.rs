@@ -221,3 +221,20 @@ fn a_node_that_says_nothing_ends_the_session() {
     assert_success(&sftp(&pair.other, &at, "put up /up\n").unwrap());
     assert_eq!(pair.home.get("/up").text(), "1");
 }
+
+/// libssh2 does not notice a closed channel, and waits for a reply as long as the connection is open.
+#[test]
+fn curl_ends_when_the_home_node_crashes_during_an_upload() {
+    let (mut pair, _) = pair("RW");
+    let url = format!("sftp://127.0.0.1:{}/up", pair.other.port_of("sftp"));
+    let mut command = Command::new("curl");
+    command.args(["-sSk", "-u", &format!("{NAME}:{PASSWORD}"), "-T", "-", &url]);
+    let mut curl = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
+    let mut input = curl.stdin.take().unwrap();
+    // More than the pipe holds, so curl has opened the file afterwards.
+    std::io::Write::write_all(&mut input, &random_bytes(1_000_000, 1)).unwrap();
+    pair.home.kill_and_restart();
+    drop(input);
+    poll(|| curl.try_wait().unwrap().is_some());
+    assert_eq!(pair.home.get("/up").status, 404);
+}

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use russh::keys::{Algorithm, HashAlg, PublicKey};
 use russh::server::{
@@ -29,6 +29,9 @@ use crate::session_log::{Operation, SessionLog};
 /// Text for clients that request a shell or an unsupported command.
 const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
 
+/// Text for clients whose SFTP session has ended on the side of the server.
+const SESSION_ENDED: &str = "the server has ended the session: connect again";
+
 /// Handler of one SSH connection.
 pub(super) struct Connection {
     shared: Arc<Shared>,
@@ -40,6 +43,8 @@ pub(super) struct Connection {
     flow: Arc<Flow>,
     live: Arc<OpenConnection>,
     channels: HashMap<ChannelId, Option<Serving>>,
+    /// Number of sessions that are not over.
+    running: Arc<AtomicUsize>,
     failures: u32,
 }
 
@@ -48,6 +53,8 @@ struct Serving {
     intake: SessionInput,
     /// Set when all replies are sent and the channel is closed.
     over: Arc<AtomicBool>,
+    /// Held until the client ends an SFTP session. `None` for SCP, which the server ends.
+    sftp_wanted: Option<Arc<()>>,
 }
 
 /// Reason for the end of a connection.
@@ -74,6 +81,7 @@ impl Connection {
             flow,
             live,
             channels: HashMap::new(),
+            running: Arc::default(),
             failures: 0,
         }
     }
@@ -148,22 +156,31 @@ impl Connection {
             log: self.log,
             is_relayed: false,
         };
+        let sftp_wanted = matches!(speaks, SessionProtocol::Sftp).then(Arc::default);
+        let is_wanted = sftp_wanted.as_ref().map(Arc::downgrade).unwrap_or_default();
         let begun = SessionInput::begin(&self.shared, speaks, client, &self.flow);
         let Some((intake, replies)) = begun else {
             return false;
         };
-        let mut others = self.channels.values().flatten();
-        let is_only = others.all(|other| other.over.load(Ordering::Acquire));
+        let running = Arc::clone(&self.running);
+        running.fetch_add(1, Ordering::AcqRel);
         let over = Arc::new(AtomicBool::new(false));
         let serving = Serving {
             intake,
             over: Arc::clone(&over),
+            sftp_wanted,
         };
         self.channels.insert(channel, Some(serving));
         let (handle, flow) = (session.handle(), Arc::clone(&self.flow));
         tokio::spawn(async move {
-            if let Some(refusal) = send(&handle, channel, replies, &flow).await {
-                refuse(&handle, channel, refusal, is_only).await;
+            let refusal = send(&handle, channel, replies, &flow).await;
+            let is_last = running.fetch_sub(1, Ordering::AcqRel) == 1;
+            if let Some(refusal) = refusal {
+                refuse(&handle, channel, refusal, is_last).await;
+            } else if is_last && is_wanted.strong_count() > 0 {
+                // libssh2 does not notice a closed channel, and would wait for replies. The client may be gone.
+                let reason = SESSION_ENDED.to_owned();
+                let _ = (handle.disconnect(Disconnect::ByApplication, reason, String::new())).await;
             }
             over.store(true, Ordering::Release);
         });
@@ -334,6 +351,7 @@ impl Handler for Connection {
 
     async fn channel_eof(&mut self, channel: ChannelId, _: &mut Session) -> Result<(), ConnectionError> {
         if let Some(Some(serving)) = self.channels.get_mut(&channel) {
+            serving.sftp_wanted = None;
             serving.intake.end();
         }
         Ok(())
