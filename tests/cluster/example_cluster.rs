@@ -53,14 +53,13 @@ impl Drop for Example {
 }
 
 /// Returns the first port of a free range.
+///
+/// It lies below the ports that the kernel assigns, so no other socket takes one while its process restarts.
 pub(crate) fn free_ports() -> u16 {
     for _ in 0..10_000 {
-        let first = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .port();
-        let all: Option<Vec<_>> = (first..=first.saturating_add(28))
+        let assigned = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let first = 12_000 + assigned.port() % 500 * 32;
+        let all: Option<Vec<_>> = (first..=first + 28)
             .map(|port| TcpListener::bind(("127.0.0.1", port)).ok())
             .collect();
         if all.is_some() {
