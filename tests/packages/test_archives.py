@@ -30,7 +30,7 @@ class Archives(unittest.TestCase):
             self.skipTest("these programs are not static")
         emulator = [] if machine == platform.machine() else [f"qemu-{machine}-static"]
         run(*emulator, programs / "filegrid-meta", "--version")
-        network = Network("node")
+        network = Network(machine)
         self.addCleanup(network.close)
         command = network.command(*emulator, programs / "filegrid", "--shards", "1")
         with (directory / "log").open("w") as log:
