@@ -93,7 +93,17 @@ impl SuspendedProcess {
     pub(crate) fn begin(server: &Server) -> Self {
         let stopped = Self(server.pid());
         stopped.signal("-STOP");
+        // Other threads run until the one that gets the signal has a core.
+        poll(|| stopped.are_all_threads_stopped());
         stopped
+    }
+
+    fn are_all_threads_stopped(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.0)).unwrap();
+        threads.flatten().all(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|status| status.contains("State:\tT"))
+        })
     }
 
     fn signal(&self, signal: &str) {
