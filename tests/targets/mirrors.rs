@@ -1,6 +1,6 @@
 //! Mirrors at real servers, by the REST API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
@@ -77,6 +77,19 @@ pub(crate) fn wait_until_current(node: &Server, mirror: &str) {
     }
 }
 
+/// Checks that a target has exactly these objects.
+#[track_caller]
+fn assert_objects(node: &Server, mirror: &str, target: &Value, expected: &Contents) {
+    let found = objects(target);
+    let names: BTreeSet<_> = found.keys().chain(expected.keys()).collect();
+    let different: Vec<_> = names
+        .into_iter()
+        .filter(|name| found.get(*name) != expected.get(*name))
+        .collect();
+    let status = &get(node, mirror)["status"];
+    assert!(different.is_empty(), "{different:?} differ: {status}");
+}
+
 /// Returns the number of files that all mirrors of the node have uploaded since its start.
 pub(crate) fn uploads(node: &Server) -> u64 {
     let name = "filegrid_mirror_objects_total{outcome=\"uploaded\"} ";
@@ -115,7 +128,7 @@ fn check_changes(server: Option<TargetServer>) {
     node.put("/other", b"2");
     let mirror = create_mirror(&node, target, json!({"path": "/in", "prefix": "copy"}));
     wait_until_current(&node, &mirror);
-    assert!(objects(target) == files, "the first copy differs");
+    assert_objects(&node, &mirror, target, &files);
     let status = get(&node, &mirror)["status"].clone();
     assert_eq!(
         (&status["objects"], &status["excluded"]),
@@ -142,7 +155,7 @@ fn check_changes(server: Option<TargetServer>) {
         files.insert(name.replace("/sub/", "/moved/"), bytes);
     }
     wait_until_current(&node, &mirror);
-    assert!(objects(target) == files, "the changes differ");
+    assert_objects(&node, &mirror, target, &files);
 }
 
 #[test]
@@ -185,10 +198,7 @@ fn a_mirror_is_right_after_crashes() {
         .iter()
         .map(|name| (format!("copy/4/{name}"), name.clone().into_bytes()))
         .collect();
-    assert!(
-        objects(&server.target) == expected,
-        "the objects differ after crashes"
-    );
+    assert_objects(&node, &mirror, &server.target, &expected);
     node.stop_and_restart();
     wait_until_current(&node, &mirror);
     assert_eq!(uploads(&node), 0, "a restart has repeated uploads");
@@ -197,8 +207,8 @@ fn a_mirror_is_right_after_crashes() {
 #[test]
 fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
     let (server, node) = (TargetServer::durable_s3(), node());
-    // The safety stop allows the deletes of all moves.
-    let names: Vec<_> = (0..20).map(|number| format!("{number:02}")).collect();
+    // More than the safety stop allows, if it took the moves for deletes.
+    let names: Vec<_> = (0..300).map(|number| format!("{number:03}")).collect();
     let files: Vec<_> = names
         .iter()
         .map(|name| ("f", name.as_str(), name.as_bytes()))
@@ -215,10 +225,23 @@ fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
         .iter()
         .map(|name| (format!("copy/4/{name}"), name.clone().into_bytes()))
         .collect();
-    assert!(
-        objects(&server.target) == expected,
-        "the objects differ after moves"
-    );
+    assert_objects(&node, &mirror, &server.target, &expected);
+}
+
+#[test]
+fn a_directory_that_is_moved_and_deleted_waits_for_a_confirmation() {
+    let (mut server, node) = (TargetServer::durable_s3(), node());
+    let names: Vec<_> = (0..150).map(|number| format!("{number:03}")).collect();
+    let files: Vec<_> = names.iter().map(|name| ("f", name.as_str(), &b"1"[..])).collect();
+    let meta = json!({"files": [{"field": "f", "path": "/in"}]});
+    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    let mirror = create_mirror(&node, &server.target, json!({}));
+    wait_until_current(&node, &mirror);
+    server.kill();
+    move_entry(&node, "/in", "/old");
+    node.call("/api/delete", json!({"Filelist": ["/old"]}));
+    server.start_again();
+    poll(|| !get(&node, &mirror)["status"]["heldDeletes"].is_null());
 }
 
 #[test]

@@ -264,6 +264,9 @@ impl Mirror {
         let is_idle = self.missing.queued_count() == 0 && self.transfers.is_empty();
         if is_idle && self.progress.full.is_none() && self.progress.is_compared() {
             self.progress.safety_stop.caught_up();
+            if self.missing.len() == 0 {
+                self.progress.moves.clear();
+            }
         }
         self.begin_write(now, true)
     }

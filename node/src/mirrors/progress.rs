@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::comparison::Comparison;
 use super::safety_stop::SafetyStop;
@@ -15,6 +16,8 @@ const HOUR_MS: i64 = 3_600_000;
 /// Events already report every change. The comparison repairs what a fault may have left, and counts the files that the
 /// mirror does not copy.
 const COMPARISON_INTERVAL_MS: i64 = 24 * HOUR_MS;
+/// Moved directories that a mirror remembers. It reads no events while half as many wait for their comparison.
+const MOVES_MAX_COUNT: usize = 32;
 
 /// Progress of a mirror.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +41,8 @@ pub(super) struct Progress {
     pub missing: usize,
     /// Changed directories that have to be compared, in this order.
     pub directories: VecDeque<Comparison>,
+    /// Old paths and IDs of the directories that were moved since the mirror was idle.
+    pub moves: VecDeque<(String, Uuid)>,
     /// Comparison of all files.
     pub full: Option<Comparison>,
     /// Time of the end of the last such comparison, in Unix milliseconds.
@@ -63,6 +68,15 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// Notes that a directory has changed.
+    pub(super) fn add_directory(&mut self, comparison: Comparison) {
+        if let Some(moved) = comparison.from.clone().zip(comparison.directory) {
+            self.moves.push_front(moved);
+            self.moves.truncate(MOVES_MAX_COUNT);
+        }
+        self.directories.push_back(comparison);
+    }
+
     /// Lists the target, and then compares all files.
     pub(super) fn begin_listing(&mut self, is_verification: bool) {
         self.listing += 1;

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use filegrid_tree::{FileRow, Row, TreePath, View, lookup, walk};
 use futures::StreamExt as _;
 use object_store::ObjectMeta;
+use uuid::Uuid;
 
 use super::comparison::{Comparison, Page, join};
 use super::event_effect::ChangedPaths;
@@ -85,7 +86,9 @@ impl Mirror {
             };
             self.add_missing(&path, change)?;
         }
-        self.progress.directories.extend(changed.directories);
+        for comparison in changed.directories {
+            self.progress.add_directory(comparison);
+        }
         self.progress.cursor = event.sequence;
         Ok(())
     }
@@ -116,7 +119,11 @@ impl Mirror {
     /// Compares the next files of a directory with their objects. Returns true at its end.
     fn compare(&mut self, mut comparison: Comparison) -> Result<(Comparison, bool), Error> {
         let view = self.context.client.view();
-        let Some(top) = self.present_path(view.as_ref(), &comparison)? else {
+        let top = match comparison.directory {
+            Some(directory) => self.present_path(view.as_ref(), directory)?,
+            None => Some(comparison.path.clone()),
+        };
+        let Some(top) = top else {
             return Ok((comparison, true));
         };
         let after = comparison.after.as_deref().map(|below| join_paths(&top, below));
@@ -189,12 +196,24 @@ impl Mirror {
     }
 
     /// Returns the present path of a directory; `None` if it is gone, or outside of the mirror.
-    fn present_path(&self, view: &dyn View, comparison: &Comparison) -> Result<Option<String>, Error> {
-        let Some(directory) = comparison.directory else {
-            return Ok(Some(comparison.path.clone()));
-        };
+    fn present_path(&self, view: &dyn View, directory: Uuid) -> Result<Option<String>, Error> {
         let path = directory_path(view, self.key.association.as_bytes(), *directory.as_bytes())?;
         Ok(path.and_then(|path| self.files.below(&path).map(str::to_owned)))
+    }
+
+    /// Returns true if a version that was at a path is still in the mirror, because its directory was moved.
+    pub(super) fn has_moved(&self, view: &dyn View, path: &str, version: u64) -> Result<bool, Error> {
+        for (from, directory) in &self.progress.moves {
+            let rest = path.strip_prefix(from).and_then(|rest| rest.strip_prefix('/'));
+            if let Some(rest) = rest
+                && let Some(top) = self.present_path(view, *directory)?
+                && let Some(row) = self.mirrored_row(view, &self.files.full_path(&join_paths(&top, rest)))?
+                && row.version == version
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Reads the next files of a directory after a path.

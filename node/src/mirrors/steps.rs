@@ -124,7 +124,9 @@ impl Mirror {
             return Ok(false);
         };
         // Asked last, because each answer counts.
-        if operation == Operation::Delete && !self.may_delete(path)? {
+        let is_counted = operation == Operation::Delete && self.counts_as_delete(view.as_ref(), path)?;
+        let (now_ms, objects) = (clock::now_ms(), self.progress.objects);
+        if is_counted && !self.progress.safety_stop.may_delete(now_ms, objects, path) {
             // The comparison after the confirmation finds it again.
             return self.finish_file(path).map(|()| true);
         }
@@ -133,6 +135,7 @@ impl Mirror {
         }
         let transfer = Transfer {
             operation,
+            is_counted,
             path: Arc::clone(path),
             from,
             full_path: TreePath::from_walk(&full_path),
@@ -191,12 +194,15 @@ impl Mirror {
         })
     }
 
-    /// Returns true unless the safety stop holds back the delete of an object.
-    fn may_delete(&mut self, path: &str) -> Result<bool, Error> {
-        let (now_ms, objects) = (clock::now_ms(), self.progress.objects);
-        // An object that may exist is not one of those that were counted.
-        let is_known = self.object(path)?.is_some();
-        Ok(!is_known || self.progress.safety_stop.may_delete(now_ms, objects, path))
+    /// Returns true if the safety stop counts the delete of an object.
+    ///
+    /// A directory that moves again before the mirror has followed leaves objects that no copy removes.
+    fn counts_as_delete(&self, view: &dyn View, path: &str) -> Result<bool, Error> {
+        // An object that only may exist is not one of the mirror's number.
+        let Some(object) = self.object(path)? else {
+            return Ok(false);
+        };
+        Ok(!self.has_moved(view, path, object.version)?)
     }
 
     /// Decides from where the target gets the content of a file.
@@ -336,7 +342,7 @@ impl Mirror {
     fn fail_step(&mut self, transfer: &Transfer, error: &TransferError) -> Result<(), Error> {
         metrics::note_mirrored(MirrorOutcome::Failed, 0);
         let path = &transfer.path;
-        if transfer.operation == Operation::Delete && self.object(path)?.is_some() {
+        if transfer.is_counted {
             self.progress.safety_stop.undo_delete();
         }
         let attempts = self.missing.get(path).map_or(0, |file| file.attempts) + 1;

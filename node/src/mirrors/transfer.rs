@@ -52,6 +52,8 @@ pub(super) enum Outcome {
 /// Work on one file, which runs beside that on others.
 pub(super) struct Transfer {
     pub operation: Operation,
+    /// True for a delete that the safety stop has counted.
+    pub is_counted: bool,
     /// Path of the file from the mirrored directory on.
     pub path: Arc<str>,
     /// Path from which the file was moved, if its object is used.
