@@ -16,7 +16,7 @@ const HOUR_MS: i64 = 3_600_000;
 /// Events already report every change. The comparison repairs what a fault may have left, and counts the files that the
 /// mirror does not copy.
 const COMPARISON_INTERVAL_MS: i64 = 24 * HOUR_MS;
-/// Moved directories that a mirror remembers. It reads no events while half as many wait for their comparison.
+/// Moved directories that a mirror remembers: twice as many as may wait for their comparison.
 const MOVES_MAX_COUNT: usize = 32;
 
 /// Progress of a mirror.

@@ -201,7 +201,7 @@ impl Mirror {
         Ok(path.and_then(|path| self.files.below(&path).map(str::to_owned)))
     }
 
-    /// Returns true if a version that was at a path is still in the mirror, because its directory was moved.
+    /// Returns true if a version has left a path with its directory, and is still in the mirror.
     pub(super) fn has_moved(&self, view: &dyn View, path: &str, version: u64) -> Result<bool, Error> {
         for (from, directory) in &self.progress.moves {
             let rest = path.strip_prefix(from).and_then(|rest| rest.strip_prefix('/'));
