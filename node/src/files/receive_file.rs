@@ -4,7 +4,6 @@ use std::future::Future;
 
 use filegrid_tree::{Extent, FileContent};
 use futures::FutureExt as _;
-use futures::future::join;
 
 use crate::error::Error;
 use crate::limits::{BLOCK_BYTES, INLINE_MAX_BYTES, TRANSFER_BUFFER_MAX_BYTES};
@@ -55,7 +54,7 @@ pub struct ReceivedFile {
 
 /// Receives a file until it ends or its source fails.
 ///
-/// Fills one buffer while the disk writes another. A slow disk so slows down the client instead of filling the
+/// Fills one buffer while the disk writes others. A slow disk so slows down the client instead of filling the
 /// memory.
 ///
 /// # Errors
@@ -122,25 +121,20 @@ async fn large(
     mut buffer: AlignedBuf,
     mut filled: Filled,
 ) -> Result<Option<Error>, Error> {
-    let mut next = AlignedBuf::with_capacity(MIDDLE_BYTES);
-    loop {
-        if !matches!(filled, Filled::Full) {
-            if !buffer.is_empty() {
-                writer.write(buffer).await?;
-            }
-            return Ok(filled.broken());
-        }
-        let (written, more) = join(writer.write(buffer), fill(source, &mut next)).await;
-        let spare = written?;
-        filled = more;
-        buffer = std::mem::replace(&mut next, spare);
-        next.clear();
-        if writer.length() >= TRANSFER_BUFFER_MAX_BYTES as u64 && next.capacity() < TRANSFER_BUFFER_MAX_BYTES
-        {
-            // The client has shown that it is fast enough for a larger buffer.
-            next = AlignedBuf::with_capacity(TRANSFER_BUFFER_MAX_BYTES);
-        }
+    while matches!(filled, Filled::Full) {
+        writer.write(buffer).await?;
+        let is_large = writer.length() >= TRANSFER_BUFFER_MAX_BYTES as u64;
+        buffer = AlignedBuf::with_capacity(if is_large {
+            TRANSFER_BUFFER_MAX_BYTES
+        } else {
+            MIDDLE_BYTES
+        });
+        filled = fill(source, &mut buffer).await;
     }
+    if !buffer.is_empty() {
+        writer.write(buffer).await?;
+    }
+    Ok(filled.broken())
 }
 
 /// Reason why [`fill`] has stopped.

@@ -179,14 +179,15 @@ impl<'a> UploadAppender<'a> {
 
     /// Releases memory, because the client has paused.
     async fn release_memory(&mut self) -> Result<(), Error> {
-        if self.buffer.capacity() <= SMALL_BYTES {
-            return Ok(());
+        if self.buffer.capacity() > SMALL_BYTES {
+            if self.writer.is_some() {
+                self.write_blocks(SMALL_BYTES).await?;
+            } else if self.buffer.len() + BLOCK_BYTES <= SMALL_BYTES {
+                self.replace_buffer(SMALL_BYTES);
+            }
         }
-        if self.writer.is_some() {
-            return self.write_blocks(SMALL_BYTES).await;
-        }
-        if self.buffer.len() + BLOCK_BYTES <= SMALL_BYTES {
-            self.replace_buffer(SMALL_BYTES);
+        if let Some(writer) = &mut self.writer {
+            writer.settle().await?;
         }
         Ok(())
     }
@@ -204,13 +205,11 @@ impl<'a> UploadAppender<'a> {
             None => self.open_writer().await?,
         };
         let whole = self.buffer.len() / BLOCK_BYTES * BLOCK_BYTES;
-        let mut next = AlignedBuf::with_capacity(capacity);
-        next.append(self.buffer.get(whole..).unwrap_or_default());
-        let mut blocks = std::mem::replace(&mut self.buffer, next);
-        blocks.truncate(whole);
+        let blocks = self.buffer.split_front(whole);
         if whole > 0 {
             writer.write(blocks).await?;
         }
+        self.replace_buffer(capacity);
         self.writer = Some(writer);
         self.since = clock::monotonic();
         Ok(())
@@ -234,8 +233,8 @@ impl<'a> UploadAppender<'a> {
         let mut copied = AlignedBuf::with_capacity(MIDDLE_BYTES);
         while at < end {
             if copied.len() == copied.capacity() {
-                copied = writer.write(copied).await?;
-                copied.clear();
+                writer.write(copied).await?;
+                copied = AlignedBuf::with_capacity(MIDDLE_BYTES);
             }
             let rest = usize::try_from(end - at).unwrap_or(usize::MAX);
             let spare = copied.spare_mut();

@@ -1,17 +1,27 @@
 //! Files of large blobs, written with direct I/O.
 
 use std::cell::RefCell;
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use filegrid_tree::{BlobId, Extent};
+use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
 
 use super::StoreError;
 use super::pins::PinSet;
 use crate::disk::{Access, Disk, DiskFile, OpenHow};
 use crate::limits;
 use crate::uring::AlignedBuf;
+
+/// Writes of a blob that may run while its next buffer is filled.
+///
+/// With that one, an upload has three buffers, which stays below its 4 MiB.
+const WRITES_BEHIND_MAX_COUNT: usize = 2;
+
+/// A write that has begun, with its buffer.
+type StartedWrite = MaybeDone<LocalBoxFuture<'static, (io::Result<()>, AlignedBuf)>>;
 
 /// Returns the path of a blob, `blobs/ab/cd/<id>`.
 ///
@@ -54,7 +64,7 @@ impl BlobFiles {
         let outer_path = blobs.join(format!("{outer:02x}"));
         let inner_path = outer_path.join(format!("{inner:02x}"));
         for (directory, above) in [(&outer_path, blobs), (&inner_path, outer_path.as_path())] {
-            let failed = |error: std::io::Error| StoreError::disk("create", directory, &error);
+            let failed = |error: io::Error| StoreError::disk("create", directory, &error);
             self.disk.create_dir(directory).await.map_err(failed)?;
             self.disk.sync_dir(above).await.map_err(failed)?;
         }
@@ -82,6 +92,8 @@ pub struct BlobWriter {
     /// True once the name of the file is durable.
     has_durable_name: bool,
     sum: crc32fast::Hasher,
+    /// Writes that are not known to have succeeded, oldest first.
+    writes: VecDeque<StartedWrite>,
     pin: PinSet,
 }
 
@@ -118,6 +130,7 @@ impl BlobWriter {
             announced: 0,
             has_durable_name: false,
             sum: crc32fast::Hasher::new(),
+            writes: VecDeque::new(),
             pin,
         })
     }
@@ -142,7 +155,7 @@ impl BlobWriter {
             direct: true,
             dsync: false,
         };
-        let failed = |error: std::io::Error| StoreError::disk("continue", &path, &error);
+        let failed = |error: io::Error| StoreError::disk("continue", &path, &error);
         let file = files.disk.open(&path, how).await.map_err(failed)?;
         if file.size().map_err(failed)? < end {
             return Err(StoreError::Damaged(format!(
@@ -164,6 +177,7 @@ impl BlobWriter {
             announced: 0,
             has_durable_name: true,
             sum: crc32fast::Hasher::new(),
+            writes: VecDeque::new(),
             pin,
         })
     }
@@ -176,14 +190,16 @@ impl BlobWriter {
             .unwrap_or(0);
     }
 
-    /// Appends a buffer and returns it for reuse.
+    /// Begins to append a buffer, and returns when the caller may fill another one.
+    ///
+    /// It should create that only then, to get the memory of a finished write.
     ///
     /// All buffers but the last must hold a multiple of [`limits::BLOCK_BYTES`].
     ///
     /// # Errors
     ///
-    /// If the disk fails, or too little space would be left on it.
-    pub async fn write(&mut self, mut buffer: AlignedBuf) -> Result<AlignedBuf, StoreError> {
+    /// If this write or an earlier one has failed, or too little space would be left on the disk.
+    pub async fn write(&mut self, mut buffer: AlignedBuf) -> Result<(), StoreError> {
         let bytes = buffer.len();
         self.sum.update(&buffer);
         let padded = bytes.next_multiple_of(limits::BLOCK_BYTES);
@@ -198,14 +214,47 @@ impl BlobWriter {
             self.allocate(more).await?;
         }
         self.pin.begin_write(self.blob);
-        let (written, buffer) = self.file.write_at(buffer, self.end).await;
-        written.map_err(|error| self.failed("write", &error))?;
-        self.pin.end_write(self.blob);
+        let (file, offset) = (Rc::clone(&self.file), self.end);
+        let mut write: StartedWrite =
+            maybe_done(Box::pin(async move { file.write_at(buffer, offset).await }));
+        // The first poll passes it to the disk.
+        poll_immediate(&mut write).await;
+        self.writes.push_back(write);
         self.end += bytes as u64;
-        Ok(buffer)
+        self.wait_for_writes(WRITES_BEHIND_MAX_COUNT).await
+    }
+
+    /// Waits until all writes have ended, which frees their buffers.
+    ///
+    /// # Errors
+    ///
+    /// If one has failed.
+    pub async fn settle(&mut self) -> Result<(), StoreError> {
+        self.wait_for_writes(0).await
+    }
+
+    /// Waits until at most `max_count` writes are left.
+    ///
+    /// One that has failed stays, so every later call fails too.
+    async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
+        while self.writes.len() > max_count
+            && let Some(oldest) = self.writes.front_mut()
+        {
+            (&mut *oldest).await;
+            if let MaybeDone::Done((Err(error), _)) = oldest {
+                return Err(StoreError::disk("write", &self.path, error));
+            }
+            self.writes.pop_front();
+            if self.writes.is_empty() {
+                self.pin.end_write(self.blob);
+            }
+        }
+        Ok(())
     }
 
     async fn allocate(&mut self, more: u64) -> Result<(), StoreError> {
+        // `fallocate` would wait for them, and block the shard meanwhile.
+        self.settle().await?;
         // The log and the tree need the rest, however long this upload is.
         let space = self.files.disk.space(&self.path).await;
         let space = space.map_err(|error| self.failed("get the free space for", &error))?;
@@ -226,6 +275,7 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn finish(mut self) -> Result<(Extent, PinSet), StoreError> {
+        self.settle().await?;
         let padded = self.end.next_multiple_of(limits::BLOCK_BYTES as u64);
         if padded < self.allocated {
             self.file
@@ -243,6 +293,7 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn sync(&mut self) -> Result<Extent, StoreError> {
+        self.settle().await?;
         self.pin.begin_write(self.blob);
         self.file
             .sync_data()
@@ -271,7 +322,7 @@ impl BlobWriter {
         self.end - self.start
     }
 
-    fn failed(&self, what: &str, error: &std::io::Error) -> StoreError {
+    fn failed(&self, what: &str, error: &io::Error) -> StoreError {
         StoreError::disk(what, &self.path, error)
     }
 }

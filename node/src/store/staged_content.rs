@@ -108,8 +108,8 @@ impl Store {
             while !chunk.is_empty() {
                 chunk.advance(buffer.append(&chunk));
                 if buffer.len() == buffer.capacity() {
-                    buffer = writer.write(buffer).await?;
-                    buffer.clear();
+                    writer.write(buffer).await?;
+                    buffer = AlignedBuf::with_capacity(TRANSFER_BUFFER_MAX_BYTES);
                 }
             }
         }

@@ -164,6 +164,18 @@ impl AlignedBuf {
         self.len = self.len.min(len);
     }
 
+    /// Removes and returns the first `len` bytes, with all memory.
+    ///
+    /// The rest moves to a buffer in which it just fits.
+    #[must_use]
+    pub fn split_front(&mut self, len: usize) -> Self {
+        let rest = self.get(len..).unwrap_or_default();
+        let mut other = Self::with_capacity(rest.len());
+        other.append(rest);
+        self.truncate(len);
+        std::mem::replace(self, other)
+    }
+
     /// Sets the length to 0.
     pub fn clear(&mut self) {
         self.len = 0;

@@ -1,8 +1,8 @@
 //! Receives multipart uploads and stores their files as blobs.
 //!
 //! The receive buffer serves for reading, parsing and writing. A part that is too large for the log becomes a
-//! blob of its own, which is written directly from this buffer; its payload is aligned there to whole blocks. No data
-//! is received during a disk write, so a slow disk slows down the client instead of filling the memory.
+//! blob of its own, which is written directly from this buffer; its payload is aligned there to whole blocks. Only
+//! few writes run at a time, so a slow disk slows down the client instead of filling the memory.
 
 mod part;
 mod receive_buffer;

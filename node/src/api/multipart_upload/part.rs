@@ -4,7 +4,7 @@ use filegrid_tree::Extent;
 
 use super::receive_buffer::ReceiveBuffer;
 use crate::error::Error;
-use crate::limits::{BLOCK_BYTES, INLINE_MAX_BYTES, META_MAX_BYTES};
+use crate::limits::{INLINE_MAX_BYTES, META_MAX_BYTES};
 use crate::metrics;
 use crate::multipart::PartHead;
 use crate::store::{BlobWriter, PinSet, Store};
@@ -64,8 +64,12 @@ impl OpenPart {
         !matches!(self.target, Target::Meta(_) | Target::Nowhere)
     }
 
-    pub(super) fn is_large(&self) -> bool {
-        matches!(self.target, Target::Large(_))
+    /// Returns the writer of a file that is too large for the log.
+    pub(super) fn writer(&mut self) -> Option<&mut BlobWriter> {
+        match &mut self.target {
+            Target::Large(writer) => Some(writer),
+            _ => None,
+        }
     }
 
     /// Consumes the next `bytes` of the receive buffer as payload.
@@ -104,7 +108,7 @@ impl OpenPart {
                 Ok(())
             }
             Target::Gathered(gathered) => {
-                let writer = store.blob_writer(association).await?;
+                let mut writer = store.blob_writer(association).await?;
                 // A whole number of blocks goes first, so that later payload is aligned in the receive buffer.
                 let mut first = AlignedBuf::with_capacity(INLINE_MAX_BYTES);
                 first.append(gathered);
@@ -115,34 +119,15 @@ impl OpenPart {
                 metrics::mine()
                     .payload_copied
                     .add((INLINE_MAX_BYTES + bytes - taken) as u64);
+                writer.write(first).await?;
                 self.target = Target::Large(writer);
-                self.write_out(first).await
+                Ok(())
             }
             Target::Large(_) => {
                 buffer.skip(bytes);
                 Ok(())
             }
         }
-    }
-
-    /// Writes the complete blocks of payload that the receive buffer holds.
-    pub(super) async fn write(&mut self, buffer: &mut ReceiveBuffer) -> Result<(), Error> {
-        let whole = buffer.kept() / BLOCK_BYTES * BLOCK_BYTES;
-        if whole == 0 {
-            return Ok(());
-        }
-        let blocks = buffer.split_off(whole);
-        metrics::mine()
-            .payload_copied
-            .add((buffer.kept() + buffer.rest().len()) as u64);
-        self.write_out(blocks).await
-    }
-
-    async fn write_out(&mut self, blocks: AlignedBuf) -> Result<(), Error> {
-        if let Target::Large(writer) = &mut self.target {
-            writer.write(blocks).await?;
-        }
-        Ok(())
     }
 
     /// Ends the part with the payload that the receive buffer still holds.
@@ -158,10 +143,7 @@ impl OpenPart {
                 PartContent::Small(bytes)
             }
             Target::Large(mut writer) => {
-                let last = buffer.split_off(buffer.kept());
-                if !last.is_empty() {
-                    writer.write(last).await?;
-                }
+                buffer.write_front(buffer.kept(), &mut writer).await?;
                 let (extent, pin) = writer.finish().await?;
                 PartContent::Large(extent, pin)
             }

@@ -7,6 +7,8 @@ use crate::clock;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
 use crate::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES, TRANSFER_BUFFER_MIN_BYTES};
+use crate::metrics;
+use crate::store::BlobWriter;
 use crate::uring::AlignedBuf;
 
 /// Size for a small body or a slow transfer.
@@ -82,18 +84,22 @@ impl ReceiveBuffer {
         self.at
     }
 
-    /// Removes and returns the first `bytes` as a buffer, and moves the rest to a new one.
-    pub(super) fn split_off(&mut self, bytes: usize) -> AlignedBuf {
-        let rest = self.buffer.get(bytes..).unwrap_or_default();
-        let all = usize::try_from(self.remaining).unwrap_or(usize::MAX);
-        let needed = rest.len() + BLOCK_BYTES;
-        let mut next = buffer_for(self.next_capacity().min(all.saturating_add(needed)).max(needed));
-        next.append(rest);
-        let mut front = std::mem::replace(&mut self.buffer, next);
-        front.truncate(bytes);
+    /// Writes the first `bytes`, and moves the rest to a new buffer.
+    pub(super) async fn write_front(&mut self, bytes: usize, writer: &mut BlobWriter) -> Result<(), Error> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        let (capacity, now) = (self.next_capacity(), clock::monotonic());
+        let front = self.buffer.split_front(bytes);
         self.at -= bytes.min(self.at);
-        self.since = clock::monotonic();
-        front
+        writer.write(front).await?;
+        let all = usize::try_from(self.remaining).unwrap_or(usize::MAX);
+        self.resize(capacity.min(all.saturating_add(self.buffer.len() + BLOCK_BYTES)));
+        // The rest was moved twice.
+        metrics::mine().payload_copied.add(2 * self.buffer.len() as u64);
+        // A busy disk makes the transfer slow too.
+        self.since = now;
+        Ok(())
     }
 
     /// Receives more bytes. Returns false at the end of the body.
@@ -105,12 +111,19 @@ impl ReceiveBuffer {
         exchange: &mut Exchange,
         part: Option<&mut OpenPart>,
     ) -> Result<bool, Error> {
-        let mut large = part.filter(|part| part.is_large());
+        let mut writer = part.and_then(OpenPart::writer);
         loop {
-            match large.as_deref_mut() {
-                Some(part) if self.is_full() || self.is_slow() => part.write(self).await?,
-                Some(_) => {}
-                None => self.drop_seen(),
+            if let Some(writer) = writer.as_deref_mut() {
+                let lags = self.lags();
+                if self.is_full() || self.is_slow() {
+                    self.write_front(self.at / BLOCK_BYTES * BLOCK_BYTES, writer)
+                        .await?;
+                }
+                if lags {
+                    writer.settle().await?;
+                }
+            } else {
+                self.drop_seen();
             }
             if self.is_slow() {
                 self.resize(TINY_BYTES);

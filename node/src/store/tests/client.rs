@@ -173,7 +173,7 @@ impl Client {
             writer.write(buffer).await
         };
         match begun.await {
-            Ok(_) => true,
+            Ok(()) => true,
             Err(error) => self.refused(&error),
         }
     }
@@ -315,7 +315,7 @@ pub(super) async fn store_body(
     let mut extents = Vec::new();
     if size > LARGE_BYTES {
         let mut writer = store.blob_writer(association).await?;
-        for piece in body.bytes.chunks(64 << 10) {
+        for piece in body.bytes.chunks(16 << 10) {
             let mut buffer = AlignedBuf::with_capacity(piece.len());
             buffer.append(piece);
             writer.write(buffer).await?;

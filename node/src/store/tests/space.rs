@@ -262,7 +262,7 @@ fn large_blobs_leave_the_low_water_mark_alone() {
         let mut writer = store.blob_writer(&association(LOG)).await.unwrap();
         let mut pieces = 0;
         // The limit also ends an upload of unknown length that is in progress.
-        while !is_full(&writer.write(piece()).await.map(drop)) {
+        while !is_full(&writer.write(piece()).await) {
             pieces += 1;
             assert!(disk.free_bytes() >= LOW_WATER_BYTES);
         }
