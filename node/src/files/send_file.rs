@@ -54,25 +54,21 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
         if let Some(throttle) = sink.throttle() {
             slice_bytes = throttle.admit(slice_bytes).await?;
         }
+        if sink.takes_files()
+            && let Some(fd) = content.memory_file()
+        {
+            count(sink, slice_bytes);
+            sink.send_file(fd, at, slice_bytes).await?;
+            at += slice_bytes;
+            continue;
+        }
         let chunk = content.read_chunk(at, slice_bytes).await?;
         let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
-        let start = at;
         at += chunk.length();
-        if let Some(throttle) = sink.throttle() {
-            throttle.count(chunk.length());
-        }
-        if let Some(via) = sink.via() {
-            metrics::mine().via(via).sent.add(chunk.length());
-        }
+        count(sink, chunk.length());
         match &chunk {
-            FileChunk::Bytes(_)
-                if sink.takes_files()
-                    && let Some(fd) = content.memory_file() =>
-            {
-                sink.send_file(fd, start, chunk.length()).await?;
-            }
-            FileChunk::Bytes(_) => {
-                for piece in chunk.bytes().chunks(COLD_READ_BYTES) {
+            FileChunk::Bytes(bytes) => {
+                for piece in bytes.chunks(COLD_READ_BYTES) {
                     sink.write(piece).await?;
                 }
             }
@@ -87,6 +83,16 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
         }
     }
     Ok(())
+}
+
+/// Counts bytes for the bandwidth limit and the metrics of a receiver.
+fn count(sink: &impl Sink, bytes: u64) {
+    if let Some(throttle) = sink.throttle() {
+        throttle.count(bytes);
+    }
+    if let Some(via) = sink.via() {
+        metrics::mine().via(via).sent.add(bytes);
+    }
 }
 
 /// Reads bytes of a large blob and sends them. `buffer` is kept for the next call.

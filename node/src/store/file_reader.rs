@@ -171,8 +171,6 @@ impl FileReader {
 
     /// Makes the reader return the bytes of a file that is in memory.
     pub(super) fn with_hot_file(mut self, file: Rc<HotFile>) -> Self {
-        let bytes = Source::Record(file.bytes.clone());
-        self.last.replace(Some((file.located.extent.blob, bytes)));
         self.hot_file = Some(file);
         self
     }
@@ -284,6 +282,9 @@ impl FileReader {
                 blob,
                 file: self.reader.blob(self.log, blob, self.direct).await?,
             }),
+            BlobLocation::Inline(_) if let Some(file) = &self.hot_file => {
+                Source::Record(file.bytes().map_err(|error| cannot_read(blob, &error))?)
+            }
             BlobLocation::Inline(place) => {
                 let bytes = self.record(blob, *place).await?;
                 if let Some(file) = self.new_hot_file.take() {

@@ -5,7 +5,9 @@
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
+use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd};
+use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use super::file_reader::Located;
 use super::kv::{Moment, RowChanges, RowSlot};
 use super::memory_file::MemoryFile;
 
-/// Part of the machine's memory that the files of all shards may take.
+/// Part of the process's memory that the files of all shards may take.
 const MEMORY_PART: u64 = 64;
 /// Maximum memory for the files of all shards.
 const ALL_FILES_MAX_BYTES: u64 = 1 << 30;
@@ -45,24 +47,31 @@ pub(super) struct HotFile {
     pub row: FileRow,
     /// The only extent of the file.
     pub located: Located,
-    pub bytes: Bytes,
+    /// Content, until `memory_file` has it.
+    bytes: RefCell<Bytes>,
     /// See [`FileReader::set_notes`](super::FileReader::set_notes).
     pub notes: OnceCell<Rc<dyn Any>>,
-    /// The same bytes for connections without encryption, once one has needed them.
+    /// Content, once a connection without encryption has needed it.
     memory_file: OnceCell<Option<MemoryFile>>,
     lookup: Lookup,
 }
 
 impl HotFile {
-    fn may_have_memory_file(&self) -> bool {
-        self.bytes.len() >= MEMORY_FILE_MIN_BYTES
+    /// Returns the content.
+    pub(super) fn bytes(&self) -> io::Result<Bytes> {
+        match self.memory_file.get() {
+            Some(Some(file)) => file.read(),
+            _ => Ok(self.bytes.borrow().clone()),
+        }
     }
 
     /// See [`FileReader::memory_file`](super::FileReader::memory_file).
     pub(super) fn memory_file(&self) -> Option<BorrowedFd<'_>> {
         let create = || {
-            self.may_have_memory_file()
-                .then(|| MemoryFile::create(&self.bytes))?
+            let mut bytes = self.bytes.borrow_mut();
+            let file = (bytes.len() >= MEMORY_FILE_MIN_BYTES).then(|| MemoryFile::create(&bytes))??;
+            *bytes = Bytes::new();
+            Some(file)
         };
         self.memory_file
             .get_or_init(create)
@@ -109,8 +118,7 @@ struct FileWeighter;
 
 impl Weighter<FileKey, Rc<HotFile>> for FileWeighter {
     fn weight(&self, _: &FileKey, file: &Rc<HotFile>) -> u64 {
-        let copies = 1 + u64::from(file.may_have_memory_file());
-        copies * file.bytes.len() as u64 + FILE_EXTRA_BYTES
+        file.row.size + FILE_EXTRA_BYTES
     }
 }
 
@@ -118,7 +126,10 @@ impl HotFiles {
     /// Creates the cache of one of `shards` shards.
     pub(super) fn new(shards: usize) -> Rc<Self> {
         let memory = rustix::system::sysinfo();
-        let memory_bytes = memory.totalram.saturating_mul(u64::from(memory.mem_unit));
+        let machine_bytes = memory.totalram.saturating_mul(u64::from(memory.mem_unit));
+        let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let limit_bytes = group_limit_bytes(Path::new("/sys/fs/cgroup"), &groups);
+        let memory_bytes = machine_bytes.min(limit_bytes.unwrap_or(u64::MAX));
         let all_bytes = (memory_bytes / MEMORY_PART).min(ALL_FILES_MAX_BYTES);
         let bytes = all_bytes / shards.max(1) as u64;
         let files = usize::try_from(bytes / (2 * FILE_EXTRA_BYTES)).unwrap_or(usize::MAX);
@@ -189,11 +200,44 @@ impl NewHotFile {
         let file = HotFile {
             row: self.row,
             located: self.located,
-            bytes,
+            bytes: RefCell::new(bytes),
             notes: OnceCell::new(),
             memory_file: OnceCell::new(),
             lookup: self.lookup,
         };
         self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));
+    }
+}
+
+/// Returns the memory limit of a container or a service.
+///
+/// That is the lowest of the process's control group and those above it. `groups` is the text of `/proc/self/cgroup`.
+fn group_limit_bytes(root: &Path, groups: &str) -> Option<u64> {
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let limit_of = |group| {
+        let text = std::fs::read_to_string(root.join(group).join("memory.max")).ok()?;
+        text.trim().parse().ok()
+    };
+    Path::new(group).ancestors().filter_map(limit_of).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_memory_counts() {
+        let root = tempfile::tempdir().unwrap();
+        let set = |group: &str, limit: &str| {
+            std::fs::create_dir_all(root.path().join(group)).unwrap();
+            std::fs::write(root.path().join(group).join("memory.max"), limit).unwrap();
+        };
+        let limit = |groups| group_limit_bytes(root.path(), groups);
+        set("a/b", "max\n");
+        assert_eq!(limit("0::/a/b\n"), None);
+        set("a", "500\n");
+        set("", "900\n");
+        assert_eq!(limit("1:cpu:/\n0::/a/b\n"), Some(500));
+        assert_eq!(limit("0::/\n"), Some(900));
     }
 }

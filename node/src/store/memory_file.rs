@@ -4,15 +4,18 @@
 //! so reusing a part of one large file would alter bytes that are on their way.
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::FileExt as _;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Resource, getrlimit};
 
 use crate::limits::FILES_DESCRIPTORS_PART;
+use crate::uring::AlignedBuf;
 
 /// Number of open memory files in the process.
 static OPEN_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -23,7 +26,10 @@ static OPEN_MAX_COUNT: LazyLock<u64> = LazyLock::new(|| {
 });
 
 /// An open file in memory.
-pub(super) struct MemoryFile(File);
+pub(super) struct MemoryFile {
+    file: File,
+    length: usize,
+}
 
 impl MemoryFile {
     /// Creates a file with these bytes. Returns `None` if descriptors or memory are scarce.
@@ -31,16 +37,25 @@ impl MemoryFile {
         if OPEN_COUNT.load(Ordering::Relaxed) >= *OPEN_MAX_COUNT {
             return None;
         }
-        let mut file = Self(memfd_create("hot file", MemfdFlags::CLOEXEC).ok()?.into());
+        let mut file = File::from(memfd_create("hot file", MemfdFlags::CLOEXEC).ok()?);
+        file.write_all(bytes).ok()?;
         OPEN_COUNT.fetch_add(1, Ordering::Relaxed);
-        file.0.write_all(bytes).ok()?;
-        Some(file)
+        let length = bytes.len();
+        Some(Self { file, length })
+    }
+
+    /// Returns a copy of the bytes.
+    pub(super) fn read(&self) -> io::Result<Bytes> {
+        let mut buffer = AlignedBuf::with_capacity(self.length);
+        buffer.resize_to_fill(self.length);
+        self.file.read_exact_at(&mut buffer, 0)?;
+        Ok(Bytes::from_owner(buffer))
     }
 }
 
 impl AsFd for MemoryFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.file.as_fd()
     }
 }
 

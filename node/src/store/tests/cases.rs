@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_tree::{Actor, Command, Id, Origin, Protocol, RemoveKind, TreeError, TreePath};
+use filegrid_tree::{
+    Actor, Command, Id, NewFile, Origin, Precondition, Protocol, RemoveKind, TreeError, TreePath,
+};
 use futures::executor::block_on;
 
 use super::client::publish;
@@ -14,9 +16,11 @@ use super::reader::read;
 use crate::disk::Disk;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::error::Error;
+use crate::limits::BLOCK_BYTES;
 use crate::store::kv::MemoryStore;
 use crate::store::scrub::{Scrub, ScrubStep};
 use crate::store::{ChangeSource, NodeState, PinSet, StoreError, log_directory};
+use crate::uring::AlignedBuf;
 
 const LOG: u8 = 0;
 
@@ -318,4 +322,63 @@ fn large_uploads_are_not_acknowledged_after_a_failed_write_or_sync() {
         }
     }
     assert!(refused > 24, "only {refused} uploads were refused");
+}
+
+#[test]
+fn a_blob_with_a_failed_write_never_becomes_durable() {
+    let block = || {
+        let mut buffer = AlignedBuf::with_capacity(BLOCK_BYTES);
+        buffer.resize_zeroed(BLOCK_BYTES);
+        buffer
+    };
+    for failing in 1..=5 {
+        let disk = SimDisk::new(1, Faults::default());
+        let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
+        life.pool.run_until_stalled();
+        let store = life.stores[usize::from(LOG)].clone();
+        life.pool.run_until(async {
+            let mut writer = store.blob_writer(&association(LOG)).await.unwrap();
+            writer.write(block()).await.unwrap();
+            writer.settle().await.unwrap();
+            disk.set_faults(Faults {
+                fail_at: Some(failing),
+                ..Faults::default()
+            });
+            for _ in 0..8 {
+                // A careless caller continues.
+                let _ = writer.write(block()).await;
+            }
+            assert!(writer.sync().await.is_err() && disk.has_failed(), "{failing}");
+            assert!(writer.finish().await.is_err(), "{failing}");
+        });
+    }
+}
+
+#[test]
+fn a_hot_file_is_read_from_its_file_in_memory() {
+    let disk = SimDisk::new(1, Faults::default());
+    let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
+    let (key, body) = (association(LOG), body(1, 25_000));
+    let (store, path) = (life.store_of(&key).clone(), TreePath::parse("/a").unwrap());
+    life.pool.run_until(async {
+        let (content, blob) = store.small_content(body.bytes.clone()).unwrap();
+        let file = NewFile {
+            path: path.clone(),
+            content,
+            base: Precondition::Any,
+            mtime: None,
+        };
+        let command = Command::Publish {
+            files: vec![file],
+            make_parents: true,
+        };
+        let published = store.commit(key, Protocol::Api, command, Vec::from_iter(blob), Vec::new());
+        published.await.unwrap();
+        for round in 0..4 {
+            let content = store.open_to_read(&key, &path).unwrap().content;
+            assert_eq!(content.memory_file().is_some(), round >= 2);
+            let chunk = content.read_chunk(7, u64::MAX).await.unwrap().unwrap();
+            assert!(chunk.bytes() == &body.bytes[7..], "read {round}");
+        }
+    });
 }
