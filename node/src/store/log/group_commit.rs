@@ -15,6 +15,9 @@ use crate::limits::BLOCK_BYTES;
 use crate::metrics;
 use crate::uring::AlignedBuf;
 
+/// Number of batches over which their length is averaged, roughly.
+const MEAN_BATCHES_COUNT: usize = 32;
+
 /// A batch that gathers records or waits to be written.
 pub(super) struct UnsealedBatch {
     number: u64,
@@ -198,6 +201,8 @@ impl Log {
         };
         state.crc = header.seal(&mut buffer);
         buffer.resize_zeroed(buffer.len().next_multiple_of(BLOCK_BYTES));
+        state.mean_batch_bytes =
+            (state.mean_batch_bytes * (MEAN_BATCHES_COUNT - 1) + buffer.len()) / MEAN_BATCHES_COUNT;
         let end = offset + u32::try_from(buffer.len()).unwrap_or(u32::MAX);
         let position = Position {
             generation,

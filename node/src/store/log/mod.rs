@@ -1,8 +1,8 @@
 //! The write-ahead log of a node, which makes changes durable.
 //!
-//! Records are gathered into batches. A batch is one direct write into blocks that were written before, so it
-//! costs one flush of the device and no filesystem journal. Records that arrive during a write form the next
-//! batch; no timer delays a lone writer.
+//! Records are gathered into batches. A batch is one direct write. Unless batches are long, its blocks were written
+//! before, so it costs one flush of the device and no filesystem journal. Records that arrive during a write form the
+//! next batch; no timer delays a lone writer.
 //!
 //! The first write that fails fences the log. Nothing is acknowledged after it, and the write is not retried: a
 //! flush that succeeds after a failed one proves nothing.
@@ -188,6 +188,8 @@ struct State {
     /// Segments with batches that are written but not synced, by number. Only used with relaxed durability.
     unsynced: BTreeMap<u32, Segment>,
     highest_segment: u32,
+    /// Moving average of the lengths of batches.
+    mean_batch_bytes: usize,
 }
 
 impl Log {

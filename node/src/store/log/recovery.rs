@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::notify::Notify;
 use super::segment_scan::{Replay, SegmentScan};
-use super::segments::{self, Segment, failed};
+use super::segments::{self, Blocks, Segment, failed};
 use super::{Log, LogError, LogOptions, Position, State};
 use crate::disk::Disk;
 
@@ -164,7 +164,9 @@ impl Recovered {
         let mut highest = highest;
         let active = match ready.pop() {
             Some(segment) => segment,
-            None => match segments::make(&disk, &directory, highest + 1, bytes, &options).await {
+            None => match segments::make(&disk, &directory, highest + 1, (bytes, Blocks::Written), &options)
+                .await
+            {
                 Ok(segment) => {
                     highest += 1;
                     segment
@@ -203,6 +205,7 @@ impl Recovered {
             sealed,
             unsynced: BTreeMap::new(),
             highest_segment: highest,
+            mean_batch_bytes: 0,
         };
         Ok(Log {
             disk,

@@ -1,4 +1,4 @@
-//! Segment files: written in advance, and recycled.
+//! Segment files: made in advance, and recycled.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -75,12 +75,21 @@ pub(super) async fn open(
     })
 }
 
-/// Makes a segment of `bytes`. Each block is written and durable before the file gets its final name.
+/// Preparation of the blocks of a new segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blocks {
+    /// Filled with zeros, so that no batch needs the journal of the filesystem.
+    Written,
+    /// Only allocated. For long batches, that journal costs less than writing each block twice.
+    Allocated,
+}
+
+/// Makes a segment of `bytes`. All its blocks are durable before the file gets its final name.
 pub(super) async fn make(
     disk: &Rc<dyn Disk>,
     directory: &Path,
     number: u32,
-    bytes: u32,
+    (bytes, blocks): (u32, Blocks),
     options: &LogOptions,
 ) -> Result<Segment, LogError> {
     let path = directory.join(segment_name(number));
@@ -94,7 +103,7 @@ pub(super) async fn make(
         dsync: false,
     };
     let file = disk.open(&fresh, how).await.map_err(failed("create", &fresh))?;
-    if let Err(error) = fill(&file, bytes).await {
+    if let Err(error) = fill(&file, bytes, blocks).await {
         // An unfinished segment would take the space that others need.
         let _ = disk.remove(&fresh).await;
         return Err(failed("fill", &fresh)(error));
@@ -112,8 +121,12 @@ fn fresh_name(directory: &Path, number: u32) -> PathBuf {
     directory.join(format!("{number:016}.new"))
 }
 
-async fn fill(file: &Rc<dyn DiskFile>, bytes: u32) -> std::io::Result<()> {
+async fn fill(file: &Rc<dyn DiskFile>, bytes: u32, blocks: Blocks) -> std::io::Result<()> {
     file.allocate(0, u64::from(bytes)).await?;
+    // Some filesystems allocate only by writes.
+    if blocks == Blocks::Allocated && file.size()? == u64::from(bytes) {
+        return file.sync_data().await;
+    }
     let (mut at, bytes) = (0, bytes as usize);
     let mut zeros = AlignedBuf::with_capacity(ZEROS_BYTES);
     zeros.resize_zeroed(ZEROS_BYTES);
@@ -192,7 +205,20 @@ impl Log {
             return Err(LogError::Full);
         }
         let number = self.state.borrow().highest_segment + 1;
-        let segment = make(&self.disk, &self.directory, number, bytes, &self.options).await?;
+        let has_long_batches = self.state.borrow().mean_batch_bytes >= self.options.batch_bytes / 2;
+        let blocks = if has_long_batches {
+            Blocks::Allocated
+        } else {
+            Blocks::Written
+        };
+        let segment = make(
+            &self.disk,
+            &self.directory,
+            number,
+            (bytes, blocks),
+            &self.options,
+        )
+        .await?;
         let mut state = self.state.borrow_mut();
         state.highest_segment = number;
         state.ready.push(segment);
