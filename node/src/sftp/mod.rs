@@ -3,7 +3,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `packet`, `attributes`, `reply`, `extent_map` | pure parsers and formatters |
-//! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH, on its own tokio runtime |
+//! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH |
+//! | `runtime_thread` | threads of SSH, each with a tokio runtime |
 //! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
 //! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
@@ -13,7 +14,7 @@
 //! | `file_writer`, `write_queue` | content of a file in writing |
 //! | `scp` | the original SCP protocol (`scp -O`) |
 //!
-//! A connection stays on the SSH runtime. Only whole requests and whole replies cross to the shard and back.
+//! A connection stays on its SSH thread. Only whole requests and whole replies cross to the shard and back.
 
 pub mod attributes;
 mod connection;
@@ -34,6 +35,7 @@ mod read_handle;
 mod relay;
 pub mod reply;
 mod reply_timeout;
+mod runtime_thread;
 pub mod scp;
 mod server;
 mod service;

@@ -210,7 +210,7 @@ async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Repl
 /// Serves sessions relayed by other nodes. Never returns.
 pub(super) async fn accept(shared: Arc<Shared>, mut arriving: channel::UnboundedReceiver<RelayedSshSession>) {
     while let Some(arrived) = arriving.recv().await {
-        tokio::spawn(serve(Arc::clone(&shared), arrived));
+        shared.spawn(serve(Arc::clone(&shared), arrived));
     }
     std::future::pending().await
 }

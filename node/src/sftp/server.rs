@@ -1,10 +1,9 @@
-//! Listeners of SSH and `filegrid sftp-stdio`, and the tokio runtime of their connections.
+//! Listeners of SSH and `filegrid sftp-stdio`, and the threads of their connections.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
@@ -12,6 +11,7 @@ use russh::server::run_stream;
 use russh::{MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use super::connection::{Connection, ConnectionError};
@@ -19,6 +19,7 @@ use super::flow_control::Flow;
 use super::host_keys::HostKeys;
 use super::open_connections::{Connections, OpenConnection};
 use super::relay;
+use super::runtime_thread::RuntimeThread;
 use super::service::SessionStart;
 use super::throttled_stream::ThrottledStream;
 use super::unix_socket;
@@ -104,9 +105,19 @@ pub(super) struct Shared {
     shards: Vec<Sender<SessionStart>>,
     logs: u8,
     peers: Option<Arc<NodeDialer>>,
+    /// Runtimes of the threads that serve connections.
+    runtimes: Vec<Handle>,
 }
 
 impl Shared {
+    /// Starts the task of a connection on the thread that has the fewest.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let runtimes = self.runtimes.iter();
+        if let Some(runtime) = runtimes.min_by_key(|runtime| runtime.metrics().num_alive_tasks()) {
+            runtime.spawn(task);
+        }
+    }
+
     /// Sends a session to the shard of its association, or relays it to the home node.
     ///
     /// Returns false if no session can start.
@@ -138,30 +149,30 @@ impl Shared {
     }
 }
 
-/// The running SSH runtime. Dropping it closes all connections.
+/// The running SSH server. Dropping it closes all connections.
 pub struct Server {
+    shared: Arc<Shared>,
     /// Dropped to stop accepting connections.
     stop: Option<oneshot::Sender<()>>,
-    /// Dropped to close the remaining connections.
-    end: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    /// Accepts connections; `None` only while the server is dropped.
+    acceptor: Option<RuntimeThread>,
+    threads: Vec<RuntimeThread>,
 }
 
 impl Server {
-    /// Opens the listeners and starts the runtime.
+    /// Opens the listeners and starts the threads.
     ///
     /// # Errors
     ///
-    /// A message for the operator if a listener, the runtime or its thread cannot start.
+    /// A message for the operator if a listener or a thread cannot start.
     pub fn start(parts: ServerParts) -> Result<Self, String> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(parts.shards.len().max(1))
-            .thread_name("ssh")
-            .enable_all()
-            .build()
-            .map_err(|error| format!("cannot start a runtime: {error}"))?;
+        let start =
+            |name| RuntimeThread::start(name).map_err(|error| format!("cannot start a thread: {error}"));
+        let acceptor = start("ssh".to_owned())?;
+        let threads = (0..parts.shards.len().max(1)).map(|number| start(format!("ssh-{number}")));
+        let threads = threads.collect::<Result<Vec<_>, _>>()?;
         let (listener, local) = {
-            let _entered = runtime.enter();
+            let _entered = acceptor.runtime().enter();
             let listener = parts.ssh.as_ref().map(|ssh| {
                 let address = ssh.address;
                 listen(address).map_err(|error| format!("cannot listen on {address}: {error}"))
@@ -188,19 +199,18 @@ impl Server {
             shards: parts.shards,
             logs: parts.logs,
             peers: parts.peers,
+            runtimes: threads.iter().map(|thread| thread.runtime().clone()).collect(),
         });
-        let arriving = parts.arriving;
         let (stop, stopped) = oneshot::channel();
-        let (end, ended) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("ssh".to_owned());
-        let thread = thread.spawn(move || {
-            runtime.block_on(live(shared, (listener, local, arriving), stopped, ended));
-            runtime.shutdown_background();
-        });
+        let listeners = (listener, local, parts.arriving);
+        acceptor
+            .runtime()
+            .spawn(live(Arc::clone(&shared), listeners, stopped));
         Ok(Self {
+            shared,
             stop: Some(stop),
-            end: Some(end),
-            thread: Some(thread.map_err(|error| format!("cannot start a thread: {error}"))?),
+            acceptor: Some(acceptor),
+            threads,
         })
     }
 
@@ -209,21 +219,20 @@ impl Server {
         self.stop.take();
     }
 
-    /// Returns true while the runtime's thread runs.
+    /// Returns true while all threads run.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+        self.acceptor
+            .iter()
+            .chain(&self.threads)
+            .all(RuntimeThread::is_running)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.stop.take();
-        self.end.take();
-        if let Some(thread) = self.thread.take() {
-            // A panic of the thread is already reported.
-            let _ = thread.join();
-        }
+        self.acceptor.take();
+        self.shared.connections.cut_all();
     }
 }
 
@@ -246,24 +255,18 @@ async fn live(
         UnixListener,
         mpsc::UnboundedReceiver<RelayedSshSession>,
     ),
-    mut stopped: oneshot::Receiver<()>,
-    ended: oneshot::Receiver<()>,
+    stopped: oneshot::Receiver<()>,
 ) {
-    let registry = Arc::clone(shared.login.registry());
     let accepting = async {
         tokio::select! {
-            _ = &mut stopped => {}
+            _ = stopped => {}
             () = accept_ssh(&shared, listener) => {}
             () = unix_socket::accept(Arc::clone(&shared), local) => {}
             () = relay::accept(Arc::clone(&shared), arriving) => {}
         }
-        let _ = ended.await;
     };
-    tokio::select! {
-        () = accepting => {}
-        () = shared.connections.close_changed_accounts(&registry) => {}
-    }
-    shared.connections.cut_all();
+    let registry = shared.login.registry();
+    tokio::join!(accepting, shared.connections.close_changed_accounts(registry));
 }
 
 async fn accept_ssh(shared: &Arc<Shared>, listener: Option<TcpListener>) {
@@ -329,11 +332,12 @@ fn accept(shared: &Arc<Shared>, stream: TcpStream, peer: SocketAddr) {
     let permit = permit.counted(ClientProtocol::Sftp);
     // Replies are written as a whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    let shared = Arc::clone(shared);
+    // The thread that serves the socket must also be the one that polls it.
+    let Ok(stream) = stream.into_std() else { return };
     let flow = Arc::new(Flow::default());
     let live = OpenConnection::new(Arc::clone(&flow), network, start);
     shared.connections.add(&live);
-    tokio::spawn(serve(shared, stream, peer, permit, (flow, live)));
+    shared.spawn(serve(Arc::clone(shared), stream, peer, permit, (flow, live)));
 }
 
 /// Returns the network that shares a limit of connections before login: an IPv4 /24 or IPv6 /64.
@@ -346,11 +350,14 @@ fn neighbourhood(address: IpAddr) -> IpAddr {
 
 async fn serve(
     shared: Arc<Shared>,
-    stream: TcpStream,
+    stream: std::net::TcpStream,
     peer: SocketAddr,
     _permit: ConnectionPermit,
     (flow, live): (Arc<Flow>, Arc<OpenConnection>),
 ) {
+    let Ok(stream) = TcpStream::from_std(stream) else {
+        return;
+    };
     let ip = peer.ip().to_canonical();
     let handler = Connection::new(Arc::clone(&shared), ip, Arc::clone(&flow), Arc::clone(&live));
     let started = tokio::time::Instant::now();

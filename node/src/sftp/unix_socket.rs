@@ -99,10 +99,8 @@ pub(crate) fn connect(data: &Path, hello: &Hello) -> Result<BlockingStream, Stri
 /// Serves connections. Never returns.
 pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                tokio::spawn(serve(Arc::clone(&shared), stream));
-            }
+        match listener.accept().await.and_then(|(stream, _)| stream.into_std()) {
+            Ok(stream) => shared.spawn(serve(Arc::clone(&shared), stream)),
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection of sftp-stdio");
                 tokio::time::sleep(Duration::from_millis(crate::limits::ACCEPT_RETRY_MS)).await;
@@ -111,7 +109,10 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, mut stream: UnixStream) {
+async fn serve(shared: Arc<Shared>, stream: std::os::unix::net::UnixStream) {
+    let Ok(mut stream) = UnixStream::from_std(stream) else {
+        return;
+    };
     let timeout = Duration::from_secs(LOCAL_HELLO_TIMEOUT_S);
     let Ok(Some(hello)) = tokio::time::timeout(timeout, hello(&mut stream)).await else {
         return;
