@@ -1,5 +1,6 @@
 //! Data connections: opened to or from the client's own address only, within a timeout.
 
+use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::pin::pin;
@@ -199,6 +200,8 @@ pub(super) struct DataConnection {
     started: Instant,
     /// Time at which the client had sent everything.
     ended: Option<Instant>,
+    /// True once the node has sent everything.
+    is_shut: Cell<bool>,
 }
 
 impl DataConnection {
@@ -251,6 +254,7 @@ impl DataConnection {
             way,
             started: clock::monotonic(),
             ended: None,
+            is_shut: Cell::new(false),
         })
     }
 
@@ -299,7 +303,9 @@ impl DataConnection {
 
     /// Sends what is buffered and shuts the connection down for writing.
     pub(super) async fn end(&self) {
-        self.outbound.end().await;
+        if !self.is_shut.replace(true) {
+            self.outbound.end().await;
+        }
     }
 }
 

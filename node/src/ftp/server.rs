@@ -1,7 +1,7 @@
 //! State that all FTP sessions of a shard share, and the list of these sessions.
 
 use std::cell::{Cell, RefCell};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -220,13 +220,6 @@ impl FtpService {
         let _ = aws_lc_rs::rand::fill(&mut random);
         let first = usize::from(u16::from_ne_bytes(random)) % ports.len().max(1);
         let from_there = ports.clone().skip(first).chain(ports.take(first));
-        let mut failed = None;
-        for port in from_there.take(FTP_PORTS_SOUGHT_MAX_COUNT) {
-            match Listener::bind_alone(SocketAddr::new(address, port)) {
-                Ok(listener) => return Ok(listener),
-                Err(error) => failed = Some(error),
-            }
-        }
-        Err(failed.unwrap_or_else(|| std::io::ErrorKind::AddrInUse.into()))
+        Listener::bind_alone(address, from_there.take(FTP_PORTS_SOUGHT_MAX_COUNT))
     }
 }

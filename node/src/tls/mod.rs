@@ -18,9 +18,9 @@ mod tickets;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::NamedGroup;
 use rustls::crypto::aws_lc_rs::{Ticketer, default_provider};
 use rustls::server::{ProducesTickets, ServerConfig, ServerSessionMemoryCache, StoresServerSessions};
+use rustls::{CipherSuite, NamedGroup, SupportedCipherSuite};
 
 use self::acme_challenge::ACME_PROTOCOL;
 use self::tickets::BoundTickets;
@@ -107,6 +107,9 @@ impl Tls {
         provider
             .kx_groups
             .retain(|group| group.name() != NamedGroup::secp384r1);
+        // Processors compute SHA-256 in hardware, but few SHA-384.
+        let is_slower = |suite: &SupportedCipherSuite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256;
+        provider.cipher_suites.sort_by_key(is_slower);
         let provider = Arc::new(provider);
         let is_issued = fallback.is_some();
         let certificates = Certificates::open(files, fallback, Arc::clone(&provider))?;
@@ -125,6 +128,8 @@ impl Tls {
         // `record` replaces the record layer of rustls and needs the keys.
         ftp.enable_secret_extraction = true;
         let mut http = ftp.clone();
+        // FTP has a handshake for each file. Browsers know best which cipher their device is fast at.
+        ftp.ignore_client_order = true;
         http.alpn_protocols = vec![b"http/1.1".to_vec()];
         if is_issued {
             http.alpn_protocols.push(ACME_PROTOCOL.to_vec());

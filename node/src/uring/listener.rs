@@ -1,7 +1,7 @@
 //! Listening sockets: the runtime polls them, and a plain `accept4` accepts.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::io::Errno;
@@ -41,16 +41,21 @@ impl Listener {
         })
     }
 
-    /// Listens on `address` without sharing it, for the data connection of an FTP transfer.
+    /// Listens on the first free one of `ports` without sharing it, for a data connection of FTP.
     ///
     /// # Errors
-    /// The address is in use, or descriptors ran out.
-    pub fn bind_alone(address: SocketAddr) -> io::Result<Self> {
-        let fd = socket_for(address)?;
-        sockopt::set_socket_reuseaddr(&fd, true)?;
-        bind(&fd, &address)?;
+    /// All ports are in use, or descriptors ran out.
+    pub fn bind_alone(address: IpAddr, mut ports: impl Iterator<Item = u16>) -> io::Result<Self> {
+        let fd = unbound(SocketAddr::new(address, 0))?;
+        let mut failed = Errno::ADDRINUSE;
+        let local = loop {
+            let local = SocketAddr::new(address, ports.next().ok_or(failed)?);
+            match bind(&fd, &local) {
+                Ok(()) => break local,
+                Err(error) => failed = error,
+            }
+        };
         listen(&fd, ALONE_BACKLOG)?;
-        let local = rustix::net::getsockname(&fd)?.try_into()?;
         Ok(Self {
             poll: Pollable::new(fd)?,
             local,
