@@ -245,6 +245,25 @@ fn a_directory_that_is_moved_and_deleted_waits_for_a_confirmation() {
 }
 
 #[test]
+fn objects_stay_while_their_moved_files_cannot_be_copied() {
+    let (server, node) = (TargetServer::durable_s3(), node());
+    node.put("/in/a", b"1");
+    let mirror = create_mirror(&node, &server.target, json!({}));
+    wait_until_current(&node, &mirror);
+    // The key of the new object is too long.
+    let far = format!("/{}", "x".repeat(250)).repeat(5);
+    node.put(&format!("{far}/other"), b"2");
+    move_entry(&node, "/in", &format!("{far}/in"));
+    poll(|| {
+        get(&node, &format!("{mirror}/missing"))
+            .to_string()
+            .contains("the file was moved")
+    });
+    let expected = Contents::from([("in/a".to_owned(), b"1".to_vec())]);
+    assert_objects(&node, &mirror, &server.target, &expected);
+}
+
+#[test]
 fn a_mass_delete_waits_for_a_confirmation() {
     let Some(server) = TargetServer::s3() else { return };
     let node = node();

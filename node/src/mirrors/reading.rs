@@ -201,19 +201,26 @@ impl Mirror {
         Ok(path.and_then(|path| self.files.below(&path).map(str::to_owned)))
     }
 
-    /// Returns true if a version has left a path with its directory, and is still in the mirror.
-    pub(super) fn has_moved(&self, view: &dyn View, path: &str, version: u64) -> Result<bool, Error> {
+    /// Returns the path in the mirror of a version that has left `path` with its directory.
+    pub(super) fn moved_path(
+        &self,
+        view: &dyn View,
+        path: &str,
+        version: u64,
+    ) -> Result<Option<String>, Error> {
         for (from, directory) in &self.progress.moves {
             let rest = path.strip_prefix(from).and_then(|rest| rest.strip_prefix('/'));
-            if let Some(rest) = rest
-                && let Some(top) = self.present_path(view, *directory)?
-                && let Some(row) = self.mirrored_row(view, &self.files.full_path(&join_paths(&top, rest)))?
-                && row.version == version
-            {
-                return Ok(true);
+            let Some(rest) = rest else { continue };
+            let Some(top) = self.present_path(view, *directory)? else {
+                continue;
+            };
+            let moved = join_paths(&top, rest);
+            let row = self.mirrored_row(view, &self.files.full_path(&moved))?;
+            if row.is_some_and(|row| row.version == version) {
+                return Ok(Some(moved));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Reads the next files of a directory after a path.

@@ -124,7 +124,7 @@ impl Mirror {
             return Ok(false);
         };
         // Asked last, because each answer counts.
-        let is_counted = operation == Operation::Delete && self.counts_as_delete(view.as_ref(), path)?;
+        let is_counted = operation == Operation::Delete { is_counted: true };
         let (now_ms, objects) = (clock::now_ms(), self.progress.objects);
         if is_counted && !self.progress.safety_stop.may_delete(now_ms, objects, path) {
             // The comparison after the confirmation finds it again.
@@ -135,7 +135,6 @@ impl Mirror {
         }
         let transfer = Transfer {
             operation,
-            is_counted,
             path: Arc::clone(path),
             from,
             full_path: TreePath::from_walk(&full_path),
@@ -189,20 +188,32 @@ impl Mirror {
                     "waits until the content of recovered files is back, which may need the old object";
                 Plan::Fail(reason.to_owned(), PROTECTED_PAUSE)
             }
-            (NextStep::Delete, _) => Plan::Transfer(Operation::Delete, None),
+            (NextStep::Delete, _) => self.plan_delete(view, path, object.as_ref())?,
             (NextStep::Adopt | NextStep::Store, None) => Plan::Done,
         })
     }
 
-    /// Returns true if the safety stop counts the delete of an object.
+    /// Decides if an object without a file is deleted now, and if the safety stop counts that.
     ///
     /// A directory that moves again before the mirror has followed leaves objects that no copy removes.
-    fn counts_as_delete(&self, view: &dyn View, path: &str) -> Result<bool, Error> {
+    fn plan_delete(&self, view: &dyn View, path: &str, object: Option<&ObjectRow>) -> Result<Plan, Error> {
+        let delete = |is_counted| Plan::Transfer(Operation::Delete { is_counted }, None);
         // An object that only may exist is not one of the mirror's number.
-        let Some(object) = self.object(path)? else {
-            return Ok(false);
+        let Some(object) = object else {
+            return Ok(delete(false));
         };
-        Ok(!self.has_moved(view, path, object.version)?)
+        let Some(moved) = self.moved_path(view, path, object.version)? else {
+            return Ok(delete(true));
+        };
+        if self
+            .object(&moved)?
+            .is_some_and(|copy| copy.version == object.version)
+        {
+            return Ok(delete(false));
+        }
+        let attempts = self.missing.get(&moved).map_or(0, |file| file.attempts);
+        let reason = "the file was moved, and its old object stays until the new one exists";
+        Ok(Plan::Fail(reason.to_owned(), retry_pause(attempts, false)))
     }
 
     /// Decides from where the target gets the content of a file.
@@ -285,7 +296,7 @@ impl Mirror {
                 match transfer.operation {
                     Operation::Upload => metrics::note_mirrored(MirrorOutcome::Uploaded, row.size),
                     Operation::Copy { .. } => metrics::note_mirrored(MirrorOutcome::Copied, 0),
-                    Operation::Delete | Operation::Inspect | Operation::Compare => {}
+                    Operation::Delete { .. } | Operation::Inspect | Operation::Compare => {}
                 }
                 self.finish_requests(path, Some(row))
             }
@@ -342,7 +353,7 @@ impl Mirror {
     fn fail_step(&mut self, transfer: &Transfer, error: &TransferError) -> Result<(), Error> {
         metrics::note_mirrored(MirrorOutcome::Failed, 0);
         let path = &transfer.path;
-        if transfer.is_counted {
+        if transfer.operation == (Operation::Delete { is_counted: true }) {
             self.progress.safety_stop.undo_delete();
         }
         let attempts = self.missing.get(path).map_or(0, |file| file.attempts) + 1;

@@ -24,7 +24,10 @@ pub(super) enum Operation {
         is_move: bool,
     },
     /// Delete the object.
-    Delete,
+    Delete {
+        /// True if the safety stop counts it.
+        is_counted: bool,
+    },
     /// Read the metadata of the object.
     Inspect,
     /// Compare the content of the object with the file.
@@ -52,8 +55,6 @@ pub(super) enum Outcome {
 /// Work on one file, which runs beside that on others.
 pub(super) struct Transfer {
     pub operation: Operation,
-    /// True for a delete that the safety stop has counted.
-    pub is_counted: bool,
     /// Path of the file from the mirrored directory on.
     pub path: Arc<str>,
     /// Path from which the file was moved, if its object is used.
@@ -117,7 +118,7 @@ impl Transfer {
                     _ => Outcome::Different,
                 })
             }
-            (Operation::Delete, _) => {
+            (Operation::Delete { .. }, _) => {
                 ignore_missing(target.store.delete(&location).await)?;
                 Ok(Outcome::Deleted)
             }
