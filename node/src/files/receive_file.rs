@@ -1,20 +1,25 @@
 //! Receives a single file from a byte stream, such as an FTP upload, and stores it as a blob.
 
 use std::future::Future;
+use std::pin::pin;
+use std::time::Duration;
 
 use filegrid_tree::{Extent, FileContent};
 use futures::FutureExt as _;
+use futures::future::{Either, select};
 
 use crate::error::Error;
 use crate::limits::{BLOCK_BYTES, INLINE_MAX_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use crate::metrics::{self, ClientProtocol};
 use crate::store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
-use crate::uring::AlignedBuf;
+use crate::uring::{self, AlignedBuf};
 
 /// Size of the first buffer, enough for a small file.
 const SMALL_BYTES: usize = 16 << 10;
 /// Size of the second buffer: the largest inline blob, and one block to detect that more follows.
 const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
+/// Time after which a client counts as slow if it has not filled a buffer.
+pub(super) const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 /// Source of the bytes of a file.
 pub trait Source {
@@ -129,7 +134,14 @@ async fn large(
         } else {
             MIDDLE_BYTES
         });
-        filled = fill(source, &mut buffer).await;
+        let mut filling = pin!(fill(source, &mut buffer));
+        filled = match select(filling.as_mut(), pin!(uring::sleep(SLOW_AFTER))).await {
+            Either::Left((filled, _)) => filled,
+            Either::Right(_) => {
+                writer.settle().await?;
+                filling.await
+            }
+        };
     }
     if !buffer.is_empty() {
         writer.write(buffer).await?;

@@ -4,12 +4,12 @@
 //! whole blocks only, because stored bytes are never written again: the rest of a block goes to the log, and so do
 //! small parts. These bytes move to the file with the next large part, or once there are many of them.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use filegrid_tree::{Extent, FileContent};
 
 use super::read_ahead::Ahead;
-use super::receive_file::{Source, content_of_extents};
+use super::receive_file::{SLOW_AFTER, Source, content_of_extents};
 use super::upload_target::NewContent;
 use crate::clock;
 use crate::error::Error;
@@ -24,8 +24,6 @@ use crate::uring::AlignedBuf;
 const SMALL_BYTES: usize = 16 << 10;
 /// Size of a buffer for the largest part that goes to the log, and one block more to detect its end.
 const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
-/// Time after which a client counts as slow if it has not filled a buffer.
-const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// Parts at the end of an upload that are in the log, before they are joined or move to the blob file.
 ///
 /// Each request writes the list of extents again.
@@ -138,6 +136,7 @@ impl<'a> UploadAppender<'a> {
     ///
     /// Fails if the disk fails. An error of the source is in the result.
     pub(super) async fn receive(&mut self, source: &mut impl Source) -> Result<Received, Error> {
+        let mut is_paused = false;
         loop {
             if self.buffer.capacity() - self.buffer.len() < BLOCK_BYTES {
                 self.make_room().await?;
@@ -146,7 +145,14 @@ impl<'a> UploadAppender<'a> {
                     return Ok(Received::Part);
                 }
             }
-            match source.read_unless_paused(self.buffer.spare_mut()).await {
+            if let Some(writer) = &mut self.writer
+                && (is_paused || clock::monotonic() - self.since > SLOW_AFTER)
+            {
+                writer.settle().await?;
+            }
+            let read = source.read_unless_paused(self.buffer.spare_mut()).await;
+            is_paused = matches!(read, Ok(None));
+            match read {
                 Ok(Some(0)) => return Ok(Received::All),
                 Ok(Some(n)) => {
                     self.buffer.advance(n);
@@ -179,15 +185,14 @@ impl<'a> UploadAppender<'a> {
 
     /// Releases memory, because the client has paused.
     async fn release_memory(&mut self) -> Result<(), Error> {
-        if self.buffer.capacity() > SMALL_BYTES {
-            if self.writer.is_some() {
-                self.write_blocks(SMALL_BYTES).await?;
-            } else if self.buffer.len() + BLOCK_BYTES <= SMALL_BYTES {
-                self.replace_buffer(SMALL_BYTES);
-            }
+        if self.buffer.capacity() <= SMALL_BYTES {
+            return Ok(());
         }
-        if let Some(writer) = &mut self.writer {
-            writer.settle().await?;
+        if self.writer.is_some() {
+            return self.write_blocks(SMALL_BYTES).await;
+        }
+        if self.buffer.len() + BLOCK_BYTES <= SMALL_BYTES {
+            self.replace_buffer(SMALL_BYTES);
         }
         Ok(())
     }

@@ -235,7 +235,7 @@ impl BlobWriter {
 
     /// Waits until at most `max_count` writes are left.
     ///
-    /// One that has failed stays, so every later call fails too.
+    /// One that has failed stays, so the blob can never be synced.
     async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
         while self.writes.len() > max_count
             && let Some(oldest) = self.writes.front_mut()

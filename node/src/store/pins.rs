@@ -177,6 +177,13 @@ impl AllPins {
         !self.0.iter().any(|pins| pins.table().unsure.contains(&blob))
     }
 
+    /// Forgets the writes to a large blob that was removed.
+    pub fn forget_writes(&self, blob: BlobId) {
+        for pins in self.0.iter() {
+            pins.table().unsure.remove(&blob);
+        }
+    }
+
     /// Returns true if an inline blob is pinned and its record is at this location.
     #[must_use]
     pub fn is_pinned_at(&self, blob: BlobId, place: &RecordLocation) -> bool {
@@ -281,6 +288,8 @@ mod tests {
         pin.begin_write(blob);
         drop(pin);
         assert!(!all.may_continue(blob));
+        all.forget_writes(blob);
+        assert!(all.may_continue(blob));
     }
 
     #[test]

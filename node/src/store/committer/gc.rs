@@ -70,7 +70,7 @@ impl Committer {
                     self.dead.borrow_mut().push(blob);
                     failed = Some((path, error));
                 }
-                _ => {}
+                _ => self.all_pins.forget_writes(blob),
             }
         }
         let had_failed = self.cannot_remove.replace(failed.is_some());
