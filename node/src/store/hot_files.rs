@@ -191,6 +191,10 @@ impl HotFiles {
 impl NewHotFile {
     /// Keeps the file with the bytes of its blob.
     pub(super) fn keep(self, blob: &Bytes) {
+        // A truncated file would take more memory than it counts for.
+        if blob.len() as u64 != self.row.size {
+            return;
+        }
         // The buffer of the read is up to two blocks longer, and can be reused.
         let bytes = if blob.len() <= COPIED_MAX_BYTES {
             Bytes::copy_from_slice(blob)
