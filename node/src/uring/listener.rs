@@ -45,21 +45,21 @@ impl Listener {
     ///
     /// # Errors
     /// All ports are in use, or descriptors ran out.
-    pub fn bind_alone(address: IpAddr, mut ports: impl Iterator<Item = u16>) -> io::Result<Self> {
-        let fd = unbound(SocketAddr::new(address, 0))?;
+    pub fn bind_alone(address: IpAddr, ports: impl Iterator<Item = u16>) -> io::Result<Self> {
+        let mut fd = unbound(SocketAddr::new(address, 0))?;
         let mut failed = Errno::ADDRINUSE;
-        let local = loop {
-            let local = SocketAddr::new(address, ports.next().ok_or(failed)?);
-            match bind(&fd, &local) {
-                Ok(()) => break local,
-                Err(error) => failed = error,
+        for local in ports.map(|port| SocketAddr::new(address, port)) {
+            if let Err(error) = bind(&fd, &local) {
+                failed = error;
+            } else if listen(&fd, ALONE_BACKLOG).is_ok() {
+                let poll = Pollable::new(fd)?;
+                return Ok(Self { poll, local });
+            } else {
+                // Another shard has taken the port at the same moment.
+                fd = unbound(local)?;
             }
-        };
-        listen(&fd, ALONE_BACKLOG)?;
-        Ok(Self {
-            poll: Pollable::new(fd)?,
-            local,
-        })
+        }
+        Err(failed.into())
     }
 
     /// Returns the address of the socket.
