@@ -128,6 +128,10 @@ impl<'a> Contest<'a> {
                 is_prepared: round > 0 && !is_upload,
                 verify: round == 0,
             };
+            if how.is_prepared {
+                // Some machines drop cached pages that were not used for a minute.
+                transfer::measure(server, door, of, how)?;
+            }
             let sample = transfer::measure(server, door, of, how);
             if is_upload && of.bytes >= LARGE_BYTES {
                 clean(server, door, of, &root);
