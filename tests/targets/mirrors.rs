@@ -111,6 +111,18 @@ fn upload(node: &Server, files: &[(&str, Vec<u8>)]) -> Contents {
     files.iter().map(put).collect()
 }
 
+/// Uploads files to a directory in one request, and returns their names. Each contains its name.
+fn upload_numbered(node: &Server, directory: &str, count: usize) -> Vec<String> {
+    let names: Vec<_> = (0..count).map(|number| format!("{number:04}")).collect();
+    let files: Vec<_> = names
+        .iter()
+        .map(|name| ("f", name.as_str(), name.as_bytes()))
+        .collect();
+    let meta = json!({"files": [{"field": "f", "path": directory}]});
+    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    names
+}
+
 /// Mirrors a directory, and follows its changes.
 fn check_changes(server: Option<TargetServer>) {
     let Some(server) = server else { return };
@@ -177,13 +189,7 @@ fn a_mirror_at_an_sftp_server_follows_all_changes() {
 fn a_mirror_is_right_after_crashes() {
     const COUNT: usize = 500;
     let (server, mut node) = (TargetServer::durable_s3(), node());
-    let names: Vec<_> = (0..COUNT).map(|number| format!("{number:04}")).collect();
-    let files: Vec<_> = names
-        .iter()
-        .map(|name| ("f", name.as_str(), name.as_bytes()))
-        .collect();
-    let meta = json!({"files": [{"field": "f", "path": "/in/0"}]});
-    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    let names = upload_numbered(&node, "/in/0", COUNT);
     let mirror = create_mirror(&node, &server.target, json!({"path": "/in", "prefix": "copy"}));
     for round in 0..4 {
         // Waits until the mirror works on the changes of this round.
@@ -208,13 +214,7 @@ fn a_mirror_is_right_after_crashes() {
 fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
     let (server, node) = (TargetServer::durable_s3(), node());
     // More than the safety stop allows, if it took the moves for deletes.
-    let names: Vec<_> = (0..300).map(|number| format!("{number:03}")).collect();
-    let files: Vec<_> = names
-        .iter()
-        .map(|name| ("f", name.as_str(), name.as_bytes()))
-        .collect();
-    let meta = json!({"files": [{"field": "f", "path": "/in/0"}]});
-    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    let names = upload_numbered(&node, "/in/0", 300);
     let mirror = create_mirror(&node, &server.target, json!({"path": "/in", "prefix": "copy"}));
     poll(|| uploads(&node) > 0);
     for round in 0..4 {
@@ -231,10 +231,7 @@ fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
 #[test]
 fn a_directory_that_is_moved_and_deleted_waits_for_a_confirmation() {
     let (mut server, node) = (TargetServer::durable_s3(), node());
-    let names: Vec<_> = (0..150).map(|number| format!("{number:03}")).collect();
-    let files: Vec<_> = names.iter().map(|name| ("f", name.as_str(), &b"1"[..])).collect();
-    let meta = json!({"files": [{"field": "f", "path": "/in"}]});
-    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    upload_numbered(&node, "/in", 150);
     let mirror = create_mirror(&node, &server.target, json!({}));
     wait_until_current(&node, &mirror);
     server.kill();
@@ -267,10 +264,7 @@ fn objects_stay_while_their_moved_files_cannot_be_copied() {
 fn a_mass_delete_waits_for_a_confirmation() {
     let Some(server) = TargetServer::s3() else { return };
     let node = node();
-    let names: Vec<_> = (0..250).map(|number| format!("{number:03}")).collect();
-    let files: Vec<_> = names.iter().map(|name| ("f", name.as_str(), &b"1"[..])).collect();
-    let meta = json!({"files": [{"field": "f", "path": "/in"}]});
-    assert_eq!(node.upload(&files, Some(meta)).status, 200);
+    upload_numbered(&node, "/in", 250);
     let mirror = create_mirror(&node, &server.target, json!({}));
     wait_until_current(&node, &mirror);
     node.call("/api/delete", json!({"Filelist": ["/in"]}));
@@ -309,10 +303,7 @@ fn check_verification(server: Option<TargetServer>) {
     poll(|| get(&node, &mirror)["status"]["verifiedAt"].is_i64());
     wait_until_current(&node, &mirror);
     files.insert("copy/foreign".to_owned(), b"x".to_vec());
-    assert!(
-        objects(target) == files,
-        "the verification has not repaired all objects"
-    );
+    assert_objects(&node, &mirror, target, &files);
     assert_eq!(get(&node, &mirror)["status"]["foreignObjects"], 1);
 }
 
