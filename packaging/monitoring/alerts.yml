@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operations.md explains how to load them.
+# Alert rules for Prometheus. docs/operations/monitoring.md explains how to load them.
 #
 # The names of the scrape jobs must begin with "filegrid". critical: clients or files are affected, act now.
 # warning: act within a day.
@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           description: Start the process, or read its log for the reason why it stopped.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#alarms
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms
 
       - alert: FilegridRestarts
         expr: resets(filegrid_log_written_bytes_total[1h]) >= 3
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in an hour"
           description: Read the log. If it says that the log is fenced, a write has failed, so check the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#log-messages
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/logs.md#log-messages
 
       - alert: FilegridNotReady
         expr: filegrid_ready == 0
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: Read its /readyz for the reason. A node that you have drained is not ready either.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#health
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#health
 
       - alert: FilegridNoLeader
         expr: filegrid_raft_leader_known == 0
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: The member {{ $labels.instance }} knows no leader
           description: Start the members that are down, and check the network between them.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#while-the-cluster-is-unreachable
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#while-the-cluster-is-unreachable
 
       - alert: FilegridDiskLow
         expr: filegrid_disk_low == 1
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses uploads, because its disk is nearly full"
           description: Delete files, or enlarge the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#files-in-data
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#files-in-data
 
       - alert: FilegridDiskFillsUp
         expr: predict_linear(filegrid_disk_free_bytes[6h], 86400) < 0
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: Delete files, or enlarge the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#files-in-data
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#files-in-data
 
       - alert: FilegridChangesUnshipped
         expr: max by (instance) (filegrid_log_lag_milliseconds) > 60000
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: Changes of {{ $labels.instance }} wait for the metadata cluster
           description: Check the members and the network. After an hour the node refuses uploads.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#while-the-cluster-is-unreachable
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#while-the-cluster-is-unreachable
 
       - alert: FilegridChangesRejected
         expr: max by (node, log) (delta(filegrid_producer_rejected_changes[1d])) > 0
@@ -81,7 +81,7 @@ groups:
         annotations:
           summary: The metadata cluster has rejected changes of the node {{ $labels.node }}
           description: Read the reasons with "filegridctl cluster rejected".
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#alarms
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms
 
       - alert: FilegridEntriesLost
         expr: increase(filegrid_entries_lost_total[1h]) > 0
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost files"
           description: List them with "filegridctl lost", and restore those that no mirror has from a backup.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#anti-entropy
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#anti-entropy
 
       - alert: FilegridFilesDamaged
         expr: increase(filegrid_blobs_damaged_total[1d]) > 0
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has found archived files with other bytes at their storage target'
           description: Find the objects in the log, and restore them at the target.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#damaged-content
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#damaged-content
 
       - alert: FilegridSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(filegrid_log_write_seconds_bucket[5m]))) > 0.5
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "Writes to the disk of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           description: Uploads wait for these writes. Check the disk, and look for other programs that use it.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#durability
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#durability
 
       - alert: FilegridServerErrors
         expr: >-
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of HTTP requests with 5xx"
           description: Search the access log for these responses. Each has a reason.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#access-log
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/logs.md#access-log
 
       - alert: FilegridLoginsBlocked
         expr: sum by (instance) (increase(filegrid_logins_total{outcome="blocked"}[10m])) > 100
@@ -141,7 +141,7 @@ groups:
           description: >-
             List them with "filegridctl failures". If customers are among them, they may share the address of a proxy
             that trusted_proxies lacks.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#behind-a-load-balancer
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/proxies.md#behind-a-load-balancer
 
       - alert: FilegridWebhookBacklog
         expr: filegrid_webhook_lag_milliseconds > 3600000
@@ -153,7 +153,7 @@ groups:
           description: >-
             Find it with "filegridctl webhook list", and tell its owner. If many are behind, check the network and
             outbound_proxy.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#webhooks
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/settings.md#outbound-connections
 
       - alert: FilegridMirrorBacklog
         expr: filegrid_mirror_lag_milliseconds > 3600000
@@ -193,4 +193,4 @@ groups:
           description: >-
             Replace the file. The process loads it within seconds. With acme_names, search the log for "cannot get a
             certificate".
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations.md#alarms
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms

@@ -168,7 +168,7 @@ fn metrics_and_labels_of_rules_and_dashboard_exist() {
 #[test]
 fn alerts_are_documented() {
     let alerts = alerts();
-    let documented = read("docs/operations.md");
+    let documented = read("docs/operations/monitoring.md");
     for name in names_between(&alerts, "alert: ", "\n") {
         assert!(documented.contains(&format!("| `{name}` |")), "{name}");
     }
