@@ -1,4 +1,4 @@
-"""Installs the Debian package with the commands of README, on a fresh system that systemd has booted."""
+"""Installs the Debian package with the commands of the guide, on a fresh system that systemd has booted."""
 import json
 import os
 import re
@@ -115,7 +115,7 @@ class DebianPackage(unittest.TestCase):
     def test_readme_leads_to_a_server(self):
         machine, home = self.machine, self.machine.root / "home/you"
         shutil.copytree(DIST, home / "dist")
-        install = (ROOT / "README.md").read_text().split("\n## Install\n")[1]
+        install = (ROOT / "docs/guides/install.md").read_text().split("\n## Debian and Ubuntu\n")[1]
         commands = re.search(r"```sh\n(.*?)```", install, re.DOTALL).group(1).splitlines()
         self.assertLessEqual(len(commands), 6)
         password = None
