@@ -10,6 +10,7 @@ use std::time::Duration;
 use filegrid_meta::raft::Client;
 use filegrid_meta::rpc::{Credentials, Destination, Dialer, Identity};
 use filegrid_meta::store;
+use rustix::process::{Pid, Signal, kill_process};
 
 fn secret(data: &Path) -> PathBuf {
     data.with_extension("secret")
@@ -66,9 +67,7 @@ impl Program {
     }
 
     fn terminate(mut self) -> ExitStatus {
-        let pid = self.child.id().to_string();
-        let killed = Command::new("kill").args(["-TERM", &pid]).status();
-        assert!(killed.unwrap().success());
+        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
         self.child.wait().unwrap()
     }
 }

@@ -6,8 +6,7 @@ use serde_json::json;
 
 use crate::ftp::Ftp;
 use crate::member::{Member, event_of, old_registry, tree_with};
-use crate::programs::{assert_success, directory};
-use crate::relay_sftp::{self, sftp};
+use crate::sftp::{NAME, OK, PASSWORD, PUT, Sftp};
 use crate::support::{Server, random_bytes, until};
 
 #[test]
@@ -57,7 +56,7 @@ fn unshipped_changes_are_limited() {
     let mut server = member.node(&[("unshipped_max_mib", "20")]);
     server.allow_log("metadata cluster unreachable");
     server.put("/kept", b"before");
-    server.add_account(relay_sftp::NAME, relay_sftp::PASSWORD, "/", "RW");
+    server.add_account(NAME, PASSWORD, "/", "RW");
     member.stop();
     let payload = random_bytes(100 << 10, 1);
     let mut last = None;
@@ -89,8 +88,8 @@ fn unshipped_changes_are_limited() {
         .is_problem(503);
     // The other protocols refuse changes too, but serve existing files.
     let mut client = Ftp::connect(&server);
-    client.expect(&format!("USER {}", relay_sftp::NAME), 331);
-    client.expect(&format!("PASS {}", relay_sftp::PASSWORD), 230);
+    client.expect(&format!("USER {NAME}"), 331);
+    client.expect(&format!("PASS {PASSWORD}"), 230);
     client.expect("MKD /d", 450);
     client.expect("DELE /kept", 450);
     assert_eq!(client.download("RETR /kept"), b"before");
@@ -99,13 +98,11 @@ fn unshipped_changes_are_limited() {
     data.end();
     drop(data);
     client.expect_reply(450);
-    let at = directory(&server, "files");
-    std::fs::write(at.join("up"), b"1").unwrap();
-    if let Some(put) = sftp(&server, &at, "put up /up\n") {
-        assert!(!put.status.success(), "{put:?}");
-        assert_success(&sftp(&server, &at, "get /kept kept\n").unwrap());
-        assert_eq!(std::fs::read(at.join("kept")).unwrap(), b"before");
-    }
+    let mut sftp = Sftp::start(&server);
+    let opened = sftp.try_open("/up", PUT);
+    let statuses = opened.map(|open| [sftp.write(&open, 0, b"1"), sftp.close(&open)]);
+    assert_ne!(statuses, Ok([OK, OK]));
+    assert_eq!(sftp.get("/kept"), b"before");
     server.get("/up").is_problem(404);
     member.start();
     until(200, || {

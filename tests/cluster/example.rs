@@ -5,6 +5,7 @@ use crate::example_cluster::{Example, curl, free_ports, tokens};
 use crate::support::poll;
 
 #[test]
+#[ignore = "needs curl"]
 fn the_example_runs_and_goes_on_where_it_was() {
     let directory = tempfile::tempdir().unwrap();
     let (port, programs) = (free_ports(), built_programs::directory());

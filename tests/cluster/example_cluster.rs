@@ -5,6 +5,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use crate::programs::run;
+use crate::support::signal::{self, Signal};
+
 /// Running example. Stops its processes when it is dropped.
 pub(crate) struct Example {
     child: Child,
@@ -46,8 +49,7 @@ impl Example {
 
 impl Drop for Example {
     fn drop(&mut self) {
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-TERM", &pid]).status();
+        signal::send(self.child.id(), Signal::TERM);
         let _ = self.child.wait();
     }
 }
@@ -71,11 +73,7 @@ pub(crate) fn free_ports() -> u16 {
 
 /// Runs curl and returns its output.
 pub(crate) fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl")
-        .args(["-sS"])
-        .args(arguments)
-        .output()
-        .unwrap();
+    let output = run(Command::new("curl").arg("-sS").args(arguments));
     String::from_utf8(output.stdout).unwrap()
 }
 

@@ -29,6 +29,9 @@ mod relay_ftp;
 mod relay_sftp;
 mod restore;
 mod secure;
+#[allow(dead_code, reason = "other test programs use the rest")]
+#[path = "../sftp/client.rs"]
+mod sftp;
 mod ship;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../rest/support.rs"]

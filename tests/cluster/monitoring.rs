@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::member::Member;
-use crate::programs::{assert_success, installed};
+use crate::programs::{assert_success, run};
 use crate::support::poll;
 
 /// Labels that Prometheus adds to each series.
@@ -67,25 +67,15 @@ fn names_between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn alert_rules_pass_their_tests() {
-    if !installed(&["promtool"]) {
-        return;
-    }
     let tests = root().join("tests/cluster/alerts.yml");
-    assert_success(
-        &Command::new("promtool")
-            .args(["test", "rules"])
-            .arg(tests)
-            .output()
-            .unwrap(),
-    );
+    assert_success(&run(Command::new("promtool").args(["test", "rules"]).arg(tests)));
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn queries_of_the_dashboard_are_valid() {
-    if !installed(&["promtool"]) {
-        return;
-    }
     // A file of rules can contain any query. JSON is valid YAML.
     let rules = queries(&dashboard()).into_iter().enumerate().map(|(number, query)| {
         json!({ "record": format!("panel_{number}"), "expr": query.replace("$__rate_interval", "1m") })
@@ -94,13 +84,7 @@ fn queries_of_the_dashboard_are_valid() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("rules.yml");
     std::fs::write(&file, rules.to_string()).unwrap();
-    assert_success(
-        &Command::new("promtool")
-            .args(["check", "rules"])
-            .arg(file)
-            .output()
-            .unwrap(),
-    );
+    assert_success(&run(Command::new("promtool").args(["check", "rules"]).arg(file)));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use filegrid::limits::LOGIN_THROTTLE_SYNC_INTERVAL_MS;
 use filegrid_meta::registry::Registry;
 use serde_json::{Value, json};
 
@@ -114,9 +115,10 @@ fn guesses_at_one_node_count_at_the_others() {
         let text = guess(&first);
         assert!(text.contains("not valid"), "{text}");
     }
-    // Without the failures on the first node, the second would allow five attempts too.
+    // Without the failures on the first node, the second would allow five attempts too. Each attempt counts, so
+    // it first leaves time for one node to send its failures, and for the other to fetch them.
     let throttled = (0..5).any(|_| {
-        std::thread::sleep(Duration::from_secs(1));
+        std::thread::sleep(Duration::from_millis(2 * LOGIN_THROTTLE_SYNC_INTERVAL_MS));
         guess(&second).contains("too many failed")
     });
     assert!(throttled, "failed logins on other nodes must count");

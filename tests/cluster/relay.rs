@@ -9,6 +9,7 @@ use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::member::{Member, event_of, tree_with};
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, form, poll, random_bytes, request, until};
 
 /// Home node of an association, and another node.
@@ -92,7 +93,7 @@ pub(crate) struct SuspendedProcess(u32);
 impl SuspendedProcess {
     pub(crate) fn begin(server: &Server) -> Self {
         let stopped = Self(server.pid());
-        stopped.signal("-STOP");
+        signal::send(stopped.0, Signal::STOP);
         // Other threads run until the one that gets the signal has a core.
         poll(|| stopped.are_all_threads_stopped());
         stopped
@@ -105,17 +106,11 @@ impl SuspendedProcess {
             status.is_ok_and(|status| status.contains("State:\tT"))
         })
     }
-
-    fn signal(&self, signal: &str) {
-        let pid = self.0.to_string();
-        let status = std::process::Command::new("kill").args([signal, &pid]).status();
-        assert!(status.unwrap().success());
-    }
 }
 
 impl Drop for SuspendedProcess {
     fn drop(&mut self) {
-        self.signal("-CONT");
+        signal::send(self.0, Signal::CONT);
     }
 }
 

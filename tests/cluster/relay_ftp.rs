@@ -179,6 +179,7 @@ fn a_session_ends_with_its_account_and_rights_are_those_of_the_other_node() {
 }
 
 #[test]
+#[ignore = "needs python3, curl, lftp"]
 fn clients_that_people_use() {
     let (pair, _) = pair("RW");
     let server = &pair.other;
@@ -187,9 +188,7 @@ fn clients_that_people_use() {
     for what in ["plain", "tls"] {
         let mut command = Command::new("python3");
         command.args([script, &server.port_of("ftp").to_string()]);
-        let Some(output) = run(command.arg(&pem).arg(what)) else {
-            return;
-        };
+        let output = run(command.arg(&pem).arg(what));
         assert_eq!(assert_success(&output), "done\n");
     }
     let files = directory(server, "files");
@@ -210,17 +209,15 @@ fn clients_that_people_use() {
         ("ftp", &["--disable-epsv", "--ftp-pasv"]),
     ] {
         let with = |more: &[&str]| curl(scheme, &[args, more].concat());
-        let Some(output) = with(&["--ftp-create-dirs", "-T", "up"]) else {
-            return;
-        };
+        let output = with(&["--ftp-create-dirs", "-T", "up"]);
         assert_success(&output);
-        assert_success(&with(&["-o", "down"]).unwrap());
+        assert_success(&with(&["-o", "down"]));
         assert!(
             std::fs::read(files.join("down")).unwrap() == bytes,
             "{scheme} {args:?}"
         );
         std::fs::write(files.join("down"), &bytes[..1_000_000]).unwrap();
-        assert_success(&with(&["-C", "-", "-o", "down"]).unwrap());
+        assert_success(&with(&["-C", "-", "-o", "down"]));
         assert!(
             std::fs::read(files.join("down")).unwrap() == bytes,
             "{scheme} {args:?}"
@@ -240,9 +237,7 @@ fn clients_that_people_use() {
          mirror -R --parallel=3 tree /tree; mirror --parallel=3 /tree back; rm -r /tree; bye",
         server.port_of("ftp")
     );
-    let Some(output) = run(Command::new("lftp").args(["-c", &script]).current_dir(&files)) else {
-        return;
-    };
+    let output = run(Command::new("lftp").args(["-c", &script]).current_dir(&files));
     assert_success(&output);
     assert_eq!(
         std::fs::read(files.join("back/below/f39")).unwrap(),

@@ -5,12 +5,12 @@ use std::process::{Command, Output};
 
 use serde_json::json;
 
-use crate::programs::{assert_success, directory, run};
+use crate::programs::{assert_success, directory, run, spawn};
 use crate::relay::{Pair, SuspendedProcess, relay_header};
 use crate::support::{Server, poll, random_bytes};
 
-pub(crate) const NAME: &str = "anna";
-pub(crate) const PASSWORD: &str = "correct horse";
+const NAME: &str = "anna";
+const PASSWORD: &str = "correct horse";
 
 /// Starts two nodes with an account that both know.
 fn pair(rights: &str) -> (Pair, u64) {
@@ -46,7 +46,7 @@ fn client(server: &Server, program: &str) -> Command {
 }
 
 /// Runs a batch of sftp commands in a local directory.
-pub(crate) fn sftp(server: &Server, at: &Path, commands: &str) -> Option<Output> {
+fn sftp(server: &Server, at: &Path, commands: &str) -> Output {
     let file = directory(server, "ask").join("batch");
     std::fs::write(&file, commands).unwrap();
     let mut command = client(server, "sftp");
@@ -55,7 +55,7 @@ pub(crate) fn sftp(server: &Server, at: &Path, commands: &str) -> Option<Output>
     run(&mut command)
 }
 
-fn scp(server: &Server, at: &Path, options: &[&str], paths: &[&str]) -> Option<Output> {
+fn scp(server: &Server, at: &Path, options: &[&str], paths: &[&str]) -> Output {
     let mut command = client(server, "scp");
     command.args(options).current_dir(at);
     for path in paths {
@@ -72,6 +72,7 @@ fn files(server: &Server) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn sftp_works_as_it_does_where_the_files_are() {
     let (pair, id) = pair("RW");
     let at = files(&pair.other);
@@ -87,9 +88,7 @@ fn sftp_works_as_it_does_where_the_files_are() {
     }
     let commands = "put up /up\nput -r tree /\nmkdir /made\nrename /up /made/up\nget /made/up down\n\
                     get -r /tree back\nrm /tree/below/f0\nls -l /made\n";
-    let Some(output) = sftp(&pair.other, &at, commands) else {
-        return;
-    };
+    let output = sftp(&pair.other, &at, commands);
     assert!(assert_success(&output).contains("20000000"), "{output:?}");
     assert!(std::fs::read(at.join("down")).unwrap() == bytes);
     assert!(pair.home.get("/made/up").body == bytes);
@@ -100,7 +99,7 @@ fn sftp_works_as_it_does_where_the_files_are() {
     assert_eq!(pair.home.get("/tree/below/f0").status, 404);
     let row = pair.home.call("/api/list/tree", json!({"Params": "/made/up"}));
     assert_eq!(row[0]["protocol"], "SFTP");
-    let refused = sftp(&pair.other, &at, "get /none\n").unwrap();
+    let refused = sftp(&pair.other, &at, "get /none\n");
     assert!(!refused.status.success());
     // The home node decides on the rights of the account.
     let change = json!({"Id": id, "AccessRights": "RO", "Chroot": "/made"}).to_string();
@@ -109,15 +108,16 @@ fn sftp_works_as_it_does_where_the_files_are() {
     let changed = home.request(&home.token, "PATCH", "/ftpaccounts", &fields, change.as_bytes());
     assert_eq!(changed.status, 200, "{}", changed.text());
     poll(|| {
-        let output = sftp(&pair.other, &at, "ls -1\n").unwrap();
+        let output = sftp(&pair.other, &at, "ls -1\n");
         output.status.success() && String::from_utf8_lossy(&output.stdout).contains("up")
     });
-    assert!(!sftp(&pair.other, &at, "put up other\n").unwrap().status.success());
+    assert!(!sftp(&pair.other, &at, "put up other\n").status.success());
     let metrics = pair.other.probe("/metrics").text();
     assert!(!metrics.contains("filegrid_relayed_requests_total{protocol=\"sftp\"} 0"));
 }
 
 #[test]
+#[ignore = "needs scp"]
 fn scp_works_as_it_does_where_the_files_are() {
     let (pair, _) = pair("RW");
     let at = files(&pair.other);
@@ -132,42 +132,39 @@ fn scp_works_as_it_does_where_the_files_are() {
             let options: Vec<&str> = old.iter().chain(more).copied().collect();
             scp(&pair.other, &at, &options, paths)
         };
-        let Some(output) = with(&[], &["up", ":/x"]) else {
-            return;
-        };
+        let output = with(&[], &["up", ":/x"]);
         assert_success(&output);
         assert!(pair.home.get("/x").body == bytes);
-        assert_success(&with(&[], &[":/x", "down"]).unwrap());
+        assert_success(&with(&[], &[":/x", "down"]));
         assert!(std::fs::read(at.join("down")).unwrap() == bytes);
-        assert_success(&with(&["-r"], &["tree", ":/"]).unwrap());
-        assert_success(&with(&["-r"], &[":/tree", "back"]).unwrap());
+        assert_success(&with(&["-r"], &["tree", ":/"]));
+        assert_success(&with(&["-r"], &[":/tree", "back"]));
         let back = if old.is_empty() {
             "back/tree/a b/f7"
         } else {
             "back/a b/f7"
         };
         assert_eq!(std::fs::read(at.join(back)).unwrap(), random_bytes(7 * 999, 7));
-        assert!(!with(&[], &[":/none", "none"]).unwrap().status.success());
-        assert!(!with(&[], &["up", ":/none/x"]).unwrap().status.success());
+        assert!(!with(&[], &[":/none", "none"]).status.success());
+        assert!(!with(&[], &["up", ":/none/x"]).status.success());
     }
     let row = pair.home.call("/api/list/tree", json!({"Params": "/x"}));
     assert_eq!(row[0]["protocol"], "SFTP", "SFTP must be the last writer");
 }
 
 #[test]
+#[ignore = "needs sftp, scp"]
 fn a_session_ends_when_its_account_does_and_when_a_node_goes() {
     let (mut pair, id) = pair("RW");
     let at = files(&pair.other);
-    if sftp(&pair.other, &at, "ls\n").is_none() {
-        return;
-    }
+    assert_success(&sftp(&pair.other, &at, "ls\n"));
     // The account is deleted during a session.
     let mut command = client(&pair.other, "sftp");
     command.args(["-o", "BatchMode=no", "-b", "-"]);
     command.arg(format!("{NAME}@127.0.0.1")).current_dir(&at);
     command.stdin(std::process::Stdio::piped());
     command.stdout(std::process::Stdio::piped());
-    let mut live = command.spawn().unwrap();
+    let mut live = spawn(&mut command);
     let mut input = live.stdin.take().unwrap();
     std::io::Write::write_all(&mut input, b"mkdir /made\n").unwrap();
     poll(|| {
@@ -183,15 +180,15 @@ fn a_session_ends_when_its_account_does_and_when_a_node_goes() {
     assert!(!live.wait().unwrap().success());
     // The home node is stopped.
     pair.home.add_account(NAME, PASSWORD, "/", "RW");
-    poll(|| sftp(&pair.other, &at, "ls\n").unwrap().status.success());
+    poll(|| sftp(&pair.other, &at, "ls\n").status.success());
     pair.home.terminate();
     assert!(pair.home.wait_for_end().success());
-    assert!(!sftp(&pair.other, &at, "ls\n").unwrap().status.success());
+    assert!(!sftp(&pair.other, &at, "ls\n").status.success());
     std::fs::write(at.join("up"), b"1").unwrap();
-    let output = scp(&pair.other, &at, &["-O"], &["up", ":/x"]).unwrap();
+    let output = scp(&pair.other, &at, &["-O"], &["up", ":/x"]);
     assert!(!output.status.success());
     pair.home.start_again();
-    poll(|| sftp(&pair.other, &at, "ls\n").unwrap().status.success());
+    poll(|| sftp(&pair.other, &at, "ls\n").status.success());
 }
 
 #[test]
@@ -208,28 +205,28 @@ fn a_session_that_was_passed_on_is_not_passed_on_again() {
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn a_node_that_says_nothing_ends_the_session() {
     let (pair, _) = pair_with("RW", &[("relay_answer_s", "1")]);
     let at = files(&pair.other);
     std::fs::write(at.join("up"), b"1").unwrap();
     let stopped = SuspendedProcess::begin(&pair.home);
-    let Some(output) = sftp(&pair.other, &at, "put up /up\n") else {
-        return;
-    };
+    let output = sftp(&pair.other, &at, "put up /up\n");
     assert!(!output.status.success(), "{output:?}");
     drop(stopped);
-    assert_success(&sftp(&pair.other, &at, "put up /up\n").unwrap());
+    assert_success(&sftp(&pair.other, &at, "put up /up\n"));
     assert_eq!(pair.home.get("/up").text(), "1");
 }
 
 /// libssh2 does not notice a closed channel, and waits for a reply as long as the connection is open.
 #[test]
+#[ignore = "needs curl"]
 fn curl_ends_when_the_home_node_crashes_during_an_upload() {
     let (mut pair, _) = pair("RW");
     let url = format!("sftp://127.0.0.1:{}/up", pair.other.port_of("sftp"));
     let mut command = Command::new("curl");
     command.args(["-sSk", "-u", &format!("{NAME}:{PASSWORD}"), "-T", "-", &url]);
-    let mut curl = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
+    let mut curl = spawn(command.stdin(std::process::Stdio::piped()));
     let mut input = curl.stdin.take().unwrap();
     // More than the pipe holds, so curl has opened the file afterwards.
     std::io::Write::write_all(&mut input, &random_bytes(1_000_000, 1)).unwrap();

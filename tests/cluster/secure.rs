@@ -13,9 +13,8 @@ use serde_json::json;
 use crate::certificates::{certify, member, security};
 use crate::ftp::{self, Ftp};
 use crate::member::{event_of, tree_with};
-use crate::programs::{self, assert_success};
-use crate::relay_sftp::sftp;
-use crate::support::{Server, poll, random_bytes, request};
+use crate::sftp::Sftp;
+use crate::support::{Server, poll, random_bytes, request, until};
 
 #[test]
 fn a_node_and_its_member_know_each_other_by_their_certificates() {
@@ -73,7 +72,6 @@ fn answer_to(server: &Server, node: u64, directory: &Path) -> Vec<u8> {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     let directory = tempfile::tempdir().unwrap();
     let authority = AuthorityDirectory::create(&directory.path().join("made")).unwrap();
@@ -104,9 +102,7 @@ fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     let large = random_bytes(3 << 20, 1);
     two.put("/large", &large);
     poll(|| one.request(&two.token, "GET", &target("two"), &[], b"").status == 200);
-    // Another shard may have cached for a second that the node is unreachable.
-    std::thread::sleep(Duration::from_millis(1200));
-    assert!(one.request(&two.token, "GET", &target("large"), &[], b"").body == large);
+    assert!(until(200, || one.request(&two.token, "GET", &target("large"), &[], b"")).body == large);
     let back = [("f", "back", large.as_slice())];
     poll(|| two.upload_as(&one.token, &back, None).status == 200);
     assert!(one.get("/back").body == large);
@@ -126,13 +122,10 @@ fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     client.upload("STOR by-ftp", &large);
     assert!(client.download("RETR by-ftp") == large);
     assert!(two.get("/by-ftp").body == large);
-    let at = programs::directory(one, "files");
-    std::fs::write(at.join("up"), &large).unwrap();
-    if let Some(output) = sftp(one, &at, "put up /by-sftp\nget /by-sftp down\n") {
-        assert_success(&output);
-        assert!(std::fs::read(at.join("down")).unwrap() == large);
-        assert!(two.get("/by-sftp").body == large);
-    }
+    let mut sftp = Sftp::start(one);
+    sftp.put("/by-sftp", &large);
+    assert!(sftp.get("/by-sftp") == large);
+    assert!(two.get("/by-sftp").body == large);
 
     // The relay accepts any node.
     let (node, own) = &nodes[0];

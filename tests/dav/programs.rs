@@ -1,12 +1,11 @@
 //! Tests with common WebDAV clients.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::client::{events, now};
 use crate::support::{Server, random_bytes};
-use crate::tools::{assert_success, directory, installed, run};
+use crate::tools::{assert_success, directory, run};
 
 /// Not every client can send a password with a space.
 const PASSWORD: &str = "secret";
@@ -23,13 +22,12 @@ fn url(server: &Server) -> String {
 
 /// The test suite of WebDAV, with 104 tests.
 #[test]
+#[ignore = "needs litmus"]
 fn litmus() {
     let server = server();
     let mut litmus = Command::new("litmus");
     litmus.args(["-k", &url(&server), "anna", PASSWORD]);
-    let Some(output) = run(litmus.current_dir(directory(&server, "litmus"))) else {
-        return;
-    };
+    let output = run(litmus.current_dir(directory(&server, "litmus")));
     let text = assert_success(&output);
     for (suite, tests) in [
         ("basic", 16),
@@ -45,6 +43,7 @@ fn litmus() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn curl() {
     let server = server();
     let at = directory(&server, "files");
@@ -53,23 +52,22 @@ fn curl() {
     let curl = |arguments: &[&str]| {
         let mut command = Command::new("curl");
         command.args(["-sSf", "-u", "anna:secret"]).args(arguments);
-        run(command.current_dir(&at)).map(|output| assert_success(&output))
+        assert_success(&run(command.current_dir(&at)))
     };
     let url = url(&server);
-    if curl(&["-T", "up", &url]).is_none() {
-        return;
-    }
+    curl(&["-T", "up", &url]);
     curl(&["-o", "down", &format!("{url}up")]);
     assert!(std::fs::read(at.join("down")).unwrap() == bytes);
     // The length of an upload from a pipe is unknown.
     let mut piped = Command::new("curl");
     piped.args(["-sSf", "-u", "anna:secret", "-T", "-", &format!("{url}piped")]);
     piped.stdin(Stdio::from(std::fs::File::open(at.join("up")).unwrap()));
-    assert_success(&run(&mut piped).unwrap());
+    assert_success(&run(&mut piped));
     assert!(server.get("/piped").body == bytes);
 }
 
 #[test]
+#[ignore = "needs rclone"]
 fn rclone() {
     let server = server();
     let at = directory(&server, "files");
@@ -78,9 +76,7 @@ fn rclone() {
     std::fs::write(at.join("tree/up"), &bytes).unwrap();
     std::fs::write(at.join("tree/below/ü &%#"), b"below").unwrap();
     std::fs::write(at.join("tree/empty"), b"").unwrap();
-    let Some(obscured) = run(Command::new("rclone").args(["obscure", PASSWORD])) else {
-        return;
-    };
+    let obscured = run(Command::new("rclone").args(["obscure", PASSWORD]));
     let there = format!(
         ":webdav,url='{}',vendor=owncloud,user=anna,pass={}:",
         url(&server),
@@ -89,7 +85,7 @@ fn rclone() {
     let rclone = |arguments: &[&str]| {
         let mut command = Command::new("rclone");
         command.env("RCLONE_CONFIG", "/dev/null").args(arguments);
-        let output = run(command.current_dir(&at)).unwrap();
+        let output = run(command.current_dir(&at));
         assert_success(&output);
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
@@ -108,6 +104,7 @@ fn rclone() {
 }
 
 #[test]
+#[ignore = "needs cadaver"]
 fn cadaver() {
     let server = server();
     let at = directory(&server, "files");
@@ -120,7 +117,7 @@ fn cadaver() {
     let mut cadaver = Command::new("cadaver");
     cadaver.arg(url(&server)).env("HOME", &at).current_dir(&at);
     cadaver.stdin(Stdio::from(std::fs::File::open(at.join("commands")).unwrap()));
-    let Some(output) = run(&mut cadaver) else { return };
+    let output = run(&mut cadaver);
     let text = assert_success(&output);
     assert!(!text.contains("failed"), "{text}");
     assert_eq!(std::fs::read(at.join("down")).unwrap(), b"content");
@@ -137,15 +134,8 @@ impl Drop for Mounted {
 }
 
 #[test]
+#[ignore = "needs root, fuse, mount.davfs"]
 fn davfs2() {
-    // Some machines do not allow tests to mount filesystems.
-    let fuse = std::fs::File::options().read(true).write(true).open("/dev/fuse");
-    if fuse.is_err() || std::fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return println!("skipped: no FUSE");
-    }
-    if !installed(&["mount.davfs"]) {
-        return;
-    }
     let server = server();
     let at = directory(&server, "mounted");
     let answers = directory(&server, "files").join("answers");
@@ -154,7 +144,7 @@ fn davfs2() {
     let mut mount = Command::new("mount.davfs");
     mount.arg(url(&server)).arg(&at);
     mount.stdin(Stdio::from(std::fs::File::open(answers).unwrap()));
-    assert_success(&run(&mut mount).unwrap());
+    assert_success(&run(&mut mount));
     let mounted = Mounted(at.clone());
     let bytes = random_bytes(2_000_000, 3);
     std::fs::create_dir(at.join("d")).unwrap();

@@ -112,6 +112,7 @@ fn cameras_create_each_picture_once() {
 }
 
 #[test]
+#[ignore = "needs lftp, ssh, rclone"]
 fn lftp_and_rclone_create_each_file_once() {
     let (server, receiver) = start();
     let files = directory(&server, "files");
@@ -150,15 +151,11 @@ fn lftp_and_rclone_create_each_file_once() {
              open -u '{NAME},{PASSWORD}' {url}; mirror -R {} /lftp{number}; bye",
             files.display()
         );
-        let Some(output) = run(Command::new("lftp").args(["--norc", "-c", &script])) else {
-            return;
-        };
+        let output = run(Command::new("lftp").args(["--norc", "-c", &script]));
         assert_success(&output);
         created(&format!("/lftp{number}"));
     }
-    let Some(obscured) = run(Command::new("rclone").args(["obscure", PASSWORD])) else {
-        return;
-    };
+    let obscured = run(Command::new("rclone").args(["obscure", PASSWORD]));
     let login = format!(
         "host=127.0.0.1,user={NAME},pass={}",
         assert_success(&obscured).trim()
@@ -170,7 +167,7 @@ fn lftp_and_rclone_create_each_file_once() {
         let mut rclone = Command::new("rclone");
         rclone.env("RCLONE_CONFIG", "/dev/null");
         rclone.args(["copy", "--retries", "1"]).arg(&files).arg(&remote);
-        assert_success(&run(&mut rclone).unwrap());
+        assert_success(&run(&mut rclone));
         let directory = remote.rsplit_once(':').unwrap().1;
         created(&format!("/{directory}"));
     }

@@ -17,6 +17,7 @@ use crate::hook::{Hook, server};
 use crate::origins::upload_by_scp;
 use crate::receiver::{Receiver, Reply, accepted};
 use crate::sftp::{PUT, Sftp, write_fields};
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, form, random_bytes, request};
 use crate::wire::Wire;
 
@@ -155,10 +156,7 @@ fn kill_under_changes(server: &mut Server, changes: usize) {
             });
         });
         let counted = acknowledged.iter().take(changes).count();
-        let killed = std::process::Command::new("kill")
-            .args(["-KILL", &running.pid().to_string()])
-            .status();
-        assert!(killed.unwrap().success());
+        signal::send(running.pid(), Signal::KILL);
         assert_eq!(counted, changes, "the clients have stopped before the kill");
     });
     server.kill_and_restart();

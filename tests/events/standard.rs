@@ -8,32 +8,14 @@ use std::process::{Command, Stdio};
 use serde_json::{Map, Value, json};
 
 use crate::hook::{Hook, server};
-use crate::programs::{assert_success, directory, installed, report_missing, run};
+use crate::programs::{NODE_MODULES, assert_success, directory, run};
 use crate::receiver::{Attempt, Receiver};
 use crate::support::Server;
 
-/// Folder with the installed packages of Node.js. `.ci/run` creates it.
-const NODE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
-
-fn python() -> Command {
-    Command::new("python3")
-}
-
 fn node() -> Command {
     let mut command = Command::new("node");
-    command.env("NODE_PATH", NODE_PATH);
+    command.env("NODE_PATH", NODE_MODULES);
     command
-}
-
-/// Returns true if an interpreter can import its packages, as `code` does.
-fn has_packages(mut interpreter: Command, option: &str, code: &str) -> bool {
-    let Some(output) = run(interpreter.args([option, code])) else {
-        return false;
-    };
-    if !output.status.success() {
-        report_missing(code);
-    }
-    output.status.success()
 }
 
 /// Returns a line for the verifying scripts.
@@ -45,19 +27,18 @@ fn line(attempt: &Attempt, secret: &str) -> String {
 }
 
 /// Verifies deliveries with the packages of an interpreter.
-fn verify(interpreter: fn() -> Command, option: &str, code: &str, (script, file): (&str, &Path)) {
-    if has_packages(interpreter(), option, code) {
-        let script = format!("{}/../tests/events/{script}", env!("CARGO_MANIFEST_DIR"));
-        let output = run(interpreter().arg(script).arg(file)).unwrap();
-        let deliveries = std::fs::read_to_string(file).unwrap();
-        assert_eq!(
-            assert_success(&output).lines().count(),
-            deliveries.lines().count()
-        );
-    }
+fn verify(mut interpreter: Command, script: &str, file: &Path) {
+    let script = format!("{}/../tests/events/{script}", env!("CARGO_MANIFEST_DIR"));
+    let output = run(interpreter.arg(script).arg(file));
+    let deliveries = std::fs::read_to_string(file).unwrap();
+    assert_eq!(
+        assert_success(&output).lines().count(),
+        deliveries.lines().count()
+    );
 }
 
 #[test]
+#[ignore = "needs python3, python:standardwebhooks, python:cloudevents, node, npm:standardwebhooks"]
 fn the_official_packages_accept_what_is_sent() {
     let server = server();
     let mut lines = Vec::new();
@@ -86,9 +67,8 @@ fn the_official_packages_accept_what_is_sent() {
     }
     let file = directory(&server, "sent").join("deliveries");
     std::fs::write(&file, lines.join("\n")).unwrap();
-    let code = "import standardwebhooks, cloudevents";
-    verify(python, "-c", code, ("verify.py", &file));
-    verify(node, "-e", "require('standardwebhooks')", ("verify.js", &file));
+    verify(Command::new("python3"), "verify.py", &file);
+    verify(node(), "verify.js", &file);
 }
 
 /// Returns the commands of the guide, each with its expected output.
@@ -124,9 +104,6 @@ fn is_like(text: &str, expected: &str) -> bool {
 fn follow_guide(program: &str) {
     const GUIDES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides");
     const START: &str = "python3 docs/guides/react-to-uploads.py";
-    if !installed(&["bash", "curl"]) {
-        return;
-    }
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
     let folder = directory(&server, "guide");
     // The port is free again when the listener is dropped.
@@ -157,7 +134,7 @@ fn follow_guide(program: &str) {
     bash.args(["120", "bash", "-c", &script]).current_dir(&folder);
     bash.env("FILEGRID_URL", format!("http://127.0.0.1:{}", server.port))
         .env("PORT", port.to_string())
-        .env("NODE_PATH", NODE_PATH)
+        .env("NODE_PATH", NODE_MODULES)
         .env("NO_PROXY", "127.0.0.1");
     let mut child = bash.stdin(Stdio::piped()).spawn().unwrap();
     let mut input = child.stdin.take().unwrap();
@@ -178,15 +155,13 @@ fn follow_guide(program: &str) {
 }
 
 #[test]
+#[ignore = "needs curl, python3, python:requests, python:standardwebhooks"]
 fn the_guide_works_with_the_python_program() {
-    if has_packages(python(), "-c", "import requests, standardwebhooks") {
-        follow_guide("python3 docs/guides/react-to-uploads.py");
-    }
+    follow_guide("python3 docs/guides/react-to-uploads.py");
 }
 
 #[test]
+#[ignore = "needs curl, node, npm:standardwebhooks"]
 fn the_guide_works_with_the_javascript_program() {
-    if has_packages(node(), "-e", "require('standardwebhooks')") {
-        follow_guide("node docs/guides/react-to-uploads.js");
-    }
+    follow_guide("node docs/guides/react-to-uploads.js");
 }

@@ -15,6 +15,7 @@ fn ready() -> Server {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn pythons_ftplib() {
     let server = ready();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/ftp/client.py");
@@ -22,7 +23,7 @@ fn pythons_ftplib() {
         let mut command = Command::new("python3");
         command.args([script, &server.port_of("ftp").to_string()]);
         command.arg(server.data().join("tls/self-made.pem")).arg(mode);
-        let Some(output) = run(&mut command) else { return };
+        let output = run(&mut command);
         assert_eq!(assert_success(&output), "done\n");
     }
 }
@@ -32,6 +33,7 @@ fn joined<'a>(some: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn curl() {
     let server = ready();
     let files = directory(&server, "files");
@@ -64,74 +66,58 @@ fn curl() {
         // Without --ssl-reqd together with -P: curl 7.88 then opens data connections without TLS, which the
         // server rejects.
     ] {
-        let Some(output) = curl(
+        let output = curl(
             scheme,
             "/deep/er/file",
             &joined(&args, &["--ftp-create-dirs", "-T", upload]),
-        ) else {
-            return;
-        };
+        );
         assert_success(&output);
-        assert_success(&curl(scheme, "/deep/er/file", &joined(&args, &["-o", download])).unwrap());
+        assert_success(&curl(scheme, "/deep/er/file", &joined(&args, &["-o", download])));
         assert!(std::fs::read(&down).unwrap() == bytes, "{scheme} {args:?}");
         std::fs::copy(files.join("half"), &down).unwrap();
-        assert_success(
-            &curl(
-                scheme,
-                "/deep/er/file",
-                &joined(&args, &["-C", "-", "-o", download]),
-            )
-            .unwrap(),
-        );
+        assert_success(&curl(
+            scheme,
+            "/deep/er/file",
+            &joined(&args, &["-C", "-", "-o", download]),
+        ));
         assert!(std::fs::read(&down).unwrap() == bytes, "{scheme} {args:?} -C");
         let half = files.join("half");
-        assert_success(
-            &curl(
-                scheme,
-                "/deep/er/resumed",
-                &joined(&args, &["-T", half.to_str().unwrap()]),
-            )
-            .unwrap(),
-        );
-        assert_success(
-            &curl(
-                scheme,
-                "/deep/er/resumed",
-                &joined(&args, &["-C", "-", "-T", upload]),
-            )
-            .unwrap(),
-        );
+        assert_success(&curl(
+            scheme,
+            "/deep/er/resumed",
+            &joined(&args, &["-T", half.to_str().unwrap()]),
+        ));
+        assert_success(&curl(
+            scheme,
+            "/deep/er/resumed",
+            &joined(&args, &["-C", "-", "-T", upload]),
+        ));
         assert!(
             server.get("/deep/er/resumed").body == bytes,
             "{scheme} {args:?} -C -T"
         );
-        assert_success(
-            &curl(
-                scheme,
-                "/deep/er/resumed",
-                &joined(&args, &["-a", "-T", half.to_str().unwrap()]),
-            )
-            .unwrap(),
-        );
+        assert_success(&curl(
+            scheme,
+            "/deep/er/resumed",
+            &joined(&args, &["-a", "-T", half.to_str().unwrap()]),
+        ));
         assert_eq!(server.get("/deep/er/resumed").body.len(), 400_000);
-        let listed = assert_success(&curl(scheme, "/deep/er/", &joined(&args, &["-l"])).unwrap());
+        let listed = assert_success(&curl(scheme, "/deep/er/", &joined(&args, &["-l"])));
         assert_eq!(listed.lines().collect::<Vec<_>>(), ["file", "resumed"]);
-        assert_success(
-            &curl(
-                scheme,
-                "/",
-                &joined(
-                    &args,
-                    &["-Q", "DELE /deep/er/resumed", "-Q", "DELE /deep/er/file"],
-                ),
-            )
-            .unwrap(),
-        );
+        assert_success(&curl(
+            scheme,
+            "/",
+            &joined(
+                &args,
+                &["-Q", "DELE /deep/er/resumed", "-Q", "DELE /deep/er/file"],
+            ),
+        ));
     }
     assert_eq!(server.tree(), ["/", "/deep", "/deep/er"]);
 }
 
 #[test]
+#[ignore = "needs lftp"]
 fn lftp_mirrors_both_ways() {
     let server = ready();
     let files = directory(&server, "files");
@@ -157,7 +143,7 @@ fn lftp_mirrors_both_ways() {
         );
         let mut command = Command::new("lftp");
         command.args(["--norc", "-c", &script]);
-        let Some(output) = run(&mut command) else { return };
+        let output = run(&mut command);
         assert_success(&output);
         same_files(&files, &copy.join("m"));
         same(&files.join("big"), &copy.join("big"));
@@ -191,6 +177,7 @@ fn same(one: &Path, other: &Path) {
 }
 
 #[test]
+#[ignore = "needs ncftpput, ncftpget"]
 fn ncftp_puts_and_gets() {
     let server = ready();
     let files = directory(&server, "files");
@@ -200,7 +187,7 @@ fn ncftp_puts_and_gets() {
     let login = ["-u", NAME, "-p", PASSWORD, "-P", &port];
     let mut put = Command::new("ncftpput");
     put.args(login).args(["-m", "-R", "127.0.0.1", "/in"]).arg(&files);
-    let Some(output) = run(&mut put) else { return };
+    let output = run(&mut put);
     assert_success(&output);
     let name = files.file_name().unwrap().to_str().unwrap().to_owned();
     let copy = directory(&server, "copy");
@@ -209,19 +196,18 @@ fn ncftp_puts_and_gets() {
         .args(["-R", "127.0.0.1"])
         .arg(&copy)
         .arg(format!("/in/{name}"));
-    assert_success(&run(&mut get).unwrap());
+    assert_success(&run(&mut get));
     same(&files.join("one"), &copy.join(&name).join("one"));
     same(&files.join("two"), &copy.join(&name).join("two"));
 }
 
 #[test]
+#[ignore = "needs rclone"]
 fn rclone_copies_checks_and_moves() {
     let server = ready();
     let files = directory(&server, "files");
     make_files(&files);
-    let Some(obscured) = run(Command::new("rclone").args(["obscure", PASSWORD])) else {
-        return;
-    };
+    let obscured = run(Command::new("rclone").args(["obscure", PASSWORD]));
     let obscured = assert_success(&obscured);
     let pem = server.data().join("tls/self-made.pem");
     let copy = directory(&server, "copy");
@@ -241,7 +227,7 @@ fn rclone_copies_checks_and_moves() {
             command
                 .args(["--ftp-pass", obscured.trim()])
                 .env("SSL_CERT_FILE", &pem);
-            assert_success(&run(&mut command).unwrap())
+            assert_success(&run(&mut command))
         };
         let (from, to) = (files.to_str().unwrap(), copy.to_str().unwrap());
         rclone(&["copy", from, ":ftp:in"]);
@@ -257,6 +243,7 @@ fn rclone_copies_checks_and_moves() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn curl_over_ipv6() {
     let server = server_with(&[("ftp", "[::1]:0")]);
     let files = directory(&server, "files");
@@ -275,16 +262,15 @@ fn curl_over_ipv6() {
     };
     // Passive mode with EPSV, active mode with EPRT.
     for args in [&[][..], &["-P", "-"][..]] {
-        let Some(output) = curl(&joined(args, &["-T"]), &up) else {
-            return;
-        };
+        let output = curl(&joined(args, &["-T"]), &up);
         assert_success(&output);
-        assert_success(&curl(&joined(args, &["-o"]), &down).unwrap());
+        assert_success(&curl(&joined(args, &["-o"]), &down));
         same(&up, &down);
     }
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn clients_work_where_tls_and_resumption_are_required() {
     let server = server_with(&[("ftp_tls", "required"), ("ftp_resumption_required", "true")]);
     let mut ftp = Ftp::connect(&server);
@@ -299,7 +285,7 @@ fn clients_work_where_tls_and_resumption_are_required() {
         .args(["-sS", "--ssl-reqd", "--cacert"])
         .arg(server.data().join("tls/self-made.pem"));
     command.args(["-u", &user, "-T"]).arg(files.join("up")).arg(&url);
-    let Some(output) = run(&mut command) else { return };
+    let output = run(&mut command);
     assert_success(&output);
     assert_eq!(server.get("/up").body.len(), 100_000);
 }

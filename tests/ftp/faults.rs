@@ -54,7 +54,7 @@ fn fault_2_a_restart_offset_does_not_reach_the_transfer_after_next() {
 
 #[test]
 fn fault_3_thousands_of_upgrades_to_tls_all_succeed() {
-    // The nightly run sets a higher number.
+    // `tests/run --long` raises the number.
     let rounds: usize = std::env::var("FILEGRID_HANDSHAKES").map_or(100, |rounds| rounds.parse().unwrap());
     let server = server();
     std::thread::scope(|scope| {

@@ -116,7 +116,7 @@ fn idle_control_connections_cost_little() {
 }
 
 #[test]
-#[ignore = "slow; part of the nightly run"]
+#[ignore = "takes minutes"]
 fn ten_thousand_idle_control_connections_cost_little() {
     hold_idle(10_000);
 }

@@ -41,8 +41,8 @@ fn a_session_too_many_is_refused_until_another_ends() {
     first.expect("NOOP", 200);
 }
 
-/// Uploads a file as `joe` from an address of this machine. Returns `None` without curl.
-fn upload_from(server: &Server, address: &str) -> Option<bool> {
+/// Uploads a file as `joe` from an address of this machine. Returns true if that succeeds.
+fn upload_from(server: &Server, address: &str) -> bool {
     let file = directory(server, "files").join("f");
     std::fs::write(&file, b"1").unwrap();
     let mut command = Command::new("curl");
@@ -56,20 +56,18 @@ fn upload_from(server: &Server, address: &str) -> Option<bool> {
     ]);
     command.arg(file);
     command.arg(format!("ftp://127.0.0.1:{}/", server.port_of("ftp")));
-    run(&mut command).map(|output| output.status.success())
+    run(&mut command).status.success()
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn an_account_can_be_used_in_its_networks_only() {
     let server = server();
     let id = account(&server, "joe", "/", "RW");
     set_limits(&server, Some(id), &json!({"allowedNetworks": ["127.0.0.1"]}));
     let mut session = Ftp::login_as(&server, "joe");
-    let Some(is_accepted) = upload_from(&server, "127.0.0.1") else {
-        return;
-    };
-    assert!(is_accepted);
-    assert_eq!(upload_from(&server, "127.0.0.2"), Some(false));
+    assert!(upload_from(&server, "127.0.0.1"));
+    assert!(!upload_from(&server, "127.0.0.2"));
     poll(|| {
         server
             .log()
@@ -78,8 +76,8 @@ fn an_account_can_be_used_in_its_networks_only() {
     set_limits(&server, Some(id), &json!({"allowedNetworks": ["127.0.0.2"]}));
     session.expect_reply(421);
     assert!(session.is_closed());
-    assert_eq!(upload_from(&server, "127.0.0.1"), Some(false));
-    assert_eq!(upload_from(&server, "127.0.0.2"), Some(true));
+    assert!(!upload_from(&server, "127.0.0.1"));
+    assert!(upload_from(&server, "127.0.0.2"));
 }
 
 /// Reads a download to its end, or until `is_over` is true, and counts its bytes.
@@ -128,6 +126,7 @@ fn downloads_by_different_protocols_share_the_rate_of_the_association() {
 }
 
 #[test]
+#[ignore = "needs lftp"]
 fn lftp_waits_for_a_free_session() {
     let server = server();
     let id = account(&server, "joe", "/", "RW");
@@ -142,9 +141,8 @@ fn lftp_waits_for_a_free_session() {
         let waiting = scope.spawn(|| run(Command::new("lftp").args(["--norc", "-c", &script])));
         poll(|| server.log().contains("maxSessions of the account is 1") || waiting.is_finished());
         session.expect("QUIT", 221);
-        if let Some(output) = waiting.join().unwrap() {
-            assert_success(&output);
-            assert!(server.tree().contains(&"/made".to_owned()));
-        }
+        let output = waiting.join().unwrap();
+        assert_success(&output);
+        assert!(server.tree().contains(&"/made".to_owned()));
     });
 }

@@ -269,6 +269,7 @@ fn a_lost_control_connection_and_abor_leave_what_has_arrived() {
 }
 
 #[test]
+#[ignore = "needs curl, lftp"]
 fn clients_go_on_with_what_they_had_sent() {
     let server = server();
     let files = directory(&server, "files");
@@ -288,7 +289,7 @@ fn clients_go_on_with_what_they_had_sent() {
     lftp.args(["--norc", "-c", &script]);
     for mut client in [curl, lftp] {
         broken(&mut login(&server), "STOR up", &bytes[..200_000]);
-        let Some(output) = run(&mut client) else { continue };
+        let output = run(&mut client);
         assert_success(&output);
         assert!(server.get("/up").body == bytes);
         // Only the missing part was transferred.

@@ -9,39 +9,38 @@ use std::time::Duration;
 use rustls::{ClientConnection, StreamOwned};
 
 use crate::programs::{assert_success, run};
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, random_bytes};
 use crate::wire;
 
-/// Runs a test of the Python client and returns its output lines, or `None` without Python.
-fn python(server: &Server, test: &str) -> Option<Vec<String>> {
+/// Runs a test of the Python client and returns its output lines.
+fn python(server: &Server, test: &str) -> Vec<String> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/https/client.py");
     let mut command = Command::new("python3");
     command
         .arg(script)
         .arg(server.data().join("tls/self-made.pem"))
         .args([&server.port_of("https").to_string(), test]);
-    let text = assert_success(&run(&mut command)?);
-    Some(text.lines().map(str::to_owned).collect())
+    let text = assert_success(&run(&mut command));
+    text.lines().map(str::to_owned).collect()
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn tls_is_1_2_or_1_3_and_sessions_resume() {
     let server = Server::start();
-    if let Some(lines) = python(&server, "versions") {
-        assert_eq!(lines, ["TLSv1.2", "TLSv1.3"]);
-    }
-    if let Some(lines) = python(&server, "resume") {
-        let all = [
-            "TLSv1.2 tickets True",
-            "TLSv1.2 ids True",
-            "TLSv1.3 tickets True",
-            "TLSv1.3 ids True",
-        ];
-        assert_eq!(lines, all);
-    }
-    if let Some(lines) = python(&server, "alpn") {
-        assert_eq!(lines, ["http/1.1", "h2 rejected"]);
-    }
+    let lines = python(&server, "versions");
+    assert_eq!(lines, ["TLSv1.2", "TLSv1.3"]);
+    let lines = python(&server, "resume");
+    let all = [
+        "TLSv1.2 tickets True",
+        "TLSv1.2 ids True",
+        "TLSv1.3 tickets True",
+        "TLSv1.3 ids True",
+    ];
+    assert_eq!(lines, all);
+    let lines = python(&server, "alpn");
+    assert_eq!(lines, ["http/1.1", "h2 rejected"]);
 }
 
 #[test]
@@ -108,6 +107,7 @@ fn handshakes_have_a_deadline_and_a_limit() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn curl_uploads_and_downloads_over_tls() {
     let server = Server::start();
     let bytes = random_bytes(3_000_000, 1);
@@ -125,12 +125,10 @@ fn curl_uploads_and_downloads_over_tls() {
         run(&mut command)
     };
     let form = format!("f=@{};filename=big", source.display());
-    let Some(output) = curl(&["-F", &form, &format!("{url}/api/upload")]) else {
-        return;
-    };
+    let output = curl(&["-F", &form, &format!("{url}/api/upload")]);
     assert_success(&output);
     let get = format!("{url}/api/download/single?path=/big");
-    assert_success(&curl(&["-o", copy.to_str().unwrap(), &get]).unwrap());
+    assert_success(&curl(&["-o", copy.to_str().unwrap(), &get]));
     assert!(std::fs::read(copy).unwrap() == bytes);
 }
 
@@ -181,10 +179,7 @@ fn certificates_are_swapped_under_load() {
             std::thread::sleep(Duration::from_millis(1));
         }
         let (new_pem, new) = make();
-        let hangup = Command::new("kill")
-            .args(["-HUP", &server.pid().to_string()])
-            .status();
-        assert!(hangup.unwrap().success());
+        signal::send(server.pid(), Signal::HUP);
         // Clients that trust only the new certificate can connect once it is in use.
         while ask(&mut connect(&new_pem)).is_err() {
             std::thread::sleep(Duration::from_millis(5));

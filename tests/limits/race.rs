@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::programs::{directory, installed, run};
+use crate::programs::{directory, spawn};
 use crate::quota::{curl, lftp, scp, server, sftp_batch, upload, url, used_bytes};
 use crate::support::{Response, Server};
 use crate::tus;
@@ -64,7 +64,7 @@ fn start(server: &Server, at: &Path, numbers: impl Fn(&str) -> RangeInclusive<us
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        silent.current_dir(at).spawn().unwrap()
+        spawn(silent.current_dir(at))
     };
     commands.into_iter().map(start).collect()
 }
@@ -91,11 +91,8 @@ fn watch_usage(server: &Server, has_ended: &AtomicBool) {
 }
 
 #[test]
+#[ignore = "needs curl, lftp, sftp, scp"]
 fn a_thousand_uploads_at_once_never_pass_the_quota() {
-    // Without arguments, `scp` only shows its options.
-    if !installed(&["curl", "lftp"]) || run(&mut Command::new("scp")).is_none() {
-        return;
-    }
     let server = server(&json!({"maxBytes": QUOTA}));
     let (at, bytes) = (directory(&server, "files"), vec![7_u8; 5000]);
     for (client, count) in CLIENTS {

@@ -60,6 +60,7 @@ fn assert_status((kind, reply): (u8, Vec<u8>)) {
 }
 
 #[test]
+#[ignore = "needs curl, lftp, sftp, scp"]
 fn client_programs_report_a_failure() {
     let server = server(&json!({"maxBytes": 100_000}));
     let at = directory(&server, "files");
@@ -80,14 +81,11 @@ fn client_programs_report_a_failure() {
     ];
     for (mut command, shows_text) in programs {
         let program = command.get_program().to_string_lossy().into_owned();
-        let Some(Output {
+        let Output {
             status,
             stdout,
             stderr,
-        }) = run(command.current_dir(&at))
-        else {
-            continue;
-        };
+        } = run(command.current_dir(&at));
         let text = String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned();
         assert!(!status.success(), "{program}: {text}");
         assert!(!shows_text || text.contains("quota"), "{program}: {text}");

@@ -1,6 +1,5 @@
 //! Space that clients show to their users.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -8,8 +7,8 @@ use filegrid::sftp::field_reader::{FieldReader, put_string};
 use serde_json::json;
 
 use crate::ftp::Ftp;
-use crate::programs::{assert_success, directory, installed, run, set_limits};
-use crate::quota::{NAME, PASSWORD, curl, server, ssh, upload, url};
+use crate::programs::{assert_success, directory, run, set_limits};
+use crate::quota::{NAME, PASSWORD, server, ssh, upload, url};
 use crate::sftp::{self, Sftp};
 use crate::support::{Server, poll};
 
@@ -50,24 +49,21 @@ fn each_protocol_shows_the_quota_as_free_space() {
     let properties =
         "<propfind xmlns='DAV:'><prop><quota-available-bytes/><quota-used-bytes/></prop></propfind>";
     let find = |body: &str| {
-        let mut command = curl();
-        command.args([
-            "-X",
+        let found = server.request(
+            &server.token,
             "PROPFIND",
-            "-H",
-            "Depth: 0",
-            "-d",
-            body,
-            &url(&server, "http"),
-        ]);
-        run(&mut command).map(|output| assert_success(&output))
+            "/dav/",
+            &[("Depth", "0")],
+            body.as_bytes(),
+        );
+        assert_eq!(found.status, 207, "{}", found.text());
+        found.text()
     };
-    if let Some(found) = find(properties) {
-        let available = format!("<D:quota-available-bytes>{FREE}</D:quota-available-bytes>");
-        let used = format!("<D:quota-used-bytes>{USED}</D:quota-used-bytes>");
-        assert!(found.contains(&available) && found.contains(&used), "{found}");
-        assert!(!find("").unwrap().contains("quota"));
-    }
+    let found = find(properties);
+    let available = format!("<D:quota-available-bytes>{FREE}</D:quota-available-bytes>");
+    let used = format!("<D:quota-used-bytes>{USED}</D:quota-used-bytes>");
+    assert!(found.contains(&available) && found.contains(&used), "{found}");
+    assert!(!find("").contains("quota"));
     // The metrics add up all associations.
     let series = format!("filegrid_stored_bytes {USED}");
     poll(|| server.probe("/metrics").text().contains(&series));
@@ -96,32 +92,24 @@ fn df(at: &Path) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "needs root, fuse, sshfs, ssh, mount.davfs"]
 fn df_shows_the_quota_of_mounted_directories() {
-    // Some machines do not allow tests to mount filesystems.
-    let fuse = std::fs::File::options().read(true).write(true).open("/dev/fuse");
-    if fuse.is_err() || std::fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return println!("skipped: no FUSE");
-    }
     let server = used_server();
     let at = directory(&server, "sshfs");
     let mut mount = ssh(&server, "sshfs");
     mount.args(["-p", &server.port_of("sftp").to_string()]);
     mount.arg(format!("{NAME}@127.0.0.1:/")).arg(&at);
-    if let Some(output) = run(&mut mount) {
-        assert_success(&output);
-        let mounted = Mounted(at);
-        assert_eq!(df(&mounted.0), [QUOTA, FREE]);
-    }
-    if !installed(&["mount.davfs"]) {
-        return;
-    }
+    let output = run(&mut mount);
+    assert_success(&output);
+    let mounted = Mounted(at);
+    assert_eq!(df(&mounted.0), [QUOTA, FREE]);
     let at = directory(&server, "davfs2");
     let answers = directory(&server, "ask").join("answers");
     std::fs::write(&answers, format!("{NAME}\n{PASSWORD}\n")).unwrap();
     let mut mount = Command::new("mount.davfs");
     mount.arg(url(&server, "http")).arg(&at);
     mount.stdin(Stdio::from(std::fs::File::open(answers).unwrap()));
-    assert_success(&run(&mut mount).unwrap());
+    assert_success(&run(&mut mount));
     let mounted = Mounted(at);
     assert_eq!(df(&mounted.0), [QUOTA, FREE]);
 }

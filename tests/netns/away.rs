@@ -24,10 +24,9 @@ fn now() -> Instant {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn a_node_is_cut_off() {
-    let Some(mut cluster) = Cluster::start(LIMIT) else {
-        return;
-    };
+    let mut cluster = Cluster::start(LIMIT);
     let load = Load::begin(&mut cluster);
     load.descriptions(5);
     let host = cluster.nodes[1].door.host;
@@ -45,10 +44,9 @@ fn a_node_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn no_member_leads_and_then_everything_starts_at_once() {
-    let Some(mut cluster) = Cluster::start(LIMIT) else {
-        return;
-    };
+    let mut cluster = Cluster::start(LIMIT);
     let load = Load::begin(&mut cluster);
     load.descriptions(5);
     let since = now();

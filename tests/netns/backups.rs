@@ -56,10 +56,9 @@ fn upload(server: &Server, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn a_node_comes_back_older() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::beside_the_first(&mut cluster);
     load.descriptions(5);
     let backup = cluster.scratch("backup");
@@ -95,10 +94,9 @@ fn a_node_comes_back_older() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn the_cluster_comes_back_older() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::of_uploads(&cluster);
     load.uploads(0, 10);
     let backup = cluster.scratch("backup");
@@ -154,10 +152,9 @@ fn the_cluster_comes_back_older() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn a_node_runs_twice() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::beside_the_first(&mut cluster);
     load.descriptions(5);
     let second = cluster.scratch("second");

@@ -104,14 +104,14 @@ impl Node {
 }
 
 impl Cluster {
-    /// Starts a cluster, or returns `None` if network namespaces are unavailable.
-    pub(crate) fn start(settings: &[(&str, &str)]) -> Option<Self> {
+    /// Starts a cluster.
+    pub(crate) fn start(settings: &[(&str, &str)]) -> Self {
         Self::start_with(settings, |_| {})
     }
 
     /// Starts a cluster after `prepare` has changed the members' directories.
-    pub(crate) fn start_with(settings: &[(&str, &str)], prepare: impl FnOnce(&mut [Member])) -> Option<Self> {
-        let net = Arc::new(Net::new(HOSTS)?);
+    pub(crate) fn start_with(settings: &[(&str, &str)], prepare: impl FnOnce(&mut [Member])) -> Self {
+        let net = Arc::new(Net::new(HOSTS));
         let mut cluster = Self {
             directory: tempfile::tempdir().unwrap(),
             nodes: Vec::new(),
@@ -134,7 +134,7 @@ impl Cluster {
             let node = cluster.node(host, settings, &members.join(","));
             cluster.nodes.push(node);
         }
-        Some(cluster)
+        cluster
     }
 
     fn made(&self, name: &str) -> PathBuf {

@@ -46,6 +46,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn the_disk_of_a_member_is_full() {
     let mut disk = None;
     let prepare = |members: &mut [Member]| {
@@ -53,9 +54,7 @@ fn the_disk_of_a_member_is_full() {
         members[1].set("persist_after_entries", "20");
         disk = Some(SmallDisk::at(&members[1].data()));
     };
-    let Some(mut cluster) = Cluster::start_with(&[], prepare) else {
-        return;
-    };
+    let mut cluster = Cluster::start_with(&[], prepare);
     let disk = disk.unwrap();
     cluster.expect_log("No space left on device");
     let load = Load::begin(&mut cluster);
@@ -78,10 +77,9 @@ fn the_disk_of_a_member_is_full() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn a_member_whose_disk_is_gone_is_replaced() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::begin(&mut cluster);
     load.descriptions(5);
     let lost = cluster.leader();

@@ -33,8 +33,9 @@ fn assert_greeting(stream: &mut impl Read, expected: &str) {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn a_configured_server_is_reachable_at_once() {
-    let Some(net) = Net::new(1) else { return };
+    let net = Net::new(1);
     let directory = tempfile::tempdir().unwrap();
     let (config, data) = (
         directory.path().join("filegrid.toml"),
@@ -92,8 +93,9 @@ fn a_configured_server_is_reachable_at_once() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn operators_on_other_machines_need_tls() {
-    let Some(net) = Net::new(1) else { return };
+    let net = Net::new(1);
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
     let (certificate, key) = filegrid::tls::create_self_signed(vec![HOST.to_owned()]).unwrap();

@@ -4,10 +4,9 @@ use crate::cluster::Cluster;
 use crate::load::Load;
 
 #[test]
+#[ignore = "needs netns"]
 fn the_leader_is_killed() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::begin(&mut cluster);
     for _ in 0..2 {
         load.descriptions(5);
@@ -24,10 +23,9 @@ fn the_leader_is_killed() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn the_leader_is_cut_off() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::begin(&mut cluster);
     for _ in 0..2 {
         load.descriptions(5);
@@ -44,10 +42,9 @@ fn the_leader_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs netns"]
 fn members_stand_still() {
-    let Some(mut cluster) = Cluster::start(&[]) else {
-        return;
-    };
+    let mut cluster = Cluster::start(&[]);
     let load = Load::begin(&mut cluster);
     load.descriptions(5);
     let leader = cluster.leader();

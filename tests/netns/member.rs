@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::Arc;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use crate::built_programs;
 use crate::net::Net;
+use crate::support::signal::{self, Signal};
 
 /// Member. Its ID is also the number of its host.
 pub(crate) struct Member {
@@ -101,9 +100,7 @@ impl Member {
     }
 
     fn signal(&self, signal: Signal) {
-        let child = self.child.as_ref().unwrap();
-        let pid = Pid::from_raw(i32::try_from(child.id()).unwrap()).unwrap();
-        kill_process(pid, signal).unwrap();
+        signal::send(self.child.as_ref().unwrap().id(), signal);
     }
 
     pub(crate) fn log(&self) -> String {

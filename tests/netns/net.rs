@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::programs::report_missing;
+use crate::programs::spawn;
 
 /// Directory of the named network namespaces.
 const NAMESPACES: &str = "/run/netns";
@@ -29,14 +29,8 @@ pub(crate) const HUB: u8 = 254;
 
 impl Net {
     /// Creates the hosts 1 to `hosts`.
-    ///
-    /// Returns `None` without the required rights or programs, unless the tests must not skip them.
-    pub(crate) fn new(hosts: u8) -> Option<Self> {
+    pub(crate) fn new(hosts: u8) -> Self {
         static MADE: AtomicU32 = AtomicU32::new(0);
-        if !rustix::process::geteuid().is_root() || !programs(&["ip"]) {
-            report_missing("root and ip of iproute2 for network namespaces");
-            return None;
-        }
         static FORGET: std::sync::Once = std::sync::Once::new();
         FORGET.call_once(forget_dead);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
@@ -44,11 +38,11 @@ impl Net {
             prefix: format!("filegrid-{}-{number}", std::process::id()),
             hosts,
         };
-        if !ip(&format!("netns add {}", net.name(HUB))) {
-            report_missing("the right to create network namespaces");
-            return None;
-        }
         let hub = net.name(HUB);
+        assert!(
+            ip(&format!("netns add {hub}")),
+            "cannot create a network namespace; run the test as root"
+        );
         let mut links = "link set lo up\nlink add br0 type bridge\nlink set br0 up\n".to_owned();
         links += "addr add 10.0.0.254/24 dev br0\n";
         for host in 1..=hosts {
@@ -62,7 +56,7 @@ impl Net {
             let up = format!("link set lo up\naddr add 10.0.0.{host}/24 dev eth0\nlink set eth0 up\n");
             assert!(ip_in(&net.name(host), &up));
         }
-        Some(net)
+        net
     }
 
     fn name(&self, host: u8) -> String {
@@ -109,16 +103,6 @@ fn enter(namespace: &File) {
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
 }
 
-/// Returns true if all programs can be started. Unlike `programs`, it does not need `--version`.
-fn programs(names: &[&str]) -> bool {
-    let runs = |name: &&str| {
-        let mut command = Command::new(name);
-        command.arg("-V").stdout(Stdio::null()).stderr(Stdio::null());
-        command.status().is_ok()
-    };
-    names.iter().all(runs)
-}
-
 /// Removes the namespaces of killed processes.
 fn forget_dead() {
     for entry in std::fs::read_dir(NAMESPACES).into_iter().flatten().flatten() {
@@ -143,7 +127,7 @@ fn ip_in(namespace: &str, lines: &str) -> bool {
 fn batch(options: &[&str], lines: &str) -> bool {
     let mut command = Command::new("ip");
     command.args(options).args(["-batch", "-"]).stdin(Stdio::piped());
-    let mut running = command.spawn().unwrap();
+    let mut running = spawn(&mut command);
     let mut input = running.stdin.take().unwrap();
     input.write_all(lines.as_bytes()).unwrap();
     drop(input);

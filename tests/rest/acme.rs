@@ -1,15 +1,19 @@
 //! Tests of certificates by ACME, with the test authority Pebble and curl as a client.
 
 use std::fs::File;
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
-use crate::client::run;
+use crate::client::{run, spawn};
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, poll};
 use crate::wire;
 
@@ -19,24 +23,44 @@ const NAME: &str = "files.example.com";
 struct Authority {
     directory: tempfile::TempDir,
     port: u16,
+    /// Sockets that keep the ports of the programs from other tests.
+    reserved: Vec<OwnedFd>,
     programs: Vec<Child>,
 }
 
 impl Authority {
-    /// Creates a stopped authority. Returns `None` without Pebble.
-    fn new() -> Option<Self> {
-        for program in ["pebble", "pebble-challtestsrv"] {
-            run(Command::new(program).arg("-help"))?;
-        }
+    /// Creates a stopped authority.
+    fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         std::fs::write(directory.path().join("api.pem"), made.cert.pem()).unwrap();
         std::fs::write(directory.path().join("api.key"), made.signing_key.serialize_pem()).unwrap();
-        Some(Self {
+        let mut authority = Self {
             directory,
-            port: free_port(),
+            port: 0,
+            reserved: Vec::new(),
             programs: Vec::new(),
-        })
+        };
+        authority.port = authority.reserve_port();
+        authority
+    }
+
+    /// Returns a port that the kernel assigns to no other socket, and where nobody listens yet.
+    ///
+    /// Pebble can listen there, because it also sets `SO_REUSEADDR`.
+    fn reserve_port(&mut self) -> u16 {
+        let reserved = socket_with(
+            AddressFamily::INET,
+            SocketType::STREAM,
+            SocketFlags::CLOEXEC,
+            None,
+        )
+        .unwrap();
+        set_socket_reuseaddr(&reserved, true).unwrap();
+        bind(&reserved, &SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let address = SocketAddr::try_from(getsockname(&reserved).unwrap()).unwrap();
+        self.reserved.push(reserved);
+        address.port()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -64,7 +88,7 @@ impl Authority {
 
     /// Starts the authority, which checks names at `tls_port`, and lets the node order again.
     fn start(&mut self, server: &Server, tls_port: u16, validity_s: u32) {
-        let (names, management) = (free_port(), free_port());
+        let (names, management) = (self.reserve_port(), self.reserve_port());
         let config = json!({"pebble": {
             "listenAddress": format!("127.0.0.1:{}", self.port),
             "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -97,19 +121,16 @@ impl Authority {
         for (command, log) in [(&mut name_server, "names.log"), (&mut pebble, "pebble.log")] {
             let log = File::create(self.path(log)).unwrap();
             let command = command.stdout(log.try_clone().unwrap()).stderr(log);
-            self.programs.push(command.spawn().unwrap());
+            self.programs.push(spawn(command));
         }
         let root = format!("https://127.0.0.1:{management}/roots/0");
         poll(|| {
             let mut curl = Command::new("curl");
             curl.args(["-sSf", &root, "--cacert"]).arg(self.path("api.pem"));
-            let output = curl.arg("-o").arg(self.path("root.pem")).output().unwrap();
+            let output = run(curl.arg("-o").arg(self.path("root.pem")));
             output.status.success()
         });
-        let hangup = Command::new("kill")
-            .args(["-HUP", &server.pid().to_string()])
-            .status();
-        assert!(hangup.unwrap().success());
+        signal::send(server.pid(), Signal::HUP);
     }
 
     /// Returns the certificate of the node, if it is one of this authority.
@@ -146,20 +167,13 @@ fn connects(server: &Server, scheme: &str, name: &str, ca: &Path) -> bool {
         .arg("--cacert")
         .arg(ca)
         .arg(format!("{scheme}://{user}{name}:{port}{path}"));
-    curl.output().unwrap().status.success()
-}
-
-/// Returns a port that is free now.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port()
+    run(&mut curl).status.success()
 }
 
 #[test]
+#[ignore = "needs pebble, pebble-challtestsrv, curl"]
 fn clients_trust_the_certificate_of_an_authority() {
-    let Some(mut authority) = Authority::new() else {
-        return;
-    };
+    let mut authority = Authority::new();
     let mut server = authority.start_node();
     server.add_account("anna", "secret", "/", "RW");
     authority.start(&server, server.port_of("https"), 86_400);
@@ -186,10 +200,9 @@ fn clients_trust_the_certificate_of_an_authority() {
 }
 
 #[test]
+#[ignore = "needs pebble, pebble-challtestsrv, curl"]
 fn certificates_are_renewed() {
-    let Some(mut authority) = Authority::new() else {
-        return;
-    };
+    let mut authority = Authority::new();
     let server = authority.start_node();
     authority.start(&server, server.port_of("https"), 12);
     let mut first = None;
@@ -205,14 +218,13 @@ fn certificates_are_renewed() {
 }
 
 #[test]
+#[ignore = "needs pebble, pebble-challtestsrv, curl"]
 fn a_refusal_is_explained_and_the_node_keeps_its_certificate() {
-    let Some(mut authority) = Authority::new() else {
-        return;
-    };
+    let mut authority = Authority::new();
     let mut server = authority.start_node();
     server.expect_log("cannot get a certificate");
     // Nobody listens there, like behind a firewall.
-    let closed = free_port();
+    let closed = authority.reserve_port();
     authority.start(&server, closed, 86_400);
     let reason = format!("{NAME}: Failed to connect to 127.0.0.1:{closed} for the tls-alpn-01 challenge");
     poll(|| server.log().contains(&reason));

@@ -72,6 +72,7 @@ fn a_download_resumes_at_any_byte() {
 }
 
 #[test]
+#[ignore = "needs python3, unzip"]
 fn other_programs_read_more_files_than_a_plain_archive_holds() {
     let server = Server::start();
     fill(&server, "/many", 14);
@@ -85,21 +86,17 @@ fn other_programs_read_more_files_than_a_plain_archive_holds() {
     std::fs::write(&file, &archive.body).unwrap();
     let run = |program: &str, arguments: &[&str]| {
         let mut command = std::process::Command::new(program);
-        client::assert_success(&command.args(arguments).arg(&file).output().unwrap())
+        client::assert_success(&client::run(command.args(arguments).arg(&file)))
     };
-    if client::installed(&["python3"]) {
-        let script = "import sys, zipfile\nz = zipfile.ZipFile(sys.argv[1])\nassert z.testzip() is None\n\
+    let script = "import sys, zipfile\nz = zipfile.ZipFile(sys.argv[1])\nassert z.testzip() is None\n\
                       n = z.namelist()\nprint(len(n), len(set(n)), n[0], n[-3:])";
-        let shown = run("python3", &["-c", script]);
-        assert_eq!(
-            shown.trim(),
-            "70003 70003 many/000000 ['one', 'one (2)', 'a/one']"
-        );
-    }
-    if client::installed(&["unzip"]) {
-        let shown = run("unzip", &["-tq"]);
-        assert!(shown.contains("No errors detected"), "{shown}");
-    }
+    let shown = run("python3", &["-c", script]);
+    assert_eq!(
+        shown.trim(),
+        "70003 70003 many/000000 ['one', 'one (2)', 'a/one']"
+    );
+    let shown = run("unzip", &["-tq"]);
+    assert!(shown.contains("No errors detected"), "{shown}");
 }
 
 #[test]

@@ -1,50 +1,35 @@
-//! Helpers for tests with installed client programs.
+//! Helpers for tests with client programs.
+//!
+//! A test names each program that a minimal Debian lacks in its `ignore` attribute, and fails without it.
 
 use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::Value;
 
 use crate::support::{Server, poll};
 
-/// Reports a test as skipped because `what` is missing, or fails if `FILEGRID_REQUIRE_CLIENTS` is set.
+/// Folder with the packages of Node.js, which `tests/run` installs.
+pub(crate) const NODE_MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
+
+/// Runs a program until it ends. Panics if it is missing.
 #[track_caller]
-pub(crate) fn report_missing(what: &str) {
-    assert!(
-        std::env::var_os("FILEGRID_REQUIRE_CLIENTS").is_none(),
-        "not installed: {what}"
-    );
-    println!("skipped: {what} not installed");
+pub(crate) fn run(command: &mut Command) -> Output {
+    started(command.output(), command)
 }
 
-/// Returns true if all programs are installed. Reports missing ones with [`lacks`].
-pub(crate) fn installed(programs: &[&str]) -> bool {
-    let missing = |program: &&&str| {
-        // Programs support either one or the other.
-        !["--version", "-v"].iter().any(|option| {
-            let mut command = Command::new(program);
-            command.arg(option).stdin(Stdio::null());
-            command.stdout(Stdio::null()).stderr(Stdio::null());
-            command.status().is_ok_and(|status| status.success())
-        })
-    };
-    let missing: Vec<_> = programs.iter().filter(missing).collect();
-    if !missing.is_empty() {
-        report_missing(&format!("{missing:?}"));
-    }
-    missing.is_empty()
+/// Starts a program. Panics if it is missing.
+#[track_caller]
+pub(crate) fn spawn(command: &mut Command) -> Child {
+    started(command.spawn(), command)
 }
 
-/// Runs a client. Returns `None` if it is missing, after a report with [`lacks`].
 #[track_caller]
-pub(crate) fn run(command: &mut Command) -> Option<Output> {
-    match command.output() {
-        Ok(output) => Some(output),
-        Err(error) => {
-            report_missing(&format!("{} ({error})", command.get_program().to_string_lossy()));
-            None
-        }
+fn started<T>(result: std::io::Result<T>, command: &Command) -> T {
+    match result {
+        Ok(value) => value,
+        Err(error) => panic!("cannot run {}: {error}", command.get_program().display()),
     }
 }
 

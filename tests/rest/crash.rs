@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, form, random_bytes, request};
 
-/// Returns the number of rounds. The nightly run sets a higher one.
+/// Returns the number of rounds. `tests/run --long` raises it.
 fn rounds() -> u64 {
     std::env::var("FILEGRID_CRASH_ROUNDS")
         .ok()
@@ -197,10 +198,7 @@ fn what_was_acknowledged_survives_a_kill() {
                 scope.spawn(|| worker.work(&server));
             }
             std::thread::sleep(Duration::from_millis(200 + 70 * (round % 8)));
-            let killed = std::process::Command::new("kill")
-                .args(["-KILL", &server.pid().to_string()])
-                .status();
-            assert!(killed.unwrap().success());
+            signal::send(server.pid(), Signal::KILL);
         });
         server.kill_and_restart();
         let tree = server.tree();

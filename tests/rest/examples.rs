@@ -8,15 +8,11 @@ use std::process::Command;
 
 use filegrid::{http::problem, limits};
 
-use crate::client;
 use crate::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
 use crate::support::Server;
 
 /// Runs the examples of the overview and of a page, and compares their output.
 fn run(name: &str) {
-    if !client::installed(&["bash", "curl", "http", "python3"]) {
-        return;
-    }
     let server = Server::start_with(&[("cors_origins", "")]);
     let mut all = examples("README.md");
     if name != "README.md" {
@@ -29,7 +25,11 @@ fn run(name: &str) {
 macro_rules! pages {
     ($($test:ident: $name:literal,)*) => {
         const PAGES: &[&str] = &[$($name),*];
-        $(#[test] fn $test() { run($name) })*
+        $(
+            #[test]
+            #[ignore = "needs curl, http, python3"]
+            fn $test() { run($name) }
+        )*
     };
 }
 
@@ -96,15 +96,8 @@ fn every_page_is_run_and_reached_and_shows_both_clients() {
 }
 
 #[test]
+#[ignore = "needs curl, python3, python:requests, python:standardwebhooks"]
 fn the_guide_to_uploads_receives_a_picture() {
-    if !client::installed(&["bash", "curl", "python3"]) {
-        return;
-    }
-    let packages = ["-c", "import requests, standardwebhooks"];
-    let packages = Command::new("python3").args(packages).output().unwrap();
-    if !packages.status.success() {
-        return client::report_missing("requests or standardwebhooks");
-    }
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
     // The port is free again when the listener is dropped.
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -123,10 +116,9 @@ fn the_guide_to_uploads_receives_a_picture() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_guide_to_free_disks_creates_rules() {
-    if client::installed(&["bash", "curl"]) {
-        run_on(&Server::start(), &examples("../guides/keep-disks-free.md"), &[]);
-    }
+    run_on(&Server::start(), &examples("../guides/keep-disks-free.md"), &[]);
 }
 
 #[test]
@@ -181,10 +173,8 @@ fn the_overview_tells_the_limits_of_the_code() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_line_that_the_first_start_prints_uploads_the_readme() {
-    if !client::installed(&["bash", "curl", "sed"]) {
-        return;
-    }
     let server = Server::start();
     let printed = Command::new("bash")
         .args(["-c", server.first_upload()])

@@ -1,4 +1,4 @@
-//! Runs the programs of `docs/examples` whose tools are installed.
+//! Runs the programs of `docs/examples`.
 
 use std::fs::File;
 use std::net::{TcpListener, TcpStream};
@@ -6,12 +6,10 @@ use std::process::{Child, Command};
 
 use serde_json::json;
 
-use crate::client::{assert_success, directory, installed, report_missing, run};
+use crate::client::{NODE_MODULES, assert_success, directory, run, spawn};
 use crate::support::{Server, poll, random_bytes};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples");
-/// Folder with the installed packages of Node.js. `.ci/run` creates it.
-const NODE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
 /// Folder for the build cache of Go.
 const GO_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/go");
 /// File that the programs upload.
@@ -35,28 +33,14 @@ fn command(server: &Server, program: &str) -> Command {
     command
         .env("FILEGRID_URL", format!("http://127.0.0.1:{}", server.port))
         .env("NO_PROXY", "127.0.0.1")
-        .env("NODE_PATH", NODE_PATH)
+        .env("NODE_PATH", NODE_MODULES)
         .env("GOPATH", GO_PATH)
         .env("GOCACHE", format!("{GO_PATH}/cache"));
     command
 }
 
-/// Returns true if an interpreter can load its packages, as `code` does.
-fn has_packages(interpreter: &str, option: &str, code: &str) -> bool {
-    let mut command = Command::new(interpreter);
-    let Some(output) = run(command.args([option, code]).env("NODE_PATH", NODE_PATH)) else {
-        return false;
-    };
-    if !output.status.success() {
-        report_missing(code);
-    }
-    output.status.success()
-}
-
 /// Runs a program that uploads a file to `/inbox`, and returns its output.
-///
-/// Returns `None` if the interpreter is missing.
-fn upload(server: &Server, interpreter: &[&str], program: &str, bytes: &[u8]) -> Option<String> {
+fn upload(server: &Server, interpreter: &[&str], program: &str, bytes: &[u8]) -> String {
     let folder = directory(server, "files");
     std::fs::write(folder.join(NAME), bytes).unwrap();
     let (first, options) = interpreter.split_first().unwrap();
@@ -65,68 +49,81 @@ fn upload(server: &Server, interpreter: &[&str], program: &str, bytes: &[u8]) ->
         .args(options)
         .arg(format!("{EXAMPLES}/{program}"))
         .arg(NAME);
-    let printed = assert_success(&run(command.current_dir(folder))?);
+    let printed = assert_success(&run(command.current_dir(folder)));
     assert!(server.get("/inbox/report%201.bin").body == bytes, "{program}");
-    Some(printed)
+    printed
 }
 
 /// Runs a program that also lists the directory, and downloads the file again.
 fn transfer(interpreter: &[&str], program: &str) {
     let (server, bytes) = (Server::start(), random_bytes(300_000, 1));
-    if let Some(printed) = upload(&server, interpreter, program, &bytes) {
-        assert!(printed.contains(NAME) && printed.contains("300000"), "{printed}");
-        let copy = directory(&server, "files").join(format!("copy of {NAME}"));
-        assert!(std::fs::read(copy).unwrap() == bytes, "{program}");
-    }
+    let printed = upload(&server, interpreter, program, &bytes);
+    assert!(printed.contains(NAME) && printed.contains("300000"), "{printed}");
+    let copy = directory(&server, "files").join(format!("copy of {NAME}"));
+    assert!(std::fs::read(copy).unwrap() == bytes, "{program}");
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_shell_transfers_files() {
-    if installed(&["curl"]) {
-        transfer(&["sh"], "files.sh");
-    }
+    transfer(&["sh"], "files.sh");
 }
 
 #[test]
+#[ignore = "needs python3, python:requests"]
 fn python_transfers_files() {
-    if has_packages("python3", "-c", "import requests") {
-        transfer(&["python3"], "files.py");
-    }
+    transfer(&["python3"], "files.py");
 }
 
 #[test]
+#[ignore = "needs node"]
 fn node_transfers_files() {
     transfer(&["node"], "files.mjs");
 }
 
 #[test]
+#[ignore = "needs go"]
 fn go_transfers_files() {
     transfer(&["go", "run"], "files.go");
 }
 
 #[test]
+#[ignore = "needs java, javac"]
 fn java_transfers_files() {
     transfer(&["java"], "Files.java");
 }
 
 #[test]
+#[ignore = "needs php"]
 fn php_transfers_files() {
     transfer(&["php"], "files.php");
 }
 
 #[test]
-fn libraries_resume_uploads() {
-    let bytes = random_bytes(3_000_000, 2);
-    if has_packages("python3", "-c", "import requests, tusclient") {
-        upload(&Server::start(), &["python3"], "resumable.py", &bytes);
-    }
-    if has_packages("node", "-e", "require('tus-js-client')") {
-        upload(&Server::start(), &["node"], "resumable.js", &bytes);
-    }
+#[ignore = "needs python3, python:requests, python:tusclient"]
+fn python_resumes_uploads() {
+    upload(
+        &Server::start(),
+        &["python3"],
+        "resumable.py",
+        &random_bytes(3_000_000, 2),
+    );
+}
+
+#[test]
+#[ignore = "needs node, npm:tus-js-client"]
+fn node_resumes_uploads() {
+    upload(
+        &Server::start(),
+        &["node"],
+        "resumable.js",
+        &random_bytes(3_000_000, 2),
+    );
 }
 
 /// Runs the functions for web pages in Node.js, which has `fetch` and `FormData` as browsers have them.
 #[test]
+#[ignore = "needs node"]
 fn the_functions_for_browsers_transfer_files() {
     let server = Server::start();
     server.add_account("anna", "secret", "/", "RW");
@@ -139,12 +136,12 @@ fn the_functions_for_browsers_transfer_files() {
     "#;
     let mut command = command(&server, "node");
     command.args(["--input-type=module", "-e", &(import + script)]);
-    if let Some(output) = run(&mut command) {
-        assert_eq!(assert_success(&output), "a b.txt 3\nc.txt 5\none\n");
-    }
+    let output = run(&mut command);
+    assert_eq!(assert_success(&output), "a b.txt 3\nc.txt 5\none\n");
 }
 
 #[test]
+#[ignore = "needs php"]
 fn php_receives_events() {
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
     // The port is free again when the listener is dropped.
@@ -157,10 +154,7 @@ fn php_receives_events() {
         .args(["-S", &address.to_string(), &format!("{EXAMPLES}/webhook.php")])
         .env("WEBHOOK_SECRET", webhook["secret"].as_str().unwrap())
         .stdout(File::create(&printed).unwrap());
-    let _receiver = match command.spawn() {
-        Ok(child) => Running(child),
-        Err(error) => return report_missing(&format!("php ({error})")),
-    };
+    let _receiver = Running(spawn(&mut command));
     poll(|| TcpStream::connect(address).is_ok());
     server.put("/in/a.txt", b"1");
     poll(|| std::fs::read_to_string(&printed).unwrap() == "file.created /in/a.txt\n");

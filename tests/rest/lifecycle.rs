@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::client::report_missing;
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, blobs, form, random_bytes, request};
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -52,15 +52,8 @@ fn starts(mut command: Command, data: &Path) {
         assert!(child.try_wait().unwrap().is_none());
         std::thread::sleep(Duration::from_millis(10));
     }
-    signal(child.id(), "TERM");
+    signal::send(child.id(), Signal::TERM);
     assert!(child.wait().unwrap().success());
-}
-
-fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill")
-        .args([&format!("-{name}"), &pid.to_string()])
-        .status();
-    assert!(status.unwrap().success());
 }
 
 #[test]
@@ -250,15 +243,15 @@ fn what_does_not_finish_by_the_deadline_is_cut_off_and_leaves_nothing() {
 #[test]
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_second_signal_ends_at_once() {
-    for (name, number) in [("TERM", 15), ("INT", 2)] {
+    for (sent, number) in [(Signal::TERM, 15), (Signal::INT, 2)] {
         let mut server = Server::start();
         server.call("/api/mkdir", json!({"Params": "/kept"}));
         let (_upload, _) = half_upload(&server);
-        signal(server.pid(), name);
+        signal::send(server.pid(), sent);
         while !server.log().contains("stopping") {
             std::thread::sleep(Duration::from_millis(10));
         }
-        signal(server.pid(), name);
+        signal::send(server.pid(), sent);
         assert_eq!(server.wait_for_end().code(), Some(128 + number));
         server.start_again();
         assert_eq!(server.tree(), ["/", "/kept"]);
@@ -267,11 +260,10 @@ fn a_second_signal_ends_at_once() {
 
 /// Root runs the commands of an installed server, whose node has a user of its own.
 #[test]
+#[ignore = "needs root"]
 fn root_writes_files_that_the_user_of_the_node_can_read() {
     const USER: u32 = 65534;
-    if !rustix::process::geteuid().is_root() {
-        return report_missing("root, to run commands as another user");
-    }
+    assert!(rustix::process::geteuid().is_root(), "run the test as root");
     let mut server = Server::start();
     server.stop_in_order();
     let data = server.data().to_owned();
@@ -312,7 +304,7 @@ fn the_service_manager_learns_the_state_of_the_node() {
     for state in ["READY=1", "WATCHDOG_USEC=2000000", "WATCHDOG=1"] {
         wait_for(state);
     }
-    signal(server.pid(), "HUP");
+    signal::send(server.pid(), Signal::HUP);
     wait_for("RELOADING=1");
     wait_for("READY=1");
     server.terminate();

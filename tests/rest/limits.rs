@@ -48,6 +48,7 @@ fn requests_that_transfer_files_count_as_sessions_while_they_run() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn webdav_clients_count_too() {
     let server = Server::start();
     let id = server.add_account("joe", "secret", "/", "RW");
@@ -66,18 +67,18 @@ fn webdav_clients_count_too() {
         ]);
         command.args(["-w", "%{http_code}", "-T"]).arg(&file);
         command.arg(format!("http://127.0.0.1:{}/dav/", server.port));
-        run(&mut command).map(|output| String::from_utf8(output.stdout).unwrap())
+        String::from_utf8(run(&mut command).stdout).unwrap()
     };
     set_limits(&server, None, &json!({"maxSessions": 1}));
     let (mut running, body) = begin_upload(&server);
-    let Some(status) = upload("127.0.0.1") else { return };
+    let status = upload("127.0.0.1");
     assert_eq!(status, "429");
     running.send(&body);
     assert_eq!(running.reply("POST").status, 200);
-    assert_eq!(upload("127.0.0.1").unwrap(), "201");
+    assert_eq!(upload("127.0.0.1"), "201");
     set_limits(&server, Some(id), &json!({"allowedNetworks": ["127.0.0.1"]}));
-    assert_eq!(upload("127.0.0.2").unwrap(), "401");
-    assert_eq!(upload("127.0.0.1").unwrap(), "204");
+    assert_eq!(upload("127.0.0.2"), "401");
+    assert_eq!(upload("127.0.0.1"), "204");
 }
 
 #[test]

@@ -10,12 +10,10 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::client::{assert_success, directory, installed, report_missing, run};
+use crate::client::{NODE_MODULES, assert_success, directory, run};
 use crate::support::Server;
 use crate::support::contract::check_examples;
 
-/// Folder with the installed packages of Node.js. `.ci/run` creates it.
-const NODE_MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
 /// Folder with the scripts of the tests.
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/rest/openapi");
 
@@ -37,16 +35,6 @@ fn with_document(server: &Server) -> PathBuf {
     assert_eq!(document.status, 200);
     std::fs::write(at.join("openapi.json"), document.body).unwrap();
     at
-}
-
-/// Returns true if packages of Node.js are installed.
-fn has_packages(names: &[&str]) -> bool {
-    let is_missing = |name: &&&str| !Path::new(NODE_MODULES).join(name).exists();
-    let missing: Vec<_> = names.iter().filter(is_missing).collect();
-    if !missing.is_empty() {
-        report_missing(&format!("{missing:?}"));
-    }
-    missing.is_empty() && installed(&["node"])
 }
 
 #[test]
@@ -87,22 +75,21 @@ fn the_page_allows_only_its_own_script_and_style() {
 
 /// Opens the page as a browser does. The program axe finds barriers for people with disabilities.
 #[test]
+#[ignore = "needs node, npm:jsdom, npm:axe-core"]
 fn the_page_shows_the_document_to_everybody() {
-    if !has_packages(&["jsdom", "axe-core"]) {
-        return;
-    }
     let server = Server::start();
     // The second listener shows the document for operators. One route of each has the word.
     for (listener, word) in [("http", "ftpaccount.delete"), ("admin", "rotate")] {
         let url = format!("http://127.0.0.1:{}", server.port_of(listener));
         let mut node = command("node", server.data());
         node.arg(format!("{SCRIPTS}/page.js")).args([&url, word]);
-        let output = run(node.env("NODE_PATH", NODE_MODULES)).unwrap();
+        let output = run(node.env("NODE_PATH", NODE_MODULES));
         assert_success(&output);
     }
 }
 
 #[test]
+#[ignore = "needs schemathesis"]
 fn schemathesis_finds_no_wrong_response() {
     // There is no such proxy, so no event reaches a URL that schemathesis has made up.
     let mut server = Server::start_with(&[("outbound_proxy", "http://127.0.0.1:1")]);
@@ -115,12 +102,12 @@ fn schemathesis_finds_no_wrong_response() {
         .args(["--url", &url(&server)])
         .env("SCHEMATHESIS_HOOKS", format!("{SCRIPTS}/schemathesis_hooks.py"))
         .env("FILEGRID_TOKEN", &server.token);
-    if let Some(output) = run(&mut schemathesis) {
-        assert_success(&output);
-    }
+    let output = run(&mut schemathesis);
+    assert_success(&output);
 }
 
 #[test]
+#[ignore = "needs openapi-python-client, python3, python:httpx, python:attrs"]
 fn a_generated_python_client_uploads_a_file() {
     let server = Server::start();
     let at = with_document(&server);
@@ -134,31 +121,27 @@ fn a_generated_python_client_uploads_a_file() {
         "--fail-on-warning",
     ]);
     generator.args(["--output-path", "filegrid_client"]);
-    let Some(output) = run(generator.arg(format!("--config={SCRIPTS}/python_client.json"))) else {
-        return;
-    };
+    let output = run(generator.arg(format!("--config={SCRIPTS}/python_client.json")));
     assert_success(&output);
     let mut python = command("python3", &at);
     python
         .arg(format!("{SCRIPTS}/python_client.py"))
         .arg(url(&server));
-    let output = run(python.args(server.keys()).env("PYTHONPATH", &at)).unwrap();
+    let output = run(python.args(server.keys()).env("PYTHONPATH", &at));
     assert_eq!(assert_success(&output), "a report\n");
     assert_eq!(server.get("/inbox/report.txt").text(), "a report");
 }
 
 #[test]
+#[ignore = "needs node, npm:openapi-typescript, npm:openapi-fetch, npm:typescript"]
 fn a_generated_typescript_client_uploads_a_file() {
-    if !has_packages(&["openapi-typescript", "openapi-fetch", "typescript"]) {
-        return;
-    }
     let server = Server::start();
     let at = with_document(&server);
     // The compiler looks for packages beside the program.
     symlink(NODE_MODULES, at.join("node_modules")).unwrap();
     std::fs::copy(format!("{SCRIPTS}/typescript_client.mts"), at.join("client.mts")).unwrap();
     let node = |arguments: &[&str]| {
-        let output = run(command("node", &at).args(arguments)).unwrap();
+        let output = run(command("node", &at).args(arguments));
         assert_success(&output)
     };
     let generator = "node_modules/openapi-typescript/bin/cli.js";

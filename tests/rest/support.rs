@@ -21,6 +21,8 @@ mod connection;
 pub(crate) mod contract;
 #[path = "payload.rs"]
 mod payload;
+#[path = "signal.rs"]
+pub(crate) mod signal;
 
 /// Running node with its data directory.
 pub(crate) struct Server {
@@ -241,9 +243,7 @@ impl Server {
     }
 
     pub(crate) fn terminate(&self) {
-        let pid = self.child.id().to_string();
-        let status = Command::new("kill").args(["-TERM", &pid]).status();
-        assert!(status.unwrap().success());
+        signal::send(self.pid(), signal::Signal::TERM);
     }
 
     pub(crate) fn wait_for_end(&mut self) -> std::process::ExitStatus {

@@ -3,38 +3,26 @@
 use std::process::Command;
 
 use crate::client::{NAME, PASSWORD, server, server_with, until};
-use crate::programs::{assert_success, directory, report_missing, run};
+use crate::programs::{assert_success, directory, run};
 use crate::support::random_bytes;
 
-/// Returns true if a Python module is installed.
-fn has(module: &str) -> bool {
-    let mut command = Command::new("python3");
-    let found = run(command.args(["-c", &format!("import {module}")]));
-    let found = found.is_some_and(|output| output.status.success());
-    if !found {
-        report_missing(module);
-    }
-    found
-}
-
 #[test]
+#[ignore = "needs python3, python:paramiko, python:asyncssh"]
 fn clients_of_python() {
     for module in ["paramiko", "asyncssh"] {
-        if !has(module) {
-            continue;
-        }
         let server = server();
         let script = format!("{}/../tests/sftp/{module}_client.py", env!("CARGO_MANIFEST_DIR"));
         let mut command = Command::new("python3");
         command
             .args([&script, &server.port_of("sftp").to_string(), NAME, PASSWORD])
             .current_dir(directory(&server, "files"));
-        let output = run(&mut command).unwrap();
+        let output = run(&mut command);
         assert_eq!(assert_success(&output), "done\n");
     }
 }
 
 #[test]
+#[ignore = "needs lftp, ssh, rclone"]
 fn lftp_and_rclone() {
     let server = server();
     let at = directory(&server, "files");
@@ -49,16 +37,13 @@ fn lftp_and_rclone() {
          UserKnownHostsFile=/dev/null'; open -u '{NAME},{PASSWORD}' sftp://127.0.0.1:{port}; mirror -R tree; get \
          tree/up -o down; cls tree; mv tree moved; rm moved/up"
     );
-    if let Some(output) = run(lftp.args(["-c", &script]).current_dir(&at)) {
-        let output_text = assert_success(&output);
-        assert!(output_text.contains("tree/up"), "{output_text}");
-        assert_eq!(std::fs::read(at.join("down")).unwrap(), bytes);
-        assert_eq!(server.get("/moved/below/f").body, b"below");
-        assert_eq!(server.get("/moved/up").status, 404);
-    }
-    let Some(obscured) = run(Command::new("rclone").args(["obscure", PASSWORD])) else {
-        return;
-    };
+    let output = run(lftp.args(["-c", &script]).current_dir(&at));
+    let output_text = assert_success(&output);
+    assert!(output_text.contains("tree/up"), "{output_text}");
+    assert_eq!(std::fs::read(at.join("down")).unwrap(), bytes);
+    assert_eq!(server.get("/moved/below/f").body, b"below");
+    assert_eq!(server.get("/moved/up").status, 404);
+    let obscured = run(Command::new("rclone").args(["obscure", PASSWORD]));
     let there = format!(
         ":sftp,host=127.0.0.1,port={port},user={NAME},pass={},shell_type=none:",
         assert_success(&obscured).trim()
@@ -79,7 +64,7 @@ fn lftp_and_rclone() {
                 (*argument).to_owned()
             });
         }
-        assert_success(&run(rclone.current_dir(&at)).unwrap());
+        assert_success(&run(rclone.current_dir(&at)));
     }
     assert_eq!(server.get("/copied/below/f").body, b"below");
     assert_eq!(server.get("/copied/there").status, 404);
@@ -95,16 +80,8 @@ impl Drop for Mounted {
 }
 
 #[test]
+#[ignore = "needs fuse, sshfs, ssh, fusermount3"]
 fn sshfs() {
-    // Some machines do not allow tests to mount filesystems.
-    if std::fs::File::options()
-        .read(true)
-        .write(true)
-        .open("/dev/fuse")
-        .is_err()
-    {
-        return println!("skipped: no FUSE");
-    }
     let server = server();
     let at = directory(&server, "mounted");
     let mut mount = crate::openssh::command_with_password(&server, "sshfs");
@@ -116,7 +93,7 @@ fn sshfs() {
             "-o",
             "UserKnownHostsFile=/dev/null,StrictHostKeyChecking=no,PubkeyAuthentication=no",
         ]);
-    let Some(output) = run(&mut mount) else { return };
+    let output = run(&mut mount);
     assert_success(&output);
     let mounted = Mounted(at.clone());
     let bytes = random_bytes(2_000_000, 3);
@@ -154,6 +131,7 @@ fn sshfs() {
 }
 
 #[test]
+#[ignore = "needs scp, curl"]
 fn old_clients_need_a_switch() {
     let bytes = random_bytes(300_000, 2);
     for (switch, works) in [("true", true), ("false", false)] {
@@ -180,7 +158,7 @@ fn old_clients_need_a_switch() {
         scp.args(old)
             .args(["-P", &server.port_of("sftp").to_string(), "up"]);
         scp.arg(format!("{NAME}@127.0.0.1:/old")).current_dir(&at);
-        let Some(output) = run(&mut scp) else { return };
+        let output = run(&mut scp);
         assert_eq!(output.status.success(), works);
         if !works {
             continue;
@@ -189,19 +167,14 @@ fn old_clients_need_a_switch() {
         let url = format!("sftp://127.0.0.1:{}/by-curl", server.port_of("sftp"));
         let mut curl = Command::new("curl");
         curl.args(["-sSk", "-u", &format!("{NAME}:{PASSWORD}"), "-T", "up", &url]);
-        let Some(output) = run(curl.current_dir(&at)) else {
-            return;
-        };
-        // Some builds of curl have no SSH support.
-        if output.status.code() == Some(1) {
-            return println!("skipped: no sftp in curl");
-        }
+        let output = run(curl.current_dir(&at));
         assert_success(&output);
         assert_eq!(server.get("/by-curl").body, bytes);
     }
 }
 
 #[test]
+#[ignore = "needs ssh-audit"]
 fn an_audit_finds_no_failure_but_the_curve_that_old_clients_need() {
     let server = server();
     let mut audit = Command::new("ssh-audit");
@@ -213,7 +186,7 @@ fn an_audit_finds_no_failure_but_the_curve_that_old_clients_need() {
         &server.port_of("sftp").to_string(),
         "127.0.0.1",
     ]);
-    let Some(output) = run(&mut audit) else { return };
+    let output = run(&mut audit);
     let report = String::from_utf8_lossy(&output.stdout).into_owned();
     let mut failures = report.lines().filter(|line| line.contains("[fail]"));
     // OpenSSH offers this curve by default too.

@@ -272,6 +272,7 @@ fn users_of_a_system_keep_their_passwords_and_keys() {
 }
 
 #[test]
+#[ignore = "needs ssh-keygen, ssh-keyscan"]
 fn host_keys_of_other_servers_spare_clients_a_warning() {
     let directory = tempfile::tempdir().unwrap();
     let (mut files, mut keys) = (Vec::new(), Vec::new());
@@ -282,9 +283,7 @@ fn host_keys_of_other_servers_spare_clients_a_warning() {
         command
             .args(["-q", "-t", kind, "-m", "PEM", "-N", "", "-f"])
             .arg(&path);
-        let Some(created) = run(&mut command) else {
-            return;
-        };
+        let created = run(&mut command);
         assert_success(&created);
         let public = std::fs::read_to_string(path.with_extension("pub")).unwrap();
         keys.push(public.split(' ').take(2).collect::<Vec<_>>().join(" "));
@@ -294,9 +293,7 @@ fn host_keys_of_other_servers_spare_clients_a_warning() {
     let port = server.port_of("sftp").to_string();
     let mut command = Command::new("ssh-keyscan");
     command.args(["-t", "ed25519,ecdsa,rsa", "-p", &port, "127.0.0.1"]);
-    let Some(scanned) = run(&mut command) else {
-        return;
-    };
+    let scanned = run(&mut command);
     let scanned = assert_success(&scanned);
     for key in keys {
         assert!(scanned.contains(&key), "{key}: {scanned}");

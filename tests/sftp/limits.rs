@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use serde_json::json;
 
-use crate::client::{READ, Sftp, account, server, until};
+use crate::client::{READ, Sftp, account, server};
 use crate::openssh::command_with_password;
 use crate::programs::{assert_fair, assert_success, directory, run, set_limits};
 use crate::support::{Server, poll, random_bytes};
 
 /// Lists the root directory of `joe` by OpenSSH's `sftp`, from an address of this machine.
-fn list_from(server: &Server, address: &str) -> Option<Output> {
+fn list_from(server: &Server, address: &str) -> Output {
     let file = directory(server, "ask").join("batch");
     std::fs::write(&file, "ls\n").unwrap();
     let mut command = command_with_password(server, "sftp");
@@ -32,33 +32,31 @@ fn list_from(server: &Server, address: &str) -> Option<Output> {
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn a_session_too_many_is_refused_until_another_ends() {
     let server = server();
     let id = account(&server, "joe", "/", "RW");
     let open = Sftp::start_as(&server, "joe");
     set_limits(&server, Some(id), &json!({"maxSessions": 1}));
-    let Some(refused) = list_from(&server, "127.0.0.1") else {
-        return;
-    };
+    let refused = list_from(&server, "127.0.0.1");
     let text = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success());
     assert!(text.contains("maxSessions of the account is 1"), "{text}");
     poll(|| server.log().contains("maxSessions of the account is 1"));
     open.drop_connection();
-    until(|| list_from(&server, "127.0.0.1").filter(|listed| listed.status.success()));
+    poll(|| list_from(&server, "127.0.0.1").status.success());
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn an_account_can_be_used_in_its_networks_only() {
     let server = server();
     let id = account(&server, "joe", "/", "RW");
     set_limits(&server, Some(id), &json!({"allowedNetworks": ["127.0.0.1"]}));
-    let Some(listed) = list_from(&server, "127.0.0.1") else {
-        return;
-    };
+    let listed = list_from(&server, "127.0.0.1");
     assert_success(&listed);
     let mut session = Sftp::start_as(&server, "joe");
-    assert!(!list_from(&server, "127.0.0.2").unwrap().status.success());
+    assert!(!list_from(&server, "127.0.0.2").status.success());
     poll(|| {
         server
             .log()
@@ -66,7 +64,7 @@ fn an_account_can_be_used_in_its_networks_only() {
     });
     set_limits(&server, Some(id), &json!({"allowedNetworks": ["127.0.0.2"]}));
     assert!(session.has_ended());
-    assert_success(&list_from(&server, "127.0.0.2").unwrap());
+    assert_success(&list_from(&server, "127.0.0.2"));
 }
 
 #[test]

@@ -15,8 +15,8 @@ use crate::client::{
 use crate::programs::run;
 use crate::support::{Server, poll};
 
-/// Creates a key with `ssh-keygen`. Returns `None` if that is missing.
-fn key(server: &Server, kind: &str) -> Option<(russh::keys::PrivateKey, String)> {
+/// Creates a key with `ssh-keygen`.
+fn key(server: &Server, kind: &str) -> (russh::keys::PrivateKey, String) {
     // The client library cannot read some keys: one in hundreds is shorter than it expects.
     loop {
         let directory = crate::programs::directory(server, "keys");
@@ -24,12 +24,12 @@ fn key(server: &Server, kind: &str) -> Option<(russh::keys::PrivateKey, String)>
         let _ = std::fs::remove_file(&path);
         let mut command = std::process::Command::new("ssh-keygen");
         command.args(["-q", "-t", kind, "-N", "", "-f"]).arg(&path);
-        crate::programs::assert_success(&run(&mut command)?);
+        crate::programs::assert_success(&run(&mut command));
         let private = std::fs::read_to_string(&path).unwrap();
         let public = std::fs::read_to_string(path.with_extension("pub")).unwrap();
         let public: Vec<_> = public.split(' ').take(2).collect();
         if let Ok(private) = decode_secret_key(&private, None) {
-            return Some((private, public.join(" ")));
+            return (private, public.join(" "));
         }
     }
 }
@@ -43,13 +43,12 @@ async fn by_key(server: &Server, name: &str, key: &russh::keys::PrivateKey, hash
 }
 
 #[test]
+#[ignore = "needs ssh-keygen"]
 fn keys_of_all_kinds_open_their_account_alone() {
     let server = server();
     let runtime = runtime();
     for kind in ["ed25519", "ecdsa", "rsa"] {
-        let Some((private, public)) = key(&server, kind) else {
-            return;
-        };
+        let (private, public) = key(&server, kind);
         let new = json!({"Username": kind, "RsaKey": public, "Chroot": "/", "AccessRights": "RO"});
         server.call("/ftpaccounts/create", new);
         let hash = (kind == "rsa").then_some(HashAlg::Sha512);
@@ -72,14 +71,10 @@ fn keys_of_all_kinds_open_their_account_alone() {
 }
 
 #[test]
+#[ignore = "needs ssh-keygen"]
 fn an_account_logs_in_with_each_of_its_keys() {
     let (server, runtime) = (server(), runtime());
-    let Some(keys) = (0..3)
-        .map(|_| key(&server, "ed25519"))
-        .collect::<Option<Vec<_>>>()
-    else {
-        return;
-    };
+    let keys: Vec<_> = (0..3).map(|_| key(&server, "ed25519")).collect();
     let lines = |count: usize| {
         let lines = keys.iter().take(count).map(|(_, public)| public.as_str());
         lines.collect::<Vec<_>>().join("\n")

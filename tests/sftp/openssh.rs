@@ -31,7 +31,7 @@ pub(crate) fn command(server: &Server, program: &str) -> Command {
 }
 
 /// Runs a batch of sftp commands in a local directory.
-fn batch(server: &Server, at: &Path, options: &[&str], batch: &str) -> Option<Output> {
+fn batch(server: &Server, at: &Path, options: &[&str], batch: &str) -> Output {
     let file = directory(server, "ask").join("batch");
     std::fs::write(&file, batch).unwrap();
     let mut command = command(server, "sftp");
@@ -49,6 +49,7 @@ fn batch(server: &Server, at: &Path, options: &[&str], batch: &str) -> Option<Ou
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn sftp_in_a_batch() {
     let server = server();
     let at = directory(&server, "files");
@@ -64,9 +65,7 @@ fn sftp_in_a_batch() {
     }
     let commands = "put up\nls -l\nget up down\nmkdir d\nput -p up d/x\nrename d/x d/y\nls -la d\nrm up\ndf\n\
                     put -R tree\nget -R tree back\ncopy d/y d/z\nchmod 600 d/z\n";
-    let Some(output) = batch(&server, &at, &[], commands) else {
-        return;
-    };
+    let output = batch(&server, &at, &[], commands);
     let output_text = assert_success(&output);
     assert!(output_text.contains("1000000"), "{output_text}");
     assert_eq!(std::fs::read(at.join("down")).unwrap(), bytes);
@@ -85,12 +84,13 @@ fn sftp_in_a_batch() {
         "rmdir tree",
         "put up none/x",
     ] {
-        let output = batch(&server, &at, &[], refused).unwrap();
+        let output = batch(&server, &at, &[], refused);
         assert!(!output.status.success(), "{refused}");
     }
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn sftp_with_many_and_with_few_requests_at_a_time() {
     let server = server();
     let at = directory(&server, "files");
@@ -104,15 +104,14 @@ fn sftp_with_many_and_with_few_requests_at_a_time() {
         ("1024", "261120"),
     ] {
         let options = ["-R", requests, "-B", size];
-        let Some(output) = batch(&server, &at, &options, "put up\nget up down\nrm up\n") else {
-            return;
-        };
+        let output = batch(&server, &at, &options, "put up\nget up down\nrm up\n");
         assert_success(&output);
         assert!(std::fs::read(at.join("down")).unwrap() == bytes, "{options:?}");
     }
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn sftp_goes_on_where_it_was_cut_off() {
     let server = server();
     let at = directory(&server, "files");
@@ -124,18 +123,16 @@ fn sftp_goes_on_where_it_was_cut_off() {
     sftp.drop_connection();
     let mut sftp = Sftp::start(&server);
     until(|| sftp.stat("/f").ok());
-    let Some(output) = batch(&server, &at, &[], "reput f\n") else {
-        return;
-    };
+    let output = batch(&server, &at, &[], "reput f\n");
     assert_success(&output);
     assert_eq!(server.get("/f").body, bytes);
     std::fs::write(at.join("back"), &bytes[..200_000]).unwrap();
-    assert_success(&batch(&server, &at, &[], "reget f back\n").unwrap());
+    assert_success(&batch(&server, &at, &[], "reget f back\n"));
     assert_eq!(std::fs::read(at.join("back")).unwrap(), bytes);
 }
 
 /// Runs scp. Paths that begin with `:` are on the server.
-pub(crate) fn scp(server: &Server, options: &[&str], paths: &[&str]) -> Option<Output> {
+pub(crate) fn scp(server: &Server, options: &[&str], paths: &[&str]) -> Output {
     let mut command = command(server, "scp");
     let port = server.port_of("sftp").to_string();
     command.args(["-P", &port]).args(options);
@@ -149,6 +146,7 @@ pub(crate) fn scp(server: &Server, options: &[&str], paths: &[&str]) -> Option<O
 }
 
 #[test]
+#[ignore = "needs scp"]
 fn scp_both_ways() {
     let server = server();
     let at = directory(&server, "files");
@@ -156,21 +154,20 @@ fn scp_both_ways() {
     std::fs::write(at.join("up"), &bytes).unwrap();
     std::fs::create_dir_all(at.join("tree/below")).unwrap();
     std::fs::write(at.join("tree/below/f"), b"below").unwrap();
-    let Some(output) = scp(&server, &["-p"], &["up", ":/x"]) else {
-        return;
-    };
+    let output = scp(&server, &["-p"], &["up", ":/x"]);
     assert_success(&output);
     assert_eq!(server.get("/x").body, bytes);
-    assert_success(&scp(&server, &[], &[":/x", "down"]).unwrap());
+    assert_success(&scp(&server, &[], &[":/x", "down"]));
     assert_eq!(std::fs::read(at.join("down")).unwrap(), bytes);
-    assert_success(&scp(&server, &["-r"], &["tree", ":/"]).unwrap());
+    assert_success(&scp(&server, &["-r"], &["tree", ":/"]));
     assert_eq!(server.get("/tree/below/f").body, b"below");
-    assert_success(&scp(&server, &["-r"], &[":/tree", "back"]).unwrap());
+    assert_success(&scp(&server, &["-r"], &[":/tree", "back"]));
     assert_eq!(std::fs::read(at.join("back/below/f")).unwrap(), b"below");
-    assert!(!scp(&server, &[], &[":/none", "none"]).unwrap().status.success());
+    assert!(!scp(&server, &[], &[":/none", "none"]).status.success());
 }
 
 #[test]
+#[ignore = "needs ssh"]
 fn ssh_is_told_what_is_served() {
     let server = server();
     for arguments in [&[][..], &["ls"]] {
@@ -178,9 +175,7 @@ fn ssh_is_told_what_is_served() {
         let port = server.port_of("sftp").to_string();
         ssh.args(["-p", &port, &format!("{NAME}@127.0.0.1")])
             .args(arguments);
-        let Some(output) = run(ssh.stdin(std::process::Stdio::null())) else {
-            return;
-        };
+        let output = run(ssh.stdin(std::process::Stdio::null()));
         assert_eq!(output.status.code(), Some(1));
         let errors = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(errors.contains("Only sftp and scp"), "{errors}");

@@ -8,6 +8,7 @@ use crate::programs::{assert_success, directory, run};
 use crate::support::{Server, random_bytes};
 
 #[test]
+#[ignore = "needs scp"]
 fn openssh_both_ways() {
     let server = server();
     let at = directory(&server, "files");
@@ -23,32 +24,30 @@ fn openssh_both_ways() {
         .unwrap();
     }
     let mut touch = std::process::Command::new("touch");
-    assert_success(&run(touch.args(["-d", "@1000000000", "up"]).current_dir(&at)).unwrap());
-    let Some(output) = scp(&server, &["-O", "-p"], &["up", ":/x"]) else {
-        return;
-    };
+    assert_success(&run(touch.args(["-d", "@1000000000", "up"]).current_dir(&at)));
+    let output = scp(&server, &["-O", "-p"], &["up", ":/x"]);
     assert_success(&output);
     assert_eq!(server.get("/x").body, bytes);
     let row = server.call("/api/list/tree", serde_json::json!({"Params": "/x"}));
     assert_eq!(row[0]["protocol"], "SCP");
     assert_eq!(row[0]["mtime"], 1_000_000_000_000_u64);
-    assert_success(&scp(&server, &["-O", "-p"], &[":/x", "down"]).unwrap());
+    assert_success(&scp(&server, &["-O", "-p"], &[":/x", "down"]));
     assert!(std::fs::read(at.join("down")).unwrap() == bytes);
     let time = std::fs::metadata(at.join("down")).unwrap().modified().unwrap();
     assert_eq!(
         time.duration_since(std::time::UNIX_EPOCH).unwrap().as_secs(),
         1_000_000_000
     );
-    assert_success(&scp(&server, &["-O", "-r"], &["tree", "empty", ":/"]).unwrap());
+    assert_success(&scp(&server, &["-O", "-r"], &["tree", "empty", ":/"]));
     assert_eq!(server.get("/empty").body, b"");
     assert_eq!(
         server.get("/tree/below/a%20b/f19").body,
         random_bytes(19 * 999, 19)
     );
-    assert_success(&scp(&server, &["-O", "-r"], &["tree", ":/other"]).unwrap());
+    assert_success(&scp(&server, &["-O", "-r"], &["tree", ":/other"]));
     assert_eq!(server.get("/other/below/a%20b/f7").body, random_bytes(7 * 999, 7));
-    assert_success(&scp(&server, &["-O", "-r"], &[":/tree", "back"]).unwrap());
-    assert_success(&scp(&server, &["-O"], &[":/tree/below/a\\ b/f*", "back"]).unwrap());
+    assert_success(&scp(&server, &["-O", "-r"], &[":/tree", "back"]));
+    assert_success(&scp(&server, &["-O"], &[":/tree/below/a\\ b/f*", "back"]));
     for n in 0..20 {
         let sent = random_bytes(n * 999, n as u64);
         assert_eq!(
@@ -63,10 +62,7 @@ fn openssh_both_ways() {
         ["up", ":/tree/below/a b/f1/x"],
         [":/tree", "none"],
     ] {
-        assert!(
-            !scp(&server, &["-O"], &refused).unwrap().status.success(),
-            "{refused:?}"
-        );
+        assert!(!scp(&server, &["-O"], &refused).status.success(), "{refused:?}");
     }
     account(&server, "joe", "/tree", "RO");
     let output = scp_as(&server, "joe", "scp -t /f", b"C0644 1 f\nx\0");
@@ -95,6 +91,7 @@ fn scp_as(server: &Server, name: &str, command: &str, bytes: &[u8]) -> (Vec<u8>,
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn curl_uploads() {
     let server = server();
     let at = directory(&server, "files");
@@ -103,13 +100,7 @@ fn curl_uploads() {
     let url = format!("scp://127.0.0.1:{}/by-curl", server.port_of("sftp"));
     let mut curl = std::process::Command::new("curl");
     curl.args(["-sSk", "-u", &format!("{NAME}:{PASSWORD}"), "-T", "up", &url]);
-    let Some(output) = run(curl.current_dir(&at)) else {
-        return;
-    };
-    // Some builds of curl have no SSH support.
-    if output.status.code() == Some(1) {
-        return println!("skipped: no scp in curl");
-    }
+    let output = run(curl.current_dir(&at));
     assert_success(&output);
     assert_eq!(server.get("/by-curl").body, bytes);
 }

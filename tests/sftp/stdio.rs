@@ -41,6 +41,7 @@ fn refused(data: &Path, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs sftp"]
 fn openssh_runs_it_as_a_server() {
     let server = server();
     let at = directory(&server, "files");
@@ -56,9 +57,7 @@ fn openssh_runs_it_as_a_server() {
         .arg(at.join("batch"))
         .arg("-D")
         .arg(wrapper(&server, NAME));
-    let Some(output) = run(sftp.current_dir(&at)) else {
-        return;
-    };
+    let output = run(sftp.current_dir(&at));
     assert!(assert_success(&output).contains("3000000"));
     assert_eq!(std::fs::read(at.join("down")).unwrap(), bytes);
     assert_eq!(server.get("/d/y").body, bytes);

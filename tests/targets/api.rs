@@ -117,8 +117,9 @@ fn wrong_fields_are_named() {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn targets_of_the_operator_are_shared_without_their_address() {
-    let Some(server) = TargetServer::s3() else { return };
+    let server = TargetServer::s3();
     // The operator may use all networks.
     let node = Server::start();
     let admin =

@@ -9,7 +9,6 @@ use serde_json::json;
 
 use crate::clients::compare;
 use crate::mirrors::{get, uploads};
-use crate::programs::installed;
 use crate::recovery::{lose_disk, run, scripts, with_node_of_cluster};
 use crate::servers::{BUCKET, TargetServer};
 use crate::support::{Server, poll, random_bytes};
@@ -160,9 +159,6 @@ enum MemberPlace {
 
 /// Mirrors files in several rounds, each of which ends with a kill.
 fn check(node: Server, member: MemberPlace, count: usize, rounds: usize) {
-    if !installed(&["bash", "curl", "rclone"]) {
-        return;
-    }
     let scripts = scripts();
     let [prepare @ .., keep_key, restore] = scripts.as_slice() else {
         panic!("the guide has no scripts")
@@ -231,11 +227,13 @@ fn check(node: Server, member: MemberPlace, count: usize, rounds: usize) {
 }
 
 #[test]
+#[ignore = "needs curl, rclone"]
 fn a_mirror_is_equal_after_kills_of_node_and_target() {
     check(Server::start(), MemberPlace::Embedded, 2000, 6);
 }
 
 #[test]
+#[ignore = "needs curl, rclone"]
 fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
     with_node_of_cluster(|node, _| check(node, MemberPlace::Separate, 1000, 3));
 }
@@ -244,13 +242,13 @@ fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
 ///
 /// `cargo test --release -p filegrid --test targets -- --ignored --nocapture hundred_thousand`
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; needs curl, rclone"]
 fn a_hundred_thousand_files_are_equal_after_kills() {
     check(Server::start(), MemberPlace::Embedded, 100_000, 40);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; needs curl, rclone"]
 fn a_hundred_thousand_files_of_a_node_of_a_cluster_are_equal_after_kills() {
     with_node_of_cluster(|node, _| check(node, MemberPlace::Separate, 100_000, 40));
 }

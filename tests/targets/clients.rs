@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::mirrors::{create_mirror, node, wait_until_current};
-use crate::programs::{assert_success, directory, installed, run};
+use crate::programs::{assert_success, directory, run};
 use crate::servers::{BUCKET, TargetServer};
 use crate::support::{Server, random_bytes};
 
@@ -22,7 +22,7 @@ fn rclone(arguments: &[&str]) -> String {
         .env("RCLONE_CONFIG", "/dev/null")
         .env("NO_PROXY", "127.0.0.1")
         .env_remove("AWS_CA_BUNDLE");
-    assert_success(&run(command.args(arguments)).unwrap())
+    assert_success(&run(command.args(arguments)))
 }
 
 /// Returns the name by which rclone knows a directory of an S3 server.
@@ -47,11 +47,9 @@ pub(crate) fn compare(node: &Server, path: &str, server: &TargetServer, director
 }
 
 #[test]
+#[ignore = "needs aws, rclone, python3, python:moto.server"]
 fn rclone_and_the_aws_cli_find_all_files_in_a_mirror() {
-    if !installed(&["aws", "rclone"]) {
-        return;
-    }
-    let Some(server) = TargetServer::s3() else { return };
+    let server = TargetServer::s3();
     let node = node();
     for (number, path) in [
         "a b+c&d=e.txt",
@@ -83,7 +81,7 @@ fn rclone_and_the_aws_cli_find_all_files_in_a_mirror() {
         .env("AWS_CONFIG_FILE", "/dev/null")
         .env("LC_ALL", "C.UTF-8")
         .env("NO_PROXY", "127.0.0.1");
-    assert_success(&run(&mut aws).unwrap());
+    assert_success(&run(&mut aws));
     // By MD5, which the server returns for objects that were not uploaded in parts.
     rclone(&["check", downloaded, &s3_remote(&server, &copy)]);
     rclone(&["check", "--download", downloaded, &node_remote(&node, "in")]);

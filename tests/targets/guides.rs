@@ -1,10 +1,7 @@
 //! Runs the commands of the guides for whole use cases.
 
-use std::process::Command;
-
 use serde_json::Value;
 
-use crate::programs::{self, installed};
 use crate::receiver::Receiver;
 use crate::scripts::{examples, run_on};
 use crate::servers::TargetServer;
@@ -12,9 +9,6 @@ use crate::support::Server;
 
 /// Runs all commands of a guide. Returns the events that its webhook has sent.
 fn run(guide: &str, events: usize) -> Vec<Value> {
-    if !installed(&["bash", "curl"]) {
-        return Vec::new();
-    }
     let (receiver, s3) = (Receiver::start(), TargetServer::durable_s3());
     let networks = [
         ("webhook_networks", "127.0.0.1"),
@@ -36,15 +30,14 @@ fn run(guide: &str, events: usize) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn cameras_deliver_recordings() {
     run("security-cameras.md", 0);
 }
 
 #[test]
+#[ignore = "needs curl, scp, ssh-keygen"]
 fn partners_deliver_invoices_to_the_erp() {
-    if programs::run(Command::new("ssh").arg("-V")).is_none() {
-        return;
-    }
     for event in run("erp-and-accounting.md", 1) {
         assert_eq!(event["subject"], "/partners/acme/invoice.pdf");
         let has = |name: &str| event["data"][name].is_string();
@@ -53,6 +46,7 @@ fn partners_deliver_invoices_to_the_erp() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn customers_upload_in_browsers() {
     run("browser-uploads.md", 0);
 }

@@ -124,8 +124,7 @@ fn upload_numbered(node: &Server, directory: &str, count: usize) -> Vec<String> 
 }
 
 /// Mirrors a directory, and follows its changes.
-fn check_changes(server: Option<TargetServer>) {
-    let Some(server) = server else { return };
+fn check_changes(server: TargetServer) {
     let (node, target) = (node(), &server.target);
     let mut files = upload(
         &node,
@@ -171,16 +170,19 @@ fn check_changes(server: Option<TargetServer>) {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_mirror_at_an_s3_server_follows_all_changes() {
     check_changes(TargetServer::s3());
 }
 
 #[test]
+#[ignore = "needs node, npm:azurite"]
 fn a_mirror_at_azure_follows_all_changes() {
     check_changes(TargetServer::azure());
 }
 
 #[test]
+#[ignore = "needs sshd, ssh-keygen"]
 fn a_mirror_at_an_sftp_server_follows_all_changes() {
     check_changes(TargetServer::sftp());
 }
@@ -261,8 +263,9 @@ fn objects_stay_while_their_moved_files_cannot_be_copied() {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_mass_delete_waits_for_a_confirmation() {
-    let Some(server) = TargetServer::s3() else { return };
+    let server = TargetServer::s3();
     let node = node();
     upload_numbered(&node, "/in", 250);
     let mirror = create_mirror(&node, &server.target, json!({}));
@@ -279,8 +282,7 @@ fn a_mass_delete_waits_for_a_confirmation() {
 }
 
 /// Changes objects behind the back of the mirror, and lets it repair them.
-fn check_verification(server: Option<TargetServer>) {
-    let Some(server) = server else { return };
+fn check_verification(server: TargetServer) {
     let (node, target) = (node(), &server.target);
     let content = random_bytes(1000, 2);
     let mut files = upload(
@@ -308,18 +310,21 @@ fn check_verification(server: Option<TargetServer>) {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_verification_repairs_objects_at_an_s3_server() {
     check_verification(TargetServer::s3());
 }
 
 #[test]
+#[ignore = "needs sshd, ssh-keygen"]
 fn a_verification_repairs_files_at_an_sftp_server() {
     check_verification(TargetServer::sftp());
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_new_mirror_recognizes_the_objects_of_an_earlier_one() {
-    let Some(server) = TargetServer::s3() else { return };
+    let server = TargetServer::s3();
     let node = node();
     upload(&node, &[("a", b"1".to_vec()), ("b", b"2".to_vec())]);
     let mirror = create_mirror(&node, &server.target, json!({}));
@@ -353,8 +358,9 @@ fn a_new_mirror_recognizes_the_objects_of_an_earlier_one() {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_file_that_cannot_be_copied_is_listed_with_the_reason() {
-    let Some(server) = TargetServer::s3() else { return };
+    let server = TargetServer::s3();
     let node = node();
     let directory = vec!["x".repeat(250); 5].join("/");
     node.put(&format!("/in/{directory}/file"), b"1");

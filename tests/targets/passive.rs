@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::damaged_reads::{Site, files};
-use crate::programs::{assert_success, installed, set_limits};
+use crate::programs::{assert_success, set_limits};
 use crate::receiver::Receiver;
 use crate::recovery::with_node_of_cluster;
 use crate::servers::TargetServer;
@@ -138,10 +138,9 @@ fn a_passive_copy_with_the_settings_of_a_cluster_leaves_its_node_running() {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_passive_node_restores_no_cold_object() {
-    let Some(mut store) = TargetServer::s3() else {
-        return;
-    };
+    let mut store = TargetServer::s3();
     let mut node = Server::start_with(&[("target_networks", "127.0.0.1")]);
     node.put("/in/a", b"cold");
     store.target["storageClass"] = json!("GLACIER");
@@ -176,10 +175,8 @@ impl Drop for Running {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_guide_restores_a_single_file() {
-    if !installed(&["bash", "curl"]) {
-        return;
-    }
     let section = GUIDE
         .split("\n## ")
         .find(|section| section.starts_with("Restore single files"));

@@ -1,6 +1,8 @@
 //! Files of real clients survive the loss of the disk in Garage and in MinIO, as the guide says.
 //!
-//! To test a release build: `FILEGRID=$PWD/target/release/filegrid cargo test --workspace --test targets real_stores`
+//! To test a release build:
+//!
+//! `FILEGRID=$PWD/target/release/filegrid cargo test --workspace --test targets real_stores -- --ignored`
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +14,7 @@ use serde_json::{Value, json};
 use crate::faults::block_on;
 use crate::messages::create;
 use crate::mirrors::{get, node, wait_until_current};
-use crate::programs::{assert_success, directory, installed, run};
+use crate::programs::{assert_success, directory, run};
 use crate::recovery::{self, lose_disk, scripts};
 use crate::servers::TargetServer;
 use crate::stores::open;
@@ -46,7 +48,7 @@ impl Site {
         let local = directory(&node, "clients");
         let mut keygen = Command::new("ssh-keygen");
         keygen.args(["-q", "-t", "ed25519", "-N", "", "-f", "key"]);
-        assert_success(&keygen.current_dir(&local).output().unwrap());
+        assert_success(&run(keygen.current_dir(&local)));
         let key = std::fs::read_to_string(local.join("key.pub")).unwrap();
         let account = json!({
             "Username": ACCOUNT, "Password": PASSWORD, "RsaKey": key.trim(), "Chroot": "/", "AccessRights": "RW",
@@ -60,7 +62,7 @@ impl Site {
     fn curl(&self, arguments: &[&str]) {
         let mut curl = Command::new("curl");
         curl.args(["-sSf", "--noproxy", "*"]).args(arguments);
-        assert_success(&curl.current_dir(&self.local).output().unwrap());
+        assert_success(&run(curl.current_dir(&self.local)));
     }
 
     /// Runs commands with the SFTP client of OpenSSH.
@@ -88,7 +90,7 @@ impl Site {
             &self.node.port_of("sftp").to_string(),
             &format!("{ACCOUNT}@127.0.0.1"),
         ]);
-        assert_success(&sftp.current_dir(&self.local).output().unwrap());
+        assert_success(&run(sftp.current_dir(&self.local)));
     }
 
     fn ftp_url(&self, path: &str) -> String {
@@ -221,11 +223,7 @@ fn has_backup(store: &TargetServer) -> bool {
     block_on(target.store.list(None).try_next()).unwrap().is_some()
 }
 
-fn check_lost_disk(store: Option<TargetServer>) {
-    let Some(store) = store else { return };
-    if !installed(&["bash", "curl"]) || run(Command::new("ssh").arg("-V")).is_none() {
-        return;
-    }
+fn check_lost_disk(store: TargetServer) {
     let scripts = scripts();
     let (restore, prepare) = scripts.split_last().unwrap();
     let mut site = Site::start();
@@ -276,11 +274,13 @@ fn check_lost_disk(store: Option<TargetServer>) {
 }
 
 #[test]
+#[ignore = "needs garage, curl, sftp, ssh-keygen"]
 fn garage_returns_every_byte_after_the_loss_of_the_disk() {
     check_lost_disk(TargetServer::garage());
 }
 
 #[test]
+#[ignore = "needs minio, curl, sftp, ssh-keygen"]
 fn minio_returns_every_byte_after_the_loss_of_the_disk() {
     check_lost_disk(TargetServer::minio());
 }

@@ -8,8 +8,9 @@ use filegridctl::ca::AuthorityDirectory;
 use serde_json::{Value, json};
 
 use crate::certificates::{files as certificates, member};
-use crate::programs::{assert_success, installed};
+use crate::programs::assert_success;
 use crate::servers::TargetServer;
+use crate::support::signal::{self, Signal};
 use crate::support::{Server, poll, random_bytes, until};
 
 const GUIDE: &str = include_str!("../../docs/guides/survive-a-lost-disk.md");
@@ -91,14 +92,7 @@ fn wait_until_mirrored(node: &Server) {
 
 /// Deletes `DATA` of a node that is killed.
 pub(crate) fn lose_disk(node: &mut Server) {
-    let pid = node.pid().to_string();
-    assert!(
-        Command::new("kill")
-            .args(["-9", &pid])
-            .status()
-            .unwrap()
-            .success()
-    );
+    signal::send(node.pid(), Signal::KILL);
     node.wait_for_end();
     std::fs::remove_dir_all(node.data()).unwrap();
     for message in LOSS_MESSAGES {
@@ -119,11 +113,9 @@ fn wait_until_recovered(node: &Server, files: &[(&str, Vec<u8>)]) {
 }
 
 #[test]
+#[ignore = "needs curl, python3, python:moto.server"]
 fn a_single_node_survives_the_loss_of_its_disk() {
-    let Some(s3) = TargetServer::s3() else { return };
-    if !installed(&["bash", "curl"]) {
-        return;
-    }
+    let s3 = TargetServer::s3();
     let scripts = scripts();
     let [prepare @ .., restore] = scripts.as_slice() else {
         panic!("the guide has no scripts")

@@ -1,10 +1,8 @@
 //! Retention rules and archives, by the REST API.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 
-use crate::programs;
+use crate::ftp_client::{Ftp, NAME, account};
 use crate::servers::TargetServer;
 use crate::support::{Response, Server, blobs, poll};
 
@@ -220,16 +218,10 @@ fn a_kept_directory_and_its_parents_cannot_be_moved() {
         refused.is_problem(409);
         assert!(refused.text().contains(&keep), "{}", refused.text());
     }
-    if programs::installed(&["curl"]) {
-        server.add_account("anna", "secret", "/camera", "RW");
-        let url = format!("ftp://anna:secret@127.0.0.1:{}/", server.port_of("ftp"));
-        let rename = ["-sS", "-Q", "RNFR door", "-Q", "RNTO gate", &url];
-        let output = programs::run(Command::new("curl").args(rename)).unwrap();
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains("550"),
-            "{output:?}"
-        );
-    }
+    account(&server, NAME, "/camera", "RW");
+    let mut ftp = Ftp::login(&server);
+    ftp.expect("RNFR door", 350);
+    ftp.expect("RNTO gate", 550);
     let inside = move_entry(
         &server,
         "/camera/door/evidence/a.mp4",
@@ -390,8 +382,7 @@ pub(crate) fn entry(server: &Server, path: &str) -> Value {
 }
 
 /// Archives files at a target, and reads them by several protocols until they are back.
-fn check_archive(target: Option<TargetServer>) {
-    let Some(target) = target else { return };
+fn check_archive(target: TargetServer) {
     let server = server();
     let large: Vec<u8> = (0..20_000_000_u32).map(|at| (at % 251) as u8).collect();
     server.put("/in/large ü.bin", &large);
@@ -418,12 +409,8 @@ fn check_archive(target: Option<TargetServer>) {
         (part.status, &part.body[..]),
         (206, &large[10_000_000..10_000_010])
     );
-    if programs::installed(&["curl"]) {
-        server.add_account("anna", "secret", "/in", "RO");
-        let url = format!("ftp://anna:secret@127.0.0.1:{}/small.txt", server.port_of("ftp"));
-        let output = programs::run(Command::new("curl").args(["-sS", &url])).unwrap();
-        assert_eq!(output.stdout, b"small", "{output:?}");
-    }
+    account(&server, NAME, "/in", "RO");
+    assert_eq!(Ftp::login(&server).download("RETR small.txt"), b"small");
     let whole = server.get(path);
     assert_eq!(whole.field("etag"), Some(etag.as_str()));
     assert!(
@@ -445,20 +432,21 @@ fn check_archive(target: Option<TargetServer>) {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn files_are_archived_at_an_s3_server_and_come_back() {
     check_archive(TargetServer::s3());
 }
 
 #[test]
+#[ignore = "needs sshd, ssh-keygen"]
 fn files_are_archived_at_an_sftp_server_and_come_back() {
     check_archive(TargetServer::sftp());
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn files_in_a_cold_storage_class_are_restored_first() {
-    let Some(mut target) = TargetServer::s3() else {
-        return;
-    };
+    let mut target = TargetServer::s3();
     let server = server();
     server.put("/in/a", b"cold");
     target.target["storageClass"] = json!("GLACIER");
@@ -476,8 +464,9 @@ fn files_in_a_cold_storage_class_are_restored_first() {
 }
 
 #[test]
+#[ignore = "needs python3, python:moto.server"]
 fn a_target_that_fails_leaves_all_files_here() {
-    let Some(target) = TargetServer::s3() else { return };
+    let target = TargetServer::s3();
     let server = server();
     server.put("/in/a", b"a");
     let id = create(&server, "/targets", &target.target);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::source::{Finding, SourceFile};
+use crate::source::{Finding, SourceFile, find};
 
 /// Maximum number of lines of a file, without its unit tests.
 const FILE_MAX_LINES: usize = 600;
@@ -167,6 +167,37 @@ pub(crate) fn undeclared_files(files: &[SourceFile]) -> Vec<Finding> {
         .collect()
 }
 
+/// Finds ignored tests with a reason that `tests/run` cannot read.
+pub(crate) fn ignored_tests(files: &[SourceFile]) -> Vec<Finding> {
+    const FORMS: &str = "the reason must be `needs X, Y`, `takes minutes` or `takes minutes; needs X, Y`";
+    find(files, SourceFile::lines, |line| {
+        let (before, attribute) = line.split_once("#[ignore")?;
+        let is_quoted = before.contains(['"', '`']);
+        let reason = attribute
+            .strip_prefix(" = \"")
+            .and_then(|rest| rest.split_once("\"]"));
+        let is_valid = reason.is_some_and(|(reason, _)| is_valid_reason(reason));
+        (!is_quoted && !is_valid).then(|| FORMS.to_owned())
+    })
+}
+
+fn is_valid_reason(reason: &str) -> bool {
+    let needs = reason.strip_prefix("takes minutes; ").unwrap_or(reason);
+    let needs = needs.strip_prefix("needs ");
+    reason == "takes minutes" || needs.is_some_and(|needs| needs.split(", ").all(is_valid_need))
+}
+
+/// Returns true for `python:MODULE`, `npm:PACKAGE`, and a single name such as that of a program.
+fn is_valid_need(need: &str) -> bool {
+    let (name, punctuation) = match need.split_once(':') {
+        Some(("python", module)) => (module, "._"),
+        Some(("npm", package)) => (package, "._-@/"),
+        _ => (need, "._-"),
+    };
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || punctuation.contains(letter);
+    !name.is_empty() && name.chars().all(is_allowed)
+}
+
 /// Returns the kind and the name of the item that a line defines.
 fn definition(line: &str) -> Option<(&'static str, &str)> {
     if !line.trim_start().starts_with(char::is_alphabetic) {
@@ -262,4 +293,28 @@ fn modules_are_declared() {
     ];
     let found = undeclared_files(&files);
     assert_eq!(found, [files[3].finding(1, "no module declares this file")]);
+}
+
+#[test]
+fn ignored_tests_name_their_needs() {
+    let count = |attribute: &str| ignored_tests(&[SourceFile::new("a.rs", attribute)]).len();
+    let count_for = |reason: &str| count(&format!("#[ignore = \"{reason}\"]"));
+    for reason in [
+        "takes minutes",
+        "needs root, mount.davfs",
+        "takes minutes; needs python:moto.server, npm:@uppy/core",
+    ] {
+        assert_eq!(count_for(reason), 0, "{reason}");
+    }
+    for reason in [
+        "slow",
+        "needs ",
+        "needs curl and lftp",
+        "needs curl,lftp",
+        "needs gem:rails",
+        "needs curl; takes minutes",
+    ] {
+        assert_eq!(count_for(reason), 1, "{reason}");
+    }
+    assert_eq!(count("#[test] #[ignore] fn a() {}"), 1);
 }

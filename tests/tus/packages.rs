@@ -2,7 +2,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,11 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::Value;
 
 use crate::client::ROUTE;
-use crate::programs::{assert_success, directory, installed, report_missing, run};
+use crate::programs::{NODE_MODULES, assert_success, directory, run};
 use crate::support::{Server, random_bytes};
 
-/// Folder with the installed packages of Node.js. `.ci/run` creates it.
-const NODE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
 /// Bytes that a connection passes on before it breaks.
 const BREAK_AFTER_BYTES: usize = 1_500_000;
 
@@ -62,20 +59,7 @@ fn pass_on(mut client: TcpStream, target: u16, breaks: &AtomicUsize) -> std::io:
 }
 
 /// Uploads files with a script that prints how often it was interrupted.
-///
-/// The interpreter runs `check` first, which fails without the package.
-fn upload_with(interpreter: &str, (option, check): (&str, &str), script: &str) {
-    let command = || {
-        let mut command = Command::new(interpreter);
-        command.env("NODE_PATH", NODE_PATH).env("NO_PROXY", "127.0.0.1");
-        command
-    };
-    let Some(checked) = run(command().args([option, check])) else {
-        return;
-    };
-    if !checked.status.success() {
-        return report_missing(check);
-    }
+fn upload_with(interpreter: &str, script: &str) {
     let script = format!("{}/../tests/tus/{script}", env!("CARGO_MANIFEST_DIR"));
     let server = Server::start();
     let folder = directory(&server, "files");
@@ -87,11 +71,12 @@ fn upload_with(interpreter: &str, (option, check): (&str, &str), script: &str) {
         let bytes = random_bytes(length, 1);
         std::fs::write(folder.join(name), &bytes).unwrap();
         let route = format!("http://127.0.0.1:{}{ROUTE}", start_proxy(&server, breaks));
-        let mut upload = command();
+        let mut upload = Command::new(interpreter);
+        upload.env("NODE_PATH", NODE_MODULES).env("NO_PROXY", "127.0.0.1");
         upload
             .args([&script, &route, &server.token])
             .arg(folder.join(name));
-        let printed = assert_success(&run(&mut upload).unwrap());
+        let printed = assert_success(&run(&mut upload));
         assert_eq!(printed.trim(), breaks.to_string(), "{name}");
         let stored = server.get(path);
         assert!(stored.status == 200 && stored.body == bytes, "{name} has changed");
@@ -99,26 +84,21 @@ fn upload_with(interpreter: &str, (option, check): (&str, &str), script: &str) {
 }
 
 #[test]
+#[ignore = "needs python3, python:tusclient"]
 fn tuspy_uploads_over_connections_that_break() {
-    upload_with("python3", ("-c", "import tusclient"), "tuspy.py");
+    upload_with("python3", "tuspy.py");
 }
 
 #[test]
+#[ignore = "needs node, npm:tus-js-client"]
 fn tus_js_client_uploads_over_connections_that_break() {
-    upload_with("node", ("-e", "require('tus-js-client')"), "tus-js-client.js");
+    upload_with("node", "tus-js-client.js");
 }
 
 /// A page of another origin uploads by a signed link, with Uppy in a real browser.
 #[test]
+#[ignore = "needs node, chromium, npm:@uppy/core, npm:@uppy/tus, npm:esbuild, npm:playwright-core"]
 fn uppy_continues_in_a_browser_after_the_end_of_its_link() {
-    for package in ["@uppy/core", "@uppy/tus", "esbuild", "playwright-core"] {
-        if !Path::new(NODE_PATH).join(package).exists() {
-            return report_missing(package);
-        }
-    }
-    if !installed(&["node", "chromium"]) {
-        return;
-    }
     let mut server = Server::start_with(&[("token_lifetime_s", "5")]);
     // Events are stored from the first request on.
     server.request(&server.token, "GET", "/events", &[], b"");
@@ -132,11 +112,11 @@ fn uppy_continues_in_a_browser_after_the_end_of_its_link() {
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/tus/uppy.js"))
         .arg(format!("http://127.0.0.1:{}", start_proxy(&server, 3)))
         .arg(&file)
-        .env("NODE_PATH", NODE_PATH)
+        .env("NODE_PATH", NODE_MODULES)
         .env("NO_PROXY", "127.0.0.1");
     let names = ["AssociationKey", "AccessKey", "SecretKey"];
     application.envs(names.iter().zip(server.keys()));
-    let printed = assert_success(&run(&mut application).unwrap());
+    let printed = assert_success(&run(&mut application));
     let count = |method: &str| printed.lines().filter(|line| line.starts_with(method)).count();
     assert_eq!(count("POST"), 1, "the upload began again: {printed}");
     // After each broken connection, and in the second page.

@@ -12,6 +12,7 @@ use crate::clients::Clients;
 use crate::example_cluster::{Example, curl, free_ports, tokens};
 use crate::ftp::PASSWORD;
 use crate::support::poll;
+use crate::support::signal::{self, Signal};
 use crate::{built_programs, last_version};
 
 /// Processes of the example cluster, by their directories.
@@ -54,8 +55,7 @@ impl Cluster {
     /// Stops a process in order, and starts it with other programs.
     fn replace(&mut self, directory: &str, programs: &Path) {
         let mut process = self.processes.remove(directory).unwrap();
-        let pid = process.id().to_string();
-        assert!(Command::new("kill").arg(pid).status().unwrap().success());
+        signal::send(process.id(), Signal::TERM);
         assert!(process.wait().unwrap().success(), "{directory}: see its log");
         self.start(directory, programs);
     }
@@ -161,11 +161,9 @@ fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
 }
 
 #[test]
-#[ignore = "builds the last version; takes minutes"]
+#[ignore = "takes minutes; needs history, curl"]
 fn a_cluster_is_upgraded_while_clients_use_it() {
-    let Some(old) = last_version::programs() else {
-        return;
-    };
+    let old = last_version::programs();
     let new = built_programs::directory();
     let directory = tempfile::tempdir().unwrap();
     let port = free_ports();

@@ -4,15 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::changelog::releases;
-use crate::programs::report_missing;
 
 /// Returns the directory with the programs of the last version.
 ///
 /// `FILEGRID_LAST_VERSION` can name it. Otherwise the programs are built from the commit that `CHANGELOG.md` names.
-/// Returns `None` if the repository lacks that commit, as a shallow clone does.
-pub(crate) fn programs() -> Option<PathBuf> {
+/// Panics if the repository lacks that commit, as a shallow clone does.
+pub(crate) fn programs() -> PathBuf {
     if let Some(directory) = std::env::var_os("FILEGRID_LAST_VERSION") {
-        return Some(std::fs::canonicalize(directory).unwrap());
+        return std::fs::canonicalize(directory).unwrap();
     }
     let release = releases().remove(0);
     let profile = Path::new(env!("CARGO_BIN_EXE_filegrid")).parent().unwrap();
@@ -27,13 +26,12 @@ pub(crate) fn programs() -> Option<PathBuf> {
         .args(["archive", "--output"])
         .arg(&archive)
         .arg(release.commit);
-    if !export.status().is_ok_and(|status| status.success()) {
-        report_missing(&format!(
-            "commit {} of version {}; fetch the history, or set FILEGRID_LAST_VERSION",
-            release.commit, release.version
-        ));
-        return None;
-    }
+    assert!(
+        export.status().is_ok_and(|status| status.success()),
+        "git cannot export commit {} of version {}; fetch the history, or set FILEGRID_LAST_VERSION",
+        release.commit,
+        release.version
+    );
     let mut unpack = Command::new("tar");
     unpack.arg("-xf").arg(&archive).arg("-C").arg(&source);
     assert!(unpack.status().unwrap().success());
@@ -45,5 +43,5 @@ pub(crate) fn programs() -> Option<PathBuf> {
     // Both versions share the compiled dependencies, but not the directory of the programs, which have the same names.
     build.env("CARGO_BUILD_BUILD_DIR", target).current_dir(&source);
     assert!(build.status().unwrap().success());
-    Some(home.join("debug"))
+    home.join("debug")
 }

@@ -15,32 +15,22 @@ mod wire;
 use std::path::Path;
 use std::process::Command;
 
-use crate::client::{assert_success, directory, installed, report_missing, run};
+use crate::client::{NODE_MODULES, assert_success, directory, run};
 use crate::support::Server;
 
 /// True if the tests use TLS for the REST API.
 const SECURE: bool = false;
-/// Folder with the installed packages of Node.js. `.ci/run` creates it.
-const NODE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/npm/node_modules");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/web");
 const USER: &str = "anna";
 const PASSWORD: &str = "correct horse";
 
 /// Returns the command for a script, which also looks for barriers for people with disabilities.
-///
-/// Returns `None` if a program is missing.
-fn script(name: &str) -> Option<Command> {
-    for package in ["playwright-core", "axe-core"] {
-        if !Path::new(NODE_PATH).join(package).exists() {
-            report_missing(package);
-            return None;
-        }
-    }
+fn script(name: &str) -> Command {
     let mut node = Command::new("node");
     node.arg(Path::new(SCRIPTS).join(name))
-        .env("NODE_PATH", NODE_PATH)
+        .env("NODE_PATH", NODE_MODULES)
         .env("NO_PROXY", "127.0.0.1");
-    installed(&["node", "chromium"]).then_some(node)
+    node
 }
 
 fn url(server: &Server, listener: &str) -> String {
@@ -49,28 +39,29 @@ fn url(server: &Server, listener: &str) -> String {
 
 /// Runs a script that uses the web client with a new account.
 fn check_client(name: &str) {
-    let Some(mut node) = script(name) else { return };
+    let mut node = script(name);
     let server = Server::start();
     server.add_account(USER, PASSWORD, "/", "RW");
     node.args([&url(&server, "http"), USER, PASSWORD]);
-    assert_success(&run(node.arg(directory(&server, "web"))).unwrap());
+    assert_success(&run(node.arg(directory(&server, "web"))));
 }
 
 #[test]
+#[ignore = "needs node, chromium, npm:playwright-core, npm:axe-core"]
 fn people_exchange_files_in_a_browser() {
     check_client("client.mjs");
 }
 
 #[test]
+#[ignore = "needs node, chromium, npm:playwright-core, npm:axe-core"]
 fn the_client_is_usable_in_unusual_states() {
     check_client("states.mjs");
 }
 
 #[test]
+#[ignore = "needs node, chromium, npm:playwright-core, npm:axe-core"]
 fn operators_manage_customers_in_the_console() {
-    let Some(mut node) = script("console.mjs") else {
-        return;
-    };
+    let mut node = script("console.mjs");
     let targets = tempfile::tempdir().unwrap();
     let mut server = Server::start_with(&[
         ("WEBHOOK_NETWORKS", "127.0.0.0/8"),
@@ -84,5 +75,5 @@ fn operators_manage_customers_in_the_console() {
         &url(&server, "http"),
     ]);
     node.arg(server.port_of("ftp").to_string()).arg(targets.path());
-    assert_success(&run(&mut node).unwrap());
+    assert_success(&run(&mut node));
 }

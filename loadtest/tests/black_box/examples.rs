@@ -14,10 +14,8 @@ fn script(page: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn examples_run_as_they_stand() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        return;
-    }
     let node = Node::start();
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/loadtest.md");
     let (script, printed) = node.at_home(&script(&std::fs::read_to_string(page).unwrap()));

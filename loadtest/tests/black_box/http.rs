@@ -1,7 +1,6 @@
 //! The library with HTTP file servers other than filegrid.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use loadtest::schedule::{Pace, Until};
 use loadtest::target::{Protocol, Target};
 use loadtest::thresholds::Thresholds;
 use loadtest::tls::Trust;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::share::{Framing, serve};
 
@@ -193,7 +193,7 @@ fn what_is_kept_stays_where_the_outcome_says() {
     assert!(share.requests.iter().all(|asked| asked.method != "DELETE"));
 }
 
-/// Running nginx, if it is installed.
+/// Running nginx.
 struct Nginx {
     child: Child,
     address: SocketAddr,
@@ -201,10 +201,7 @@ struct Nginx {
 }
 
 impl Nginx {
-    fn start() -> Option<Self> {
-        let program = ["/usr/sbin/nginx", "/usr/bin/nginx"]
-            .into_iter()
-            .find(|path| Path::new(path).exists())?;
+    fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let place = directory.path().display();
         std::fs::create_dir(directory.path().join("files")).unwrap();
@@ -225,18 +222,18 @@ impl Nginx {
              autoindex on; location / {{ dav_methods PUT DELETE MKCOL; }} }} }}\n"
         );
         std::fs::write(directory.path().join("nginx.conf"), config).unwrap();
-        let child = Command::new(program)
+        let child = Command::new("nginx")
             .arg("-c")
             .arg(directory.path().join("nginx.conf"))
             .spawn()
-            .unwrap();
+            .unwrap_or_else(|error| panic!("cannot run nginx: {error}"));
         let started = Self {
             child,
             address,
             directory,
         };
         started.wait();
-        Some(started)
+        started
     }
 
     #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
@@ -254,15 +251,15 @@ impl Nginx {
 impl Drop for Nginx {
     fn drop(&mut self) {
         // SIGKILL would leave the workers running.
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-TERM", &pid]).status();
+        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
         let _ = self.child.wait();
     }
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_is_served_by_put() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     for profile in [Profile::Upload, Profile::Download, Profile::Mixed, Profile::List] {
         let access = HttpAccess {
             archive: None,
@@ -279,8 +276,9 @@ fn nginx_is_served_by_put() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_server_that_forks_is_seen_whole() {
-    let Some(nginx) = Nginx::start() else { return };
+    let nginx = Nginx::start();
     let mut plan = plan(by_put(), nginx.address, Profile::Upload);
     plan.files.sizes = "1MiB".parse().unwrap();
     plan.pids = vec![nginx.child.id()];

@@ -55,20 +55,25 @@ fn servers_are_known_by_their_keys() {
 }
 
 #[test]
-fn users_are_known_by_password_or_key() {
+fn a_wrong_password_is_refused() {
     let node = Node::start();
     let upload = "--insecure --profile upload --size 100 --requests 5 --connections 1";
     let wrong = node.sftp().replace("horse", "cow");
     loadtest(&format!("{wrong} {upload}")).failed("login refused");
+}
+
+#[test]
+#[ignore = "needs ssh-keygen"]
+fn users_are_known_by_their_keys() {
+    let node = Node::start();
+    let upload = "--insecure --profile upload --size 100 --requests 5 --connections 1";
     let directory = tempfile::tempdir().unwrap();
     let key = directory.path().join("key");
     let made = Command::new("ssh-keygen")
         .args(["-q", "-t", "ed25519", "-N", "", "-C", "", "-f"])
         .arg(&key)
         .status();
-    if !made.is_ok_and(|status| status.success()) {
-        return;
-    }
+    assert!(made.expect("cannot run ssh-keygen").success());
     let public = std::fs::read_to_string(key.with_extension("pub")).unwrap();
     node.set_key(public.trim());
     let options = node
