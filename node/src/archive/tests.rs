@@ -58,19 +58,8 @@ proptest! {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_reads_it() {
-    if std::process::Command::new("python3")
-        .arg("--version")
-        .output()
-        .is_err()
-    {
-        assert!(
-            std::env::var_os("FILEGRID_REQUIRE_CLIENTS").is_none(),
-            "python3 is missing"
-        );
-        eprintln!("skipped: python3 is missing");
-        return;
-    }
     let contents = contents(&[0, 1, 5000]);
     let layout = layout(&contents);
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -81,7 +70,7 @@ fn python_reads_it() {
         .args(["-c", script])
         .arg(file.path())
         .output()
-        .unwrap();
+        .expect("cannot run python3");
     assert!(
         output.status.success(),
         "{}",
