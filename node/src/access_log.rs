@@ -6,6 +6,7 @@
 //! them.
 
 mod failures;
+mod transfers;
 
 use std::cell::Cell;
 use std::fmt::{self, Display};
@@ -27,6 +28,7 @@ use crate::metrics::{self, ClientProtocol};
 use crate::{clock, limits};
 
 pub use self::failures::{RecentFailure, recent_failures};
+pub use self::transfers::Transfer;
 
 /// Time for which lines are collected before they are written together.
 const COLLECT_TIME: Duration = Duration::from_millis(100);
@@ -203,14 +205,22 @@ impl Entry<'_> {
             failures::keep(self, reason);
         }
         if let Some(writer) = WRITER.get().filter(|writer| writer.is_enabled) {
-            writer.append(&Self {
+            let entry = Self {
                 user: cut(self.user),
                 path: cut(self.path),
                 to: cut(self.to),
                 failure: self.failure.map(cut),
                 ..*self
+            };
+            writer.append(|line| match writer.format {
+                Format::Text => entry.write_text(line, &Now, self.duration()),
+                Format::Json => entry.write_json(line, self.duration()),
             });
         }
+    }
+
+    fn duration(&self) -> Duration {
+        clock::monotonic().duration_since(self.started)
     }
 
     /// Writes a line of text. Clients cannot add lines or fields, since their texts are escaped.
@@ -332,6 +342,8 @@ struct LogWriter {
     format: Format,
     /// False if `FILEGRID_LOG` excludes [`TARGET`].
     is_enabled: bool,
+    /// True if transfers have a second line, see [`Transfer`].
+    has_transfers: bool,
     thread: Thread,
     /// True from waking the log thread until it begins to write.
     is_awake: AtomicBool,
@@ -349,9 +361,11 @@ struct LogWriter {
 /// If the thread cannot be started.
 pub fn start(format: Format) -> std::io::Result<()> {
     let thread = thread::Builder::new().name("access-log".to_owned()).spawn(run)?;
+    let is_enabled = tracing::enabled!(target: TARGET, tracing::Level::INFO);
     let _ = WRITER.set(LogWriter {
         format,
-        is_enabled: tracing::enabled!(target: TARGET, tracing::Level::INFO),
+        is_enabled,
+        has_transfers: transfers::is_enabled(format, is_enabled),
         thread: thread.thread().clone(),
         is_awake: AtomicBool::new(false),
         pending: Mutex::default(),
@@ -382,17 +396,12 @@ fn run() {
 
 impl LogWriter {
     /// Appends a line to the buffer of the current thread, or drops it if the buffer is full.
-    fn append(&self, entry: &Entry<'_>) {
+    fn append(&self, write: impl FnOnce(&mut Vec<u8>) -> std::io::Result<()>) {
         thread_local!(static MINE: Pending = LogWriter::register());
-        let duration = clock::monotonic().duration_since(entry.started);
         MINE.with(|mine| {
             let mut pending = mine.lock().unwrap_or_else(PoisonError::into_inner);
             let before = pending.len();
-            let written = match self.format {
-                Format::Text => entry.write_text(&mut pending, &Now, duration),
-                Format::Json => entry.write_json(&mut pending, duration),
-            };
-            if written.is_err() || pending.len() > limits::ACCESS_LOG_PENDING_MAX_BYTES {
+            if write(&mut pending).is_err() || pending.len() > limits::ACCESS_LOG_PENDING_MAX_BYTES {
                 pending.truncate(before);
                 metrics::mine().log_lines_dropped.add(1);
             }
@@ -438,7 +447,7 @@ impl LogWriter {
 mod tests {
     use super::*;
 
-    fn entry() -> Entry<'static> {
+    pub(super) fn entry() -> Entry<'static> {
         Entry {
             request_id: RequestId(0xab),
             protocol: ClientProtocol::Ftp,

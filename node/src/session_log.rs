@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use filegrid_tree::{Actor, Origin, TreePath};
 
-use crate::access_log::{Entry, RequestId};
+use crate::access_log::{Entry, RequestId, Transfer};
 use crate::auth::AccountPrincipal;
 use crate::clock;
 use crate::metrics::ClientProtocol;
@@ -25,6 +25,10 @@ pub struct Operation {
     pub bytes: u64,
     /// See [`Entry::started`].
     pub started: Instant,
+    /// Verb and argument of an FTP command that transfers data.
+    pub command: Option<(&'static str, String)>,
+    /// True once that command has begun its transfer.
+    pub has_transferred: bool,
 }
 
 impl Operation {
@@ -38,6 +42,8 @@ impl Operation {
             to: text(paths.get(1)),
             bytes: 0,
             started: clock::monotonic(),
+            command: None,
+            has_transferred: false,
         }
     }
 }
@@ -94,7 +100,9 @@ impl SessionLog {
         failure: Option<&str>,
     ) {
         let user = (Some(account.association), account.username.as_str());
-        self.write_entry(protocol, user, operation, status, failure);
+        let entry = self.entry(protocol, user, operation, status, failure);
+        entry.write();
+        write_transfer(&entry, operation, &account.root);
     }
 
     /// Logs a login attempt with the name that the client has sent.
@@ -106,18 +114,19 @@ impl SessionLog {
         status: Option<u16>,
         failure: Option<&str>,
     ) {
-        self.write_entry(protocol, (None, name), operation, status, failure);
+        self.entry(protocol, (None, name), operation, status, failure)
+            .write();
     }
 
-    fn write_entry(
+    fn entry<'a>(
         &self,
         protocol: ClientProtocol,
-        (association, user): (Option<[u8; 16]>, &str),
-        operation: &Operation,
+        (association, user): (Option<[u8; 16]>, &'a str),
+        operation: &'a Operation,
         status: Option<u16>,
-        failure: Option<&str>,
-    ) {
-        let entry = Entry {
+        failure: Option<&'a str>,
+    ) -> Entry<'a> {
+        Entry {
             request_id: self.id,
             protocol,
             operation: operation.name,
@@ -131,7 +140,30 @@ impl SessionLog {
             started: operation.started,
             status,
             failure,
-        };
-        entry.write();
+        }
     }
+}
+
+/// Writes an operation to the transfer log, if it is a transfer. `root` is that of the account.
+fn write_transfer(entry: &Entry<'_>, operation: &Operation, root: &TreePath) {
+    if let Some((verb, path)) = &operation.command {
+        if operation.has_transferred {
+            let done = &match entry.status {
+                Some(226) => "whole".to_owned(),
+                Some(code) => code.to_string(),
+                None => "unknown".to_owned(),
+            };
+            Transfer { verb, path, done }.write(entry);
+        }
+        return;
+    }
+    let (verb, done) = match operation.name {
+        "upload" => ("put", "closed"),
+        "download" => ("get", "whole"),
+        _ => return,
+    };
+    let done = if entry.failure.is_some() { "broken" } else { done };
+    let path = entry.path.strip_prefix(root.to_string().trim_end_matches('/'));
+    let path = path.unwrap_or(entry.path);
+    Transfer { verb, path, done }.write(entry);
 }

@@ -20,6 +20,7 @@ mod sequences;
 #[path = "../rest/support.rs"]
 mod support;
 mod tls;
+mod transfer_log;
 mod transfers;
 #[path = "../rest/wire.rs"]
 mod wire;

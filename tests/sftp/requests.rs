@@ -63,6 +63,11 @@ fn the_log_tells_what_became_of_a_file() {
         ["operation=\"login\"", "result=\"ok\""],
         [r#"path="/a\n2000 INFO forged""#, "bytes=5"],
         ["path=\"/broken\"", "reason=\"the session ended"],
+        [
+            " transfer: ",
+            r#"verb="put" path="/a\n2000 INFO forged" bytes=5 done="closed""#,
+        ],
+        [" transfer: ", r#"verb="put" path=/broken bytes=3 done="broken""#],
     ] {
         let is_logged = |line: &str| expected.iter().all(|text| line.contains(text));
         crate::support::poll(|| server.log().lines().any(is_logged));

@@ -71,6 +71,7 @@ impl Session {
         let path = self.file_path(&name).map(|path| path.to_string());
         if let (Some(operation), Ok(path)) = (&mut self.operation, path) {
             operation.path = path;
+            operation.command = Some(("STOU", name.clone()));
         }
         // Clients read the name from this reply (RFC 1123 §4.1.2.9).
         let intro = format!("FILE: {name}");
@@ -172,6 +173,7 @@ impl Session {
         self.handle.show(None);
         if let Some(operation) = &mut self.operation {
             operation.bytes = moved;
+            operation.has_transferred = true;
         }
         end
     }
