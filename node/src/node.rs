@@ -122,6 +122,7 @@ impl Node {
             },
             public_url: config.raw.public_url.trim_end_matches('/').to_owned(),
         });
+        crate::auth::warn_of_missing_file_scopes(&context.registry.current());
         ports::write(&config.data, addresses)?;
         let renewal = start_renewal(&config, context.tls.as_ref())?;
         Ok(Self {

@@ -4,6 +4,7 @@
 //! until they expire or the registry changes.
 
 mod account;
+mod account_managers;
 mod backoff;
 mod bootstrap;
 mod confirmed;
@@ -34,6 +35,7 @@ pub use filegrid_meta::credentials::UserKeys;
 pub use filegrid_meta::registry::{Scope, Scopes};
 
 pub use self::account::AccountPrincipal;
+pub(crate) use self::account_managers::warn_of_missing_file_scopes;
 pub use self::bootstrap::{BootstrapCredentials, first_registry};
 pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason};
 pub use self::jwt::{Authenticator, Principal};
