@@ -57,8 +57,21 @@ impl Slice {
     pub async fn begin(party: Party) -> Self {
         uring::yield_now().await;
         wait(party, ROUND_UNITS).await;
+        Self::first()
+    }
+
+    /// Begins a slice at once, for a request that has had its turn and is probably short.
+    #[must_use]
+    pub fn first() -> Self {
         Self {
             end: clock::monotonic() + SLICE,
+        }
+    }
+
+    /// Begins the party's next slice if this one is over.
+    pub async fn renew(&mut self, party: Party) {
+        if self.is_over() {
+            *self = Self::begin(party).await;
         }
     }
 

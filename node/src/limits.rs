@@ -69,10 +69,12 @@ pub const TARGET_MAX_BYTES: usize = 3 * PATH_MAX_BYTES + 1024;
 pub const LOGIN_BODY_MAX_BYTES: usize = 4 << 10;
 /// Longest JSON or form body.
 pub const REQUEST_BODY_MAX_BYTES: usize = 64 << 10;
-/// Longest request body with a list: `LIST_MAX_COUNT` paths of average length fit.
+/// Longest request body with a list, part of the API contract.
 pub const LIST_BODY_MAX_BYTES: usize = 4 << 20;
-/// Maximum number of entries of a list in a request, part of the API contract.
-pub const LIST_MAX_COUNT: usize = 10_000;
+/// Number of moves, copies or deletes beyond which no change fits: each takes at least 160 of `CHANGE_MAX_BYTES`.
+pub const LIST_CHANGES_MAX_COUNT: usize = CHANGE_MAX_BYTES / 160;
+/// Memory for the parsed paths of one such change. Paths of many short names take 30 times their length.
+pub const LIST_PATHS_MAX_BYTES: usize = 48 << 20;
 /// Memory for bodies and small files of unfinished requests on a node.
 ///
 /// Beyond it small files go to the log at once, and other bodies are refused.

@@ -88,7 +88,8 @@ fn a_tenant_is_made_used_disabled_and_deleted() {
     let shown = good(&admin(&server, "GET", &format!("/{key}"), &Value::Null));
     assert_eq!(shown["apiUsers"], 1);
     // A response can be sent back.
-    let same = good(&admin(&server, "PATCH", &format!("/{key}"), &shown));
+    let mut same = good(&admin(&server, "PATCH", &format!("/{key}"), &shown));
+    assert_eq!(same.as_object_mut().unwrap().remove("rslt"), Some(json!("OK")));
     assert_eq!(same, shown);
     let ready = good(&admin(&server, "GET", &format!("/{key}?wait=10"), &Value::Null));
     assert_eq!(ready["isReady"], true);

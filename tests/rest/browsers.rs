@@ -88,7 +88,7 @@ fn json_of_windows_tools_is_read_and_compressed_json_is_refused() {
 }
 
 #[test]
-fn parameters_that_would_be_ignored_are_refused() {
+fn a_parameter_that_would_misplace_files_is_refused() {
     let server = Server::start();
     let upload = server.request(
         &server.token,
@@ -101,12 +101,6 @@ fn parameters_that_would_be_ignored_are_refused() {
         upload.status == 400 && upload.text().contains("meta"),
         "{}",
         upload.text()
-    );
-    let list = server.request(&server.token, "POST", "/api/list/files?Params=/x", &[JSON], b"{}");
-    assert!(
-        list.status == 400 && list.text().contains("Params"),
-        "{}",
-        list.text()
     );
 }
 

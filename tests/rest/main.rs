@@ -37,6 +37,7 @@ mod operators;
 mod options;
 mod paths;
 mod proxies;
+mod released;
 mod routes;
 mod scripts;
 mod scrub;

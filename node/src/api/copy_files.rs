@@ -6,6 +6,7 @@ use filegrid_tree::Command;
 use serde::Deserialize;
 
 use super::move_files::PathPair;
+use super::path_lists::PathMemory;
 use super::{Api, request_body};
 use crate::auth::{Principal, Scope};
 use crate::error::Error;
@@ -27,7 +28,8 @@ impl Api {
         // The router has checked the scope of uploads.
         principal.require(Scope::FileRead)?;
         let request: CopyList = request_body::read_list(exchange).await?;
-        let copies = PathPair::tree_paths(&request.copies, &principal, exchange.log())?;
+        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let copies = PathPair::tree_paths(request.copies, &principal, &mut memory, exchange.log()).await?;
         let command = Command::Copy {
             copies,
             is_deep: true,

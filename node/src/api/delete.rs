@@ -1,16 +1,21 @@
 //! `POST /api/delete`.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::rc::Rc;
 
 use filegrid_tree::{Command, TreePath};
 
-use super::Api;
-use super::request_body::{self, FileList, SLICE_PATHS_COUNT};
+use super::path_lists::{FileList, PathMemory, check_count};
+use super::{Api, path_of, request_body};
 use crate::auth::Principal;
 use crate::error::Error;
 use crate::fair_queue::{Party, Slice};
 use crate::files::UserFiles;
 use crate::http::exchange::Exchange;
+
+/// Longest list whose missing paths go to the committer, which looks up all paths in one step.
+const SHORT_LIST_MAX_COUNT: usize = 128;
 
 impl Api {
     pub(super) async fn delete(
@@ -19,36 +24,95 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: FileList = request_body::read_list(exchange).await?;
-        let paths = request.tree_paths(&principal).await?;
-        exchange.log().set_paths(&paths);
         let files = self.changed_files(&principal, exchange);
-        let delete = Command::Delete {
-            paths: remove_missing(&files, paths).await?,
-            root: files.root.clone(),
-        };
-        let change = files.change(delete).await?;
+        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let (mut paths, mut deleted) = (Vec::new(), Subtrees::default());
+        let (count, mut slice) = (request.paths.iter().len(), Slice::first());
+        for (index, text) in request.paths.iter().enumerate() {
+            slice.renew(Party::of(&principal.association)).await;
+            let path = path_of(&principal, text)?;
+            if index == 0 {
+                let log = exchange.log();
+                (log.path, log.more) = (path.to_string(), count - 1);
+            }
+            if deleted.contains(&path) || (count > SHORT_LIST_MAX_COUNT && is_missing(&files, &path)?) {
+                continue;
+            }
+            check_count(paths.len() + 1)?;
+            memory.reserve(&path)?;
+            deleted.insert(&path);
+            paths.push(path);
+        }
+        let root = files.root.clone();
+        let change = files.change(Command::Delete { paths, root }).await?;
         self.done(exchange, &change).await
     }
 }
 
-/// Removes missing paths from a long list, in slices.
+fn is_missing(files: &UserFiles, path: &TreePath) -> Result<bool, Error> {
+    match files.row(path) {
+        Ok(_) => Ok(false),
+        Err(Error::NotFound(_)) => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+/// Paths with everything below them.
 ///
-/// The committer would look up all of them in one step, which delays other clients.
-async fn remove_missing(files: &UserFiles, paths: Vec<TreePath>) -> Result<Vec<TreePath>, Error> {
-    if paths.len() <= SLICE_PATHS_COUNT {
-        return Ok(paths);
+/// Each ends with a slash, and none begins with another. So only the nearest smaller one can contain a path.
+#[derive(Default)]
+struct Subtrees(BTreeSet<String>);
+
+impl Subtrees {
+    fn contains(&self, path: &TreePath) -> bool {
+        let key = Self::key(path);
+        let nearest = self.0.range::<String, _>(..=&key).next_back();
+        nearest.is_some_and(|nearest| key.starts_with(nearest.as_str()))
     }
-    let (party, mut existing) = (Party::of(&files.association), Vec::new());
-    let mut slice = Slice::begin(party).await;
-    for path in paths {
-        if slice.is_over() {
-            slice = Slice::begin(party).await;
+
+    /// Adds a path that the set does not contain.
+    fn insert(&mut self, path: &TreePath) {
+        let key = Self::key(path);
+        let behind = self
+            .0
+            .range::<String, _>((Bound::Excluded(&key), Bound::Unbounded));
+        let below: Vec<_> = behind
+            .take_while(|other| other.starts_with(&key))
+            .cloned()
+            .collect();
+        for other in below {
+            self.0.remove(&other);
         }
-        match files.row(&path) {
-            Ok(_) => existing.push(path),
-            Err(Error::NotFound(_)) => {}
-            Err(error) => return Err(error),
-        }
+        self.0.insert(key);
     }
-    Ok(existing)
+
+    fn key(path: &TreePath) -> String {
+        path.components()
+            .iter()
+            .flat_map(|name| [name.as_str(), "/"])
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subtrees_contain_what_is_below_them_in_any_order() {
+        let path = |text| TreePath::parse(text).unwrap();
+        let mut subtrees = Subtrees::default();
+        for text in ["/d/1", "/d.txt", "/d"] {
+            assert!(!subtrees.contains(&path(text)), "{text}");
+            subtrees.insert(&path(text));
+        }
+        for text in ["/d", "/d/0", "/d/2/x", "/d.txt"] {
+            assert!(subtrees.contains(&path(text)), "{text}");
+        }
+        for text in ["/", "/c", "/d2", "/d.t"] {
+            assert!(!subtrees.contains(&path(text)), "{text}");
+        }
+        subtrees.insert(&TreePath::root());
+        assert!(subtrees.contains(&path("/e")));
+    }
 }

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use filegrid_tree::{FileRow, Row, TreeError, TreePath, walk};
 
-use super::Api;
+use super::path_lists::FileList;
 use super::prepared_downloads::DownloadBuilder;
-use super::request_body::{self, FileList};
+use super::{Api, path_of, request_body, root_prefix, strip_root};
 use crate::auth::Principal;
 use crate::error::Error;
 use crate::fair_queue::{Party, Slice};
@@ -23,12 +23,14 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: FileList = request_body::read_list(exchange).await?;
-        if request.paths.is_empty() {
+        let Some(first) = request.paths.iter().next() else {
             return Err(Error::BadRequest("Filelist is empty".to_owned()));
-        }
-        let paths = request.tree_paths(&principal).await?;
-        let builder = self.collect_files(&principal, &paths).await?;
-        exchange.log().set_paths(&paths);
+        };
+        let paths = request.paths.iter().map(|text| path_of(&principal, text));
+        let more = paths.len() - 1;
+        let builder = self.collect_files(&principal, paths).await?;
+        let log = exchange.log();
+        (log.path, log.more) = (path_of(&principal, first)?.to_string(), more);
         let id = self.prepared.add(builder);
         self.json(exchange, format!(r#"{{"rslt":"{id}"}}"#).into_bytes())
             .await
@@ -38,14 +40,19 @@ impl Api {
     pub(super) async fn collect_files(
         &self,
         principal: &Principal,
-        paths: &[TreePath],
+        paths: impl Iterator<Item = Result<TreePath, Error>>,
     ) -> Result<DownloadBuilder, Error> {
         let mut builder = self.prepared.begin(principal)?;
         let (mut added, mut refusal) = (HashSet::new(), None);
+        let (prefix, mut slice) = (root_prefix(principal), Slice::first());
         for path in paths {
-            // Different texts may name the same path.
-            if added.insert(path) {
-                self.add_path(principal, path, &mut builder, &mut refusal).await?;
+            let path = path?;
+            // Different texts may name the same path. Without the root, the set is no longer than the request.
+            if added.insert(strip_root(&prefix, &path.to_string()).to_owned()) {
+                self.add_path(principal, &path, &mut builder, &mut refusal)
+                    .await?;
+            } else {
+                slice.renew(Party::of(&principal.association)).await;
             }
         }
         refusal.map_or(Ok(builder), |error| Err(error.into()))

@@ -31,6 +31,7 @@ mod mkdir;
 mod move_files;
 mod multipart_upload;
 mod openapi;
+mod path_lists;
 mod prepared_downloads;
 mod request_body;
 mod resources;

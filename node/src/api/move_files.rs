@@ -5,9 +5,11 @@ use std::rc::Rc;
 use filegrid_tree::{Command, TreePath};
 use serde::Deserialize;
 
+use super::path_lists::{PathMemory, check_count};
 use super::{Api, check_length, path_of, request_body};
 use crate::auth::Principal;
 use crate::error::Error;
+use crate::fair_queue::{Party, Slice};
 use crate::http::exchange::{Exchange, RequestLog};
 
 #[derive(Deserialize)]
@@ -32,8 +34,10 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: MoveList = request_body::read_list(exchange).await?;
+        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let moves = PathPair::tree_paths(request.moves, &principal, &mut memory, exchange.log()).await?;
         let command = Command::Move {
-            moves: PathPair::tree_paths(&request.moves, &principal, exchange.log())?,
+            moves,
             replace: false,
         };
         let change = self.changed_files(&principal, exchange).change(command).await?;
@@ -43,14 +47,21 @@ impl Api {
 
 impl PathPair {
     /// Returns the old and the new paths in the tree, and logs them.
-    pub(super) fn tree_paths(
-        list: &[Self],
+    pub(super) async fn tree_paths(
+        list: Vec<Self>,
         principal: &Principal,
+        memory: &mut PathMemory,
         log: &mut RequestLog,
     ) -> Result<Vec<(TreePath, TreePath)>, Error> {
-        request_body::check_count(list.len())?;
-        let pairs = list.iter().map(|pair| pair.paths(principal));
-        let pairs = pairs.collect::<Result<Vec<_>, _>>()?;
+        check_count(list.len())?;
+        let (mut pairs, mut slice) = (Vec::new(), Slice::first());
+        for pair in list {
+            slice.renew(Party::of(&principal.association)).await;
+            let (from, to) = pair.paths(principal)?;
+            memory.reserve(&from)?;
+            memory.reserve(&to)?;
+            pairs.push((from, to));
+        }
         log.set_paths(pairs.iter().map(|(from, _)| from));
         log.to = pairs.first().map(|(_, to)| to.to_string()).unwrap_or_default();
         Ok(pairs)

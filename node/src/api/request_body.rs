@@ -1,7 +1,5 @@
 //! Request bodies: JSON objects, or forms with the same fields.
 
-use std::collections::HashSet;
-
 use filegrid_meta::registry::Edit;
 use filegrid_tree::TreePath;
 use serde::de::{DeserializeOwned, Error as _};
@@ -10,12 +8,8 @@ use serde::{Deserialize, Deserializer};
 use super::{field_names, form, path_of};
 use crate::auth::Principal;
 use crate::error::Error;
-use crate::fair_queue::{Party, Slice};
 use crate::http::exchange::Exchange;
-use crate::limits::{LIST_BODY_MAX_BYTES, LIST_MAX_COUNT, REQUEST_BODY_MAX_BYTES};
-
-/// Number of paths that are parsed in one slice.
-pub(super) const SLICE_PATHS_COUNT: usize = 128;
+use crate::limits::{LIST_BODY_MAX_BYTES, REQUEST_BODY_MAX_BYTES};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// UTF-8 byte order mark, with which many Windows tools begin JSON.
@@ -28,32 +22,6 @@ struct Params {
     /// Path; `None` means the root.
     #[serde(rename = "Params", default)]
     path: Option<String>,
-}
-
-/// `{"Filelist":["/a"]}`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct FileList {
-    #[serde(rename = "Filelist", alias = "Filelist[]")]
-    pub(super) paths: Vec<String>,
-}
-
-impl FileList {
-    /// Returns the paths in the tree, without duplicates. Parses a long list in slices.
-    pub(super) async fn tree_paths(&self, principal: &Principal) -> Result<Vec<TreePath>, Error> {
-        check_count(self.paths.len())?;
-        let (mut seen, mut paths) = (HashSet::new(), Vec::new());
-        let party = Party::of(&principal.association);
-        for chunk in self.paths.chunks(SLICE_PATHS_COUNT) {
-            if !paths.is_empty() {
-                Slice::begin(party).await;
-            }
-            for path in chunk.iter().filter(|path| seen.insert(path.as_str())) {
-                paths.push(path_of(principal, path)?);
-            }
-        }
-        Ok(paths)
-    }
 }
 
 /// Reads the body of a request, and returns it as the text of a JSON object.
@@ -113,16 +81,6 @@ pub(super) async fn read_up_to<T: DeserializeOwned>(
     let mut object = read_object(exchange, max_bytes).await?;
     field_names::normalize::<T>(&mut object);
     serde_json::from_slice(&object).map_err(|error| Error::BadRequest(format!("the body: {error}")))
-}
-
-/// Refuses a list with too many entries.
-pub(super) fn check_count(entries: usize) -> Result<(), Error> {
-    if entries <= LIST_MAX_COUNT {
-        return Ok(());
-    }
-    Err(Error::TooLarge(format!(
-        "the list has more than {LIST_MAX_COUNT} entries"
-    )))
 }
 
 /// Deserializes a number, which forms send as text.

@@ -10,11 +10,34 @@ use super::secret_urls::shown_path;
 use super::uploads::method_of;
 use crate::auth::{Principal, Scope};
 use crate::error::Error;
-use crate::http::exchange::{Exchange, RequestHead};
+use crate::http::exchange::{Exchange, Framing, RequestHead};
 use crate::http::urlencoded::pairs;
 
-/// Query of routes whose URLs people pass on: social networks add parameters of their own.
-pub(super) const ANY_QUERY: &[&str] = &["*"];
+/// Content codings that compress a body, without the prefix `x-`.
+const COMPRESSIONS: [&str; 7] = ["br", "compress", "dcb", "dcz", "deflate", "gzip", "zstd"];
+
+/// Query parameters of a route, and its rule for what else a request may have.
+#[derive(Clone, Copy)]
+pub(super) enum Query {
+    /// Refuses other parameters: a misspelt one would be ignored silently.
+    Only(&'static [&'static str]),
+    /// Ignores all parameters: people pass such URLs on, and social networks add their own.
+    Any,
+    /// Ignores other parameters, and each `Content-Encoding` that is no compression, such as `UTF-8`.
+    ///
+    /// Only for routes that parse their body, so that an encoded one fails instead of being stored as it is.
+    Compatible(&'static [&'static str]),
+}
+
+impl Query {
+    /// Returns the parameters that the route reads.
+    pub(super) fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Only(names) | Self::Compatible(names) => names,
+            Self::Any => &[],
+        }
+    }
+}
 
 /// Future of a handler.
 pub(super) type Handling<'a> = LocalBoxFuture<'a, Result<(), Error>>;
@@ -38,8 +61,7 @@ pub(super) struct Route<S: 'static> {
     pub(super) path: &'static str,
     /// Name in the access log.
     pub(super) operation: &'static str,
-    /// Parameters that the query may have.
-    pub(super) query: &'static [&'static str],
+    pub(super) query: Query,
     /// True if only the home node of the association can handle the request. Other nodes relay it.
     pub(super) is_relayed: bool,
     pub(super) handler: Handler<S>,
@@ -66,7 +88,7 @@ impl<S: 'static> Route<S> {
             methods,
             path,
             operation: "request",
-            query: &[],
+            query: Query::Only(&[]),
             is_relayed: false,
             handler: Handler::Open(handler),
         }
@@ -84,7 +106,7 @@ impl<S: 'static> Route<S> {
             methods,
             path,
             operation,
-            query: &[],
+            query: Query::Only(&[]),
             is_relayed: true,
             handler: Handler::Scoped(scopes, handler),
         }
@@ -123,29 +145,36 @@ impl<S: 'static> Route<S> {
         segments.next().is_none().then_some(Parameters(parameters))
     }
 
-    /// Refuses unknown query parameters, which would be ignored silently, and encoded bodies.
+    /// Refuses unknown query parameters and encoded bodies, as [`Query`] says.
     pub(super) fn check(&self, head: &RequestHead) -> Result<(), Error> {
-        let query = head.query().filter(|_| self.query != ANY_QUERY);
-        for (name, _) in pairs(query.unwrap_or_default().as_bytes())? {
-            if self.query.contains(&name.as_ref()) {
-                continue;
+        if matches!(self.query, Query::Only(_)) {
+            let names = self.query.names();
+            let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
+            if let Some((name, _)) = parameters.find(|(name, _)| !names.contains(&name.as_ref())) {
+                return Err(Error::BadRequest(format!("the parameter {name} is unknown")));
             }
-            if self.operation == "upload" && name == "path" {
-                return Err(Error::BadRequest(
-                    "the parameter path is unknown: name the directory of each file in the field meta"
-                        .to_owned(),
-                ));
-            }
-            return Err(Error::BadRequest(format!("the parameter {name} is unknown")));
         }
         let encoding = head.header("content-encoding").unwrap_or_default();
         let encoding = String::from_utf8_lossy(encoding);
-        match encoding.trim() {
-            "" => Ok(()),
-            identity if identity.eq_ignore_ascii_case("identity") => Ok(()),
-            other => Err(Error::UnsupportedEncoding(other.to_owned())),
+        let encoding = encoding.trim();
+        let is_encoded = match self.query {
+            _ if encoding.is_empty() => false,
+            Query::Compatible(_) => {
+                let has_body = !matches!(head.framing(), Framing::None | Framing::Length(0));
+                has_body && encoding.split(',').any(is_compression)
+            }
+            Query::Only(_) | Query::Any => !encoding.eq_ignore_ascii_case("identity"),
+        };
+        if is_encoded {
+            return Err(Error::UnsupportedEncoding(encoding.to_owned()));
         }
+        Ok(())
     }
+}
+
+fn is_compression(coding: &str) -> bool {
+    let coding = coding.trim().to_ascii_lowercase();
+    COMPRESSIONS.contains(&coding.trim_start_matches("x-"))
 }
 
 /// Finds the route of a request.

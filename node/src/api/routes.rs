@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::Api;
-use super::router::{ANY_QUERY, Handler, Handling, Parameters, Route};
+use super::router::{Handler, Handling, Parameters, Query, Route};
 use super::webhooks::DeliveryQuery;
 use crate::auth::{Principal, Scope};
 use crate::http::exchange::Exchange;
@@ -18,7 +18,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/upload",
         operation: "upload",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileCreate], |api, exchange, user, _| {
             Box::pin(api.upload(exchange, user))
@@ -28,7 +28,8 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/uploads",
         operation: "upload",
-        query: &["path"],
+        // A misspelt `path` would misplace the file.
+        query: Query::Only(&["path"]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileCreate], |api, exchange, user, _| {
             Box::pin(api.create_upload(exchange, user))
@@ -38,7 +39,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "HEAD, PATCH, DELETE",
         path: "/api/uploads/{upload}",
         operation: "upload",
-        query: &[],
+        query: Query::Any,
         // The handler relays the requests, because only it can read the association in the URL.
         is_relayed: false,
         handler: Handler::Open(|api, exchange, parameters| Box::pin(api.serve_upload(exchange, parameters))),
@@ -47,7 +48,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/links",
         operation: "links",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::LinkCreate], |api, exchange, user, _| {
             Box::pin(api.create_link(exchange, user))
@@ -57,7 +58,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "DELETE",
         path: "/api/links/{id}",
         operation: "links",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::LinkCreate], |api, exchange, user, parameters| {
             Box::pin(api.revoke_link(exchange, user, parameters))
@@ -67,7 +68,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD, PUT, POST",
         path: "/l/{link}",
         operation: "link",
-        query: ANY_QUERY,
+        query: Query::Any,
         // The handler relays the requests, because only it can read the association in the URL.
         is_relayed: false,
         handler: Handler::Open(|api, exchange, parameters| Box::pin(api.serve_link(exchange, parameters))),
@@ -76,7 +77,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD, POST",
         path: "/api/download/single",
         operation: "download",
-        query: &["path"],
+        query: Query::Compatible(&["path"]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileRead, Scope::Edge], |api, exchange, user, _| {
             Box::pin(api.download(exchange, user))
@@ -86,7 +87,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/download/prepare",
         operation: "prepare",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileRead], |api, exchange, user, _| {
             Box::pin(api.prepare(exchange, user))
@@ -96,7 +97,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD, POST",
         path: "/api/download/multi",
         operation: "download",
-        query: &["id"],
+        query: Query::Compatible(&["id"]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileRead], |api, exchange, user, _| {
             Box::pin(api.download_prepared(exchange, user))
@@ -106,7 +107,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/list/files",
         operation: "list",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileList], |api, exchange, user, _| {
             Box::pin(api.list_files(exchange, user))
@@ -116,7 +117,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/list/dirs",
         operation: "list",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileList], |api, exchange, user, _| {
             Box::pin(api.list_dirs(exchange, user))
@@ -126,7 +127,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/list/entries",
         operation: "list",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileList], |api, exchange, user, _| {
             Box::pin(api.list_entries(exchange, user))
@@ -136,7 +137,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/list/tree",
         operation: "list",
-        query: &[],
+        query: Query::Compatible(&[]),
         // The metadata cluster has the tree of every association.
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::FileList], |api, exchange, user, _| {
@@ -147,7 +148,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/mkdir",
         operation: "mkdir",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileCreate], |api, exchange, user, _| {
             Box::pin(api.make_dir(exchange, user))
@@ -157,7 +158,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/move",
         operation: "move",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileRename], |api, exchange, user, _| {
             Box::pin(api.move_files(exchange, user))
@@ -167,7 +168,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/copy",
         operation: "copy",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileCreate], |api, exchange, user, _| {
             Box::pin(api.copy_files(exchange, user))
@@ -177,14 +178,14 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/api/delete",
         operation: "delete",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::FileDelete], |api, exchange, user, _| {
             Box::pin(api.delete(exchange, user))
         }),
     },
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..bin("GET, HEAD", "/bin", |api, exchange, user, _| {
             Box::pin(api.list_bin(exchange, user))
         })
@@ -202,7 +203,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/apiaccess/auth",
         operation: "login",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.login(exchange))),
     },
@@ -210,7 +211,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/apiaccess/login",
         operation: "login",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.login_account(exchange))),
     },
@@ -218,7 +219,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/apiaccess/renew",
         operation: "login",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[], |api, exchange, user, _| {
             Box::pin(api.renew_token(exchange, user))
@@ -228,7 +229,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/apiaccess/logout",
         operation: "logout",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.logout(exchange))),
     },
@@ -236,7 +237,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/",
         operation: "page",
-        query: ANY_QUERY,
+        query: Query::Any,
         is_relayed: false,
         handler: Handler::Open(|_, exchange, _| Box::pin(web::send_start_page(exchange, "index.html"))),
     },
@@ -244,7 +245,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/web/{file}",
         operation: "page",
-        query: &[],
+        query: Query::Only(&[]),
         is_relayed: false,
         handler: Handler::Open(|_, exchange, parameters| {
             Box::pin(async move { web::send_file(exchange, parameters.get(0)).await })
@@ -254,7 +255,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/.well-known/jwks.json",
         operation: "keys",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.jwks(exchange))),
     },
@@ -262,7 +263,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/openapi.json",
         operation: "docs",
-        query: &[],
+        query: Query::Only(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.openapi(exchange))),
     },
@@ -270,7 +271,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/docs",
         operation: "docs",
-        query: &[],
+        query: Query::Only(&[]),
         is_relayed: false,
         handler: Handler::Open(|api, exchange, _| Box::pin(api.docs(exchange))),
     },
@@ -278,7 +279,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "POST",
         path: "/ftpaccounts/create",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountCreate], |api, exchange, user, _| {
             Box::pin(api.create_account(exchange, user))
@@ -288,7 +289,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/ftpaccounts",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountList], |api, exchange, user, _| {
             Box::pin(api.list_accounts(exchange, user))
@@ -298,7 +299,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/ftpaccounts/list",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountList], |api, exchange, user, _| {
             Box::pin(api.list_accounts(exchange, user))
@@ -308,7 +309,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "PATCH",
         path: "/ftpaccounts",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountUpdate], |api, exchange, user, _| {
             Box::pin(api.update_account(exchange, user))
@@ -318,7 +319,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/ftpaccounts/id/{id}",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountGet], |api, exchange, user, parameters| {
             Box::pin(api.get_account(exchange, user, parameters))
@@ -328,7 +329,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "DELETE",
         path: "/ftpaccounts/id/{id}",
         operation: "accounts",
-        query: &[],
+        query: Query::Compatible(&[]),
         is_relayed: false,
         handler: Handler::Scoped(&[Scope::AccountDelete], |api, exchange, user, parameters| {
             Box::pin(api.delete_account(exchange, user, parameters))
@@ -338,7 +339,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         methods: "GET, HEAD",
         path: "/events",
         operation: "events",
-        query: &["cursor", "limit", "wait", "types", "paths", "exclude"],
+        query: Query::Only(&["cursor", "limit", "wait", "types", "paths", "exclude"]),
         is_relayed: true,
         handler: Handler::Scoped(&[Scope::EventRead], |api, exchange, user, _| {
             Box::pin(api.read_events(exchange, user))
@@ -366,7 +367,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.test_webhook(exchange, user, parameters))
     }),
     Route {
-        query: DeliveryQuery::NAMES,
+        query: Query::Only(DeliveryQuery::NAMES),
         ..webhooks("GET, HEAD", DELIVERIES, |api, exchange, user, parameters| {
             Box::pin(api.list_deliveries(exchange, user, parameters))
         })
@@ -411,7 +412,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.delete_resource::<MirrorSettings>(exchange, user, parameters))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..mirrors("GET, HEAD", MIRROR_MISSING, |api, exchange, user, parameters| {
             Box::pin(api.list_missing_objects(exchange, user, parameters))
         })
@@ -423,7 +424,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.request_of_mirror(exchange, user, parameters, MirrorRequest::ConfirmDeletes))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..mirrors(
             "GET, HEAD",
             MIRROR_CONFLICTS,
@@ -452,7 +453,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.delete_resource::<RetentionSettings>(exchange, user, parameters))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..retention("POST", RETENTION_PREVIEW, |api, exchange, user, parameters| {
             Box::pin(api.preview_retention(exchange, user, parameters))
         })
@@ -461,19 +462,19 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.run_retention(exchange, user, parameters))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..retention("GET, HEAD", RETENTION_RUNS, |api, exchange, user, parameters| {
             Box::pin(api.list_retention_runs(exchange, user, parameters))
         })
     },
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..retention("GET, HEAD", RETENTION_RUN, |api, exchange, user, parameters| {
             Box::pin(api.get_retention_run(exchange, user, parameters))
         })
     },
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..shares("GET, HEAD", "/shares", |api, exchange, user, _| {
             Box::pin(api.list_shares(exchange, user))
         })
@@ -492,7 +493,7 @@ pub(super) const ROUTES: &[Route<Api>] = &[
     }),
     // The handlers of visitors relay the requests, because only they can find the association of the link.
     Route {
-        query: ANY_QUERY,
+        query: Query::Any,
         ..Route::open("GET, HEAD, POST", "/s/{share}", |api, exchange, parameters| {
             Box::pin(api.serve_share(exchange, parameters))
         })
@@ -504,13 +505,13 @@ pub(super) const ROUTES: &[Route<Api>] = &[
         Box::pin(api.unlock_share(exchange, parameters))
     }),
     Route {
-        query: &["path", "cursor"],
+        query: Query::Only(&["path", "cursor"]),
         ..Route::open("GET, HEAD", "/s/{share}/entries", |api, exchange, parameters| {
             Box::pin(api.list_shared(exchange, parameters))
         })
     },
     Route {
-        query: &["path"],
+        query: Query::Only(&["path"]),
         ..Route::open("GET, HEAD", "/s/{share}/files", |api, exchange, parameters| {
             Box::pin(api.download_shared(exchange, parameters))
         })

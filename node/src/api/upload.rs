@@ -55,6 +55,12 @@ impl Api {
         exchange: &mut Exchange,
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
+        let query = exchange.head().query().unwrap_or_default();
+        // Other parameters are ignored, but without this one the files would be stored in the wrong directory.
+        if form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name.eq_ignore_ascii_case("path")) {
+            let detail = "the parameter path is unknown: name the directory of each file in the field meta";
+            return Err(Error::BadRequest(detail.to_owned()));
+        }
         let association = principal.association;
         let room = self.files(&principal).room_for_any()?;
         let mut upload = self.receive_form(exchange, &association, room.into()).await?;

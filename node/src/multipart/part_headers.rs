@@ -100,7 +100,7 @@ fn disposition(value: &str) -> Result<PartHead, MultipartError> {
     let filename = extended
         .transpose()?
         .or(filename)
-        .map(|name| without_drive(&name).to_owned());
+        .map(|name| last_of_absolute(&name).to_owned());
     Ok(PartHead {
         field: field.ok_or(MultipartError::Unnamed)?,
         filename,
@@ -119,10 +119,14 @@ fn rfc8187(value: &str) -> Option<String> {
     percent_decode_str(text).decode_utf8().ok().map(Cow::into_owned)
 }
 
-/// Returns the last component of a Windows path, which old browsers send, and any other name unchanged.
-fn without_drive(name: &str) -> &str {
+/// Returns the last component of an absolute or Windows path, and any other name unchanged.
+///
+/// Such a path is that of the client's own machine.
+fn last_of_absolute(name: &str) -> &str {
     let has_drive = matches!(name.as_bytes(), [drive, b':', b'/', ..] if drive.is_ascii_alphabetic());
-    if has_drive || name.contains('\\') {
+    // A slash at the end stays, so that the upload is refused.
+    let is_absolute = name.starts_with('/') && !name.ends_with('/');
+    if is_absolute || has_drive || name.contains('\\') {
         name.rsplit(['/', '\\']).next().unwrap_or(name)
     } else {
         name

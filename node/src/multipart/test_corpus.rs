@@ -142,7 +142,7 @@ fn names_with_every_special_character() {
         "nothing else is escaped"
     );
     assert_eq!(named("q\\\\q"), "q", "an escaped backslash separates as well");
-    assert_eq!(named("/tmp/1.dat"), "/tmp/1.dat");
+    assert_eq!(named("/tmp/1.dat"), "1.dat");
     assert_eq!(named("C:\\files\\1.dat"), "1.dat");
     assert_eq!(named("\\\\server\\share\\1.dat"), "1.dat");
     assert_eq!(

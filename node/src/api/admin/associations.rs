@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::nodes::parse_node;
 use super::pages::PageRequest;
-use super::{Admin, Parameters, association_key, operator_of, request_body};
+use super::{Admin, ChangedJson, Parameters, association_key, operator_of, request_body};
 use crate::api::events::number;
 use crate::api::usage_json::{LimitsJson, UsageJson, usage_json};
 use crate::error::Error;
@@ -86,6 +86,7 @@ struct UpdateRequest {
     usage: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    rslt: IgnoredAny,
 }
 
 #[derive(Serialize)]
@@ -212,6 +213,12 @@ impl Admin {
         // A new association stores nothing yet, and a request that waits must not wait at the home node again.
         if status == 201 || is_ready.is_some() {
             return self.object(exchange, status, &association).await;
+        }
+        if exchange.head().method() == "PATCH" {
+            let changed = ChangedJson::from(association);
+            return self
+                .reply_with_home_fields(exchange, &changed, [key], &["usage"])
+                .await;
         }
         self.reply_with_home_fields(exchange, &association, [key], &["usage"])
             .await
@@ -362,17 +369,23 @@ pub(super) fn missing(key: Uuid) -> Error {
     Error::NotFound(format!("the association {key} does not exist"))
 }
 
+fn last_parameter(head: &RequestHead, name: &str) -> Result<Option<String>, Error> {
+    let parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
+    let last = parameters.filter(|(key, _)| key == name).last();
+    Ok(last.map(|(_, value)| value.into_owned()))
+}
+
 /// Returns the maximum time to wait for the home node, from the parameter `wait` in seconds.
 fn parse_wait(head: &RequestHead) -> Result<Option<Duration>, Error> {
-    let wait = pairs(head.query().unwrap_or_default().as_bytes())?.last();
-    wait.map(|(_, seconds)| number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
+    let wait = last_parameter(head, "wait")?;
+    wait.map(|seconds| number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
         .transpose()
 }
 
 /// Returns the value of the parameter `force`.
 fn parse_force(head: &RequestHead) -> Result<bool, Error> {
-    let force = pairs(head.query().unwrap_or_default().as_bytes())?.last();
-    match force.as_ref().map(|(_, value)| &**value) {
+    let force = last_parameter(head, "force")?;
+    match force.as_deref() {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
         Some(other) => Err(Error::BadRequest(format!(

@@ -6,10 +6,17 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Admin;
-use crate::api::webhooks::ItemPage;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
 use crate::http::urlencoded::pairs;
+
+#[derive(Serialize)]
+struct Page<'a> {
+    items: &'a [Entry],
+    /// The same as `items`, under the name of version 0.1.0.
+    entries: &'a [Entry],
+    cursor: Option<String>,
+}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -32,8 +39,10 @@ impl Admin {
             is_dir: entry.is_dir,
             size: entry.size,
         });
-        let page = ItemPage {
-            items: entries.collect(),
+        let entries: Vec<_> = entries.collect();
+        let page = Page {
+            items: &entries,
+            entries: &entries,
             cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
         };
         self.json_of(exchange, &page).await

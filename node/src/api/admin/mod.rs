@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 use self::pages::PageRequest;
 use super::request_body;
-use super::router::{Parameters, Route, find};
+use super::router::{Handling, Parameters, Query, Route, find};
 use super::webhooks::DeliveryQuery;
 use crate::access_log::report_error;
 use crate::auth::RegistryWriter;
@@ -56,53 +56,53 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
     Route::open("GET, HEAD", DOCUMENT_PAGE, |admin, exchange, _| {
         Box::pin(admin.docs(exchange))
     }),
-    Route {
-        query: PageRequest::NAMES,
-        ..Route::open("GET, HEAD", "/admin/associations", |admin, exchange, _| {
-            Box::pin(admin.list_associations(exchange))
-        })
-    },
-    Route::open("POST", "/admin/associations", |admin, exchange, _| {
+    compatible(
+        "GET, HEAD",
+        "/admin/associations",
+        PageRequest::NAMES,
+        |admin, exchange, _| Box::pin(admin.list_associations(exchange)),
+    ),
+    compatible("POST", "/admin/associations", &[], |admin, exchange, _| {
         Box::pin(admin.create_association(exchange))
     }),
-    Route {
-        query: &["wait"],
-        ..Route::open("GET, HEAD", ASSOCIATION, |admin, exchange, parameters| {
-            Box::pin(admin.get_association(exchange, parameters))
-        })
-    },
-    Route::open("PATCH", ASSOCIATION, |admin, exchange, parameters| {
+    compatible(
+        "GET, HEAD",
+        ASSOCIATION,
+        &["wait"],
+        |admin, exchange, parameters| Box::pin(admin.get_association(exchange, parameters)),
+    ),
+    compatible("PATCH", ASSOCIATION, &[], |admin, exchange, parameters| {
         Box::pin(admin.update_association(exchange, parameters))
     }),
-    Route {
-        query: &["force"],
-        ..Route::open("DELETE", ASSOCIATION, |admin, exchange, parameters| {
-            Box::pin(admin.delete_association(exchange, parameters))
-        })
-    },
-    Route {
-        query: PageRequest::NAMES,
-        ..Route::open("GET, HEAD", USERS, |admin, exchange, parameters| {
-            Box::pin(admin.list_users(exchange, parameters))
-        })
-    },
-    Route::open("POST", USERS, |admin, exchange, parameters| {
+    compatible(
+        "DELETE",
+        ASSOCIATION,
+        &["force"],
+        |admin, exchange, parameters| Box::pin(admin.delete_association(exchange, parameters)),
+    ),
+    compatible(
+        "GET, HEAD",
+        USERS,
+        PageRequest::NAMES,
+        |admin, exchange, parameters| Box::pin(admin.list_users(exchange, parameters)),
+    ),
+    compatible("POST", USERS, &[], |admin, exchange, parameters| {
         Box::pin(admin.create_user(exchange, parameters))
     }),
-    Route::open("GET, HEAD", USER, |admin, exchange, parameters| {
+    compatible("GET, HEAD", USER, &[], |admin, exchange, parameters| {
         Box::pin(admin.get_user(exchange, parameters))
     }),
-    Route::open("PATCH", USER, |admin, exchange, parameters| {
+    compatible("PATCH", USER, &[], |admin, exchange, parameters| {
         Box::pin(admin.update_user(exchange, parameters))
     }),
-    Route::open("DELETE", USER, |admin, exchange, parameters| {
+    compatible("DELETE", USER, &[], |admin, exchange, parameters| {
         Box::pin(admin.delete_user(exchange, parameters))
     }),
-    Route::open("POST", ROTATE, |admin, exchange, parameters| {
+    compatible("POST", ROTATE, &[], |admin, exchange, parameters| {
         Box::pin(admin.rotate_secret(exchange, parameters))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..Route::open("GET, HEAD", BIN, |admin, exchange, parameters| {
             Box::pin(admin.list_bin(exchange, parameters))
         })
@@ -117,7 +117,7 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
         Box::pin(admin.restore_from_bin(exchange, parameters))
     }),
     Route {
-        query: &["cursor", "limit", "username"],
+        query: Query::Only(&["cursor", "limit", "username"]),
         ..Route::open("GET, HEAD", ACCOUNTS, |admin, exchange, parameters| {
             Box::pin(admin.list_accounts(exchange, parameters))
         })
@@ -144,13 +144,13 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
         Box::pin(admin.update_node(exchange, parameters))
     }),
     Route {
-        query: &["cursor", "Cursor"],
+        query: Query::Only(&["cursor", "Cursor"]),
         ..Route::open("GET, HEAD", "/admin/lost", |admin, exchange, _| {
             Box::pin(admin.list_lost(exchange))
         })
     },
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..Route::open("GET, HEAD", "/admin/webhooks", |admin, exchange, _| {
             Box::pin(admin.list_webhooks(exchange))
         })
@@ -159,7 +159,7 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
         Box::pin(admin.get_webhook(exchange, parameters))
     }),
     Route {
-        query: DeliveryQuery::NAMES,
+        query: Query::Only(DeliveryQuery::NAMES),
         ..Route::open("GET, HEAD", DELIVERIES, |admin, exchange, parameters| {
             Box::pin(admin.list_deliveries(exchange, parameters))
         })
@@ -186,7 +186,7 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
         Box::pin(admin.test_target(exchange, parameters))
     }),
     Route {
-        query: &["cursor"],
+        query: Query::Only(&["cursor"]),
         ..Route::open("GET, HEAD", "/admin/mirrors", |admin, exchange, _| {
             Box::pin(admin.list_mirrors(exchange))
         })
@@ -195,7 +195,7 @@ pub(super) const ROUTES: &[Route<Admin>] = &[
         Box::pin(admin.get_mirror(exchange, parameters))
     }),
     Route {
-        query: PageRequest::NAMES,
+        query: Query::Only(PageRequest::NAMES),
         ..Route::open("GET, HEAD", "/admin/sessions", |admin, exchange, _| {
             Box::pin(admin.list_sessions(exchange))
         })
@@ -241,6 +241,19 @@ const MIRROR: &str = "/admin/mirrors/{id}";
 const SESSION: &str = "/admin/sessions/{id}";
 const OPERATOR: &str = "/admin/operators/{name}";
 
+/// Creates a route that reads some query parameters, and ignores others.
+const fn compatible(
+    methods: &'static str,
+    path: &'static str,
+    names: &'static [&'static str],
+    handler: for<'a> fn(&'a Admin, &'a mut Exchange, Parameters) -> Handling<'a>,
+) -> Route<Admin> {
+    Route {
+        query: Query::Compatible(names),
+        ..Route::open(methods, path, handler)
+    }
+}
+
 /// REST API of the operator, for a shard.
 pub struct Admin {
     /// The store.
@@ -257,6 +270,20 @@ pub struct Admin {
     pub storage: Arc<StorageService>,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
+}
+
+/// Object in the response to `PATCH`, with the field that programs for version 0.1.0 check.
+#[derive(Serialize)]
+struct ChangedJson<T> {
+    #[serde(flatten)]
+    object: T,
+    rslt: &'static str,
+}
+
+impl<T> From<T> for ChangedJson<T> {
+    fn from(object: T) -> Self {
+        Self { object, rslt: "OK" }
+    }
 }
 
 impl Service for Admin {

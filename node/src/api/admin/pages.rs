@@ -36,7 +36,7 @@ impl PageRequest {
             if name == "limit" {
                 let limit = number("limit", &value, 1..=ADMIN_PAGE_MAX_COUNT as u64)?;
                 request.limit = usize::try_from(limit).unwrap_or(ADMIN_PAGE_MAX_COUNT);
-            } else {
+            } else if name == "cursor" {
                 request.cursor = Some(value.into_owned());
             }
         }

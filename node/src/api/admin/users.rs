@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::associations::missing;
 use super::pages::PageRequest;
-use super::{Admin, Parameters, association_key, operator_of, request_body};
+use super::{Admin, ChangedJson, Parameters, association_key, operator_of, request_body};
 use crate::clock;
 use crate::error::Error;
 use crate::http::exchange::Exchange;
@@ -49,6 +49,7 @@ struct UpdateRequest {
     access_key: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    rslt: IgnoredAny,
 }
 
 #[derive(Serialize)]
@@ -169,7 +170,9 @@ impl Admin {
             },
         };
         self.registrar.submit(update).await?;
-        self.get_user(exchange, parameters).await
+        let registry = self.registrar.current();
+        let user = find_user(&registry, association, parameters.get(1))?;
+        self.json_of(exchange, &ChangedJson::from(describe(user))).await
     }
 
     pub(super) async fn rotate_secret(

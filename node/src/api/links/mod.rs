@@ -191,7 +191,9 @@ impl Api {
         let download = match begun {
             Some(begun) => begun,
             None => {
-                let files = self.collect_files(principal, paths).await?;
+                let files = self
+                    .collect_files(principal, paths.iter().cloned().map(Ok))
+                    .await?;
                 self.prepared.replace(link.id.clone(), files)
             }
         };

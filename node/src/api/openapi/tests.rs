@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::api::admin;
-use crate::api::router::{ANY_QUERY, Handler, Route};
+use crate::api::router::{Handler, Route};
 use crate::api::routes::ROUTES;
 use crate::http::problem::reason;
 use crate::limits;
@@ -69,8 +69,8 @@ fn routed<S: 'static>(routes: &[Route<S>]) -> BTreeMap<String, Facts> {
             Handler::Open(_) => None,
             Handler::Scoped(scopes, _) => Some(scopes.iter().map(|scope| scope.name().to_owned()).collect()),
         };
-        let named = route.query.iter().filter(|_| route.query != ANY_QUERY);
-        let query: BTreeSet<_> = named.map(|name| (*name).to_owned()).collect();
+        let named = route.query.names();
+        let query: BTreeSet<_> = named.iter().map(|name| (*name).to_owned()).collect();
         for method in methods {
             operations.insert(
                 format!("{method} {}", route.path),
@@ -113,24 +113,8 @@ fn the_document_has_the_limits_of_the_code() {
         .unwrap();
     let wait = wait.iter().find(|parameter| parameter["name"] == "wait").unwrap();
     assert_eq!(wait["schema"]["maximum"], limits::EVENTS_WAIT_MAX_S);
-    for (field, limit) in [
-        (
-            "EntriesRequest/properties/limit/maximum",
-            limits::ENTRIES_PAGE_MAX_COUNT,
-        ),
-        (
-            "PathsRequest/properties/Filelist/maxItems",
-            limits::LIST_MAX_COUNT,
-        ),
-        ("MoveList/properties/Movelist/maxItems", limits::LIST_MAX_COUNT),
-        ("CopyList/properties/Copylist/maxItems", limits::LIST_MAX_COUNT),
-    ] {
-        assert_eq!(
-            document.pointer(&format!("{schemas}/{field}")).unwrap(),
-            limit,
-            "{field}"
-        );
-    }
+    let limit = document.pointer(&format!("{schemas}/EntriesRequest/properties/limit/maximum"));
+    assert_eq!(limit.unwrap(), limits::ENTRIES_PAGE_MAX_COUNT);
     let operators = parsed_for_operators();
     let limit = operators.pointer("/components/parameters/Limit/schema/maximum");
     assert_eq!(limit.unwrap(), limits::ADMIN_PAGE_MAX_COUNT);

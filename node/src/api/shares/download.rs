@@ -58,7 +58,9 @@ impl Api {
         let archive = match begun {
             Some(begun) => begun,
             None => {
-                let files = self.collect_files(principal, &paths).await?;
+                let files = self
+                    .collect_files(principal, paths.iter().cloned().map(Ok))
+                    .await?;
                 self.prepared.replace(id, files)
             }
         };
