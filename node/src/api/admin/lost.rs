@@ -14,7 +14,8 @@ use crate::http::urlencoded::pairs;
 struct Page<'a> {
     items: &'a [Entry],
     /// The same as `items`, under the name of version 0.1.0.
-    entries: &'a [Entry],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entries: Option<&'a [Entry]>,
     cursor: Option<String>,
 }
 
@@ -40,9 +41,12 @@ impl Admin {
             size: entry.size,
         });
         let entries: Vec<_> = entries.collect();
+        // Released versions of filegridctl read both names as one field, and refuse a page that has both.
+        let agent = exchange.head().header("user-agent").unwrap_or_default();
+        let is_filegridctl = agent.starts_with(b"ureq/");
         let page = Page {
             items: &entries,
-            entries: &entries,
+            entries: (!is_filegridctl).then_some(entries.as_slice()),
             cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
         };
         self.json_of(exchange, &page).await
