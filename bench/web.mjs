@@ -1,6 +1,6 @@
 // Measures the web client in Chromium: first load on slow connections, scrolling, and the speed of a large upload.
 //
-// Argument: the program `filegrid`. NODE_PATH must contain playwright-core. Prints a table for docs/performance.md.
+// Argument: the program `filegrid`. NODE_PATH must contain playwright-core. Prints a table.
 
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -16,13 +16,14 @@ const FLUSHES: usize = 101;
 pub(crate) struct Machine {
     /// Model of the CPU.
     pub(crate) cpu: String,
-    cores: usize,
+    /// Number of cores that the benchmark may use.
+    pub(crate) cores: usize,
     memory_gib: u64,
     filesystem: String,
     kernel: String,
     congestion_control: String,
-    /// Median time to write and flush 4 KiB, in microseconds. Missing in older results.
-    flush_us: Option<f64>,
+    /// Median time to write and flush 4 KiB, in microseconds.
+    flush_us: f64,
     day: String,
     commit: String,
 }
@@ -53,7 +54,7 @@ impl Machine {
             congestion_control: read("/proc/sys/net/ipv4/tcp_congestion_control")
                 .trim()
                 .to_owned(),
-            flush_us: Some(flush_us(directory).map_err(|error| format!("{}: {error}", directory.display()))?),
+            flush_us: flush_us(directory).map_err(|error| format!("{}: {error}", directory.display()))?,
             day: first_line("date", &["-u", "+%Y-%m-%d"]),
             commit: first_line("git", &["describe", "--always", "--dirty"]),
         })
@@ -78,15 +79,14 @@ impl Machine {
 
     /// Formats all properties as a sentence.
     pub(crate) fn describe(&self) -> String {
-        let flush = self
-            .flush_us
-            .map_or_else(String::new, |us| format!(" that flushes 4 KiB in {us:.0} µs"));
         format!(
-            "{}, {} cores, {} GiB of memory, {} on a disk{flush}, Linux {}, TCP with {}, on {}, at commit {}",
+            "{}, {} cores, {} GiB of memory, {} on a disk that flushes 4 KiB in {:.0} µs, Linux {}, \
+             TCP with {}, on {}, at commit {}",
             self.cpu,
             self.cores,
             self.memory_gib,
             self.filesystem,
+            self.flush_us,
             self.kernel,
             self.congestion_control,
             self.day,

@@ -1,4 +1,4 @@
-//! Compares filegrid with other servers, and writes tables and a plot.
+//! Compares filegrid with other servers, and writes the tables of `docs/performance.md`.
 //!
 //! Run `cargo run --profile dist -p filegrid-bench --bin compare`, as root for published results.
 //!
@@ -17,7 +17,6 @@ mod metric;
 mod neighbours;
 mod network;
 mod page;
-mod plot;
 mod proposals;
 mod report;
 mod results;
@@ -39,9 +38,6 @@ use crate::contest::{Contest, print_progress};
 use crate::machine::Machine;
 use crate::results::Results;
 use crate::servers::{Install, ServerEnvironment, ServerKind};
-
-/// Page with the results.
-const PERFORMANCE: &str = "docs/performance.md";
 
 /// Compares filegrid with other servers, row by row.
 #[derive(Debug, Parser)]
@@ -66,19 +62,19 @@ struct Options {
     /// Only start each server, and upload, download and compare a few files over each protocol
     #[arg(long)]
     check: bool,
-    /// Measure a filegrid cluster, through the home node and another node; --write updates that section
+    /// Measure a filegrid cluster, through the home node and another node
     #[arg(long)]
     relay: bool,
-    /// Measure the latency of one association while another one attacks; --write updates that section
+    /// Measure the latency of one association while another one attacks
     #[arg(long)]
     neighbours: bool,
     /// Only list rows and servers
     #[arg(long)]
     list: bool,
-    /// Save the results of this machine in bench/results/, and update the pages from those of all machines
-    #[arg(long)]
+    /// Replace the results of this machine in bench/results/ by this complete run, and update the pages
+    #[arg(long, conflicts_with_all = ["rows", "servers", "check", "relay", "neighbours"])]
     write: bool,
-    /// Only update the pages from the saved results
+    /// Only update docs/performance.md and README.md from the saved results
     #[arg(long)]
     pages: bool,
 }
@@ -131,25 +127,16 @@ fn main() -> Result<(), String> {
     let machine = Machine::inspect(directory)?;
     if options.neighbours {
         let table = neighbours::measure(&place, options.rounds, &options.rows)?;
-        let text = format!(
-            "{}. The median of {} rounds.\n\n{table}",
-            machine.describe(),
-            options.rounds
-        );
-        println!("{text}");
-        return if options.write {
-            page::write(Path::new(PERFORMANCE), "neighbours", &text)
-        } else {
-            Ok(())
-        };
+        let (machine, rounds) = (machine.describe(), options.rounds);
+        println!("{machine}. The median of {rounds} rounds.\n\n{table}");
+        return Ok(());
     }
     let servers = servers_of(&there, &missing);
-    let about = about(&machine, options.rounds, &servers);
-    println!("{about}");
+    println!("{}.\n\n{servers}", machine.describe());
     let mut contest = Contest::new(there, place, options.rounds, &interrupted);
     let mut all = Vec::new();
     for row in rows.into_iter().filter(|row| named(row.id, &options.rows)) {
-        print_progress(&format!("{}: {}", row.id, row.title));
+        print_progress(&format!("{}: {}", row.id, row.title()));
         let measured = contest.measure(row);
         if interrupted.load(Ordering::Relaxed) {
             return Err("interrupted; no results were written".to_owned());
@@ -159,18 +146,9 @@ fn main() -> Result<(), String> {
     }
     contest.end();
     if options.relay {
-        let text = format!("{about}\n{}", report::relay_table(&all));
-        println!("{text}");
-        return if options.write {
-            page::write(Path::new(PERFORMANCE), "relay", &text)
-        } else {
-            Ok(())
-        };
+        println!("{}", report::relay_table(&all));
     }
-    let all = [(machine.name(), all)];
-    println!("{}", report::summary(&all));
     if options.write {
-        let [(_, all)] = all;
         Results::save(machine, servers, all)?;
         write_pages()?;
     }
@@ -185,7 +163,7 @@ fn named(name: &str, asked: &[String]) -> bool {
 fn list() -> String {
     let mut text = "rows\n".to_owned();
     for row in rows::all() {
-        let _ = writeln!(text, "  {:<20} {}", row.id, row.title);
+        let _ = writeln!(text, "  {:<20} {}", row.id, row.title());
     }
     text.push_str("servers\n");
     for kind in servers::all() {
@@ -195,19 +173,11 @@ fn list() -> String {
     text
 }
 
-/// Formats the text above the tables.
-fn about(machine: &Machine, rounds: usize, servers: &str) -> String {
-    format!(
-        "{}. The median of {rounds} rounds, with the least and the most of them.\n\n{servers}",
-        machine.describe()
-    )
-}
-
 /// Lists the servers with their versions, and the skipped ones with the reasons.
 fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
-    let versions = there
-        .iter()
-        .filter_map(|kind| Some(format!("{} {}", kind.name, (kind.version)()?)));
+    // A comma in a name begins the settings of a variant.
+    let programs = there.iter().filter(|kind| !kind.name.contains(','));
+    let versions = programs.filter_map(|kind| Some(format!("{} {}", kind.name, (kind.version)()?)));
     let mut text = format!("Servers: {}.\n", versions.collect::<Vec<_>>().join(", "));
     if !missing.is_empty() {
         let names = missing
@@ -218,39 +188,13 @@ fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
     text
 }
 
-/// Writes the pages from the results of all machines.
-///
-/// These are the summary with the plot, a page of tables for each machine, and the README.
+/// Writes the tables of all machines to the docs, and the headline rows of the first machine to the README.
 fn write_pages() -> Result<(), String> {
     let all = Results::all()?;
-    let mut machines = String::new();
-    for results in &all {
-        let name = results.machine.name();
-        let file = format!("performance-{}.md", results.machine.slug());
-        let _ = writeln!(
-            machines,
-            "- **[{name}]({file})**: {}.",
-            results.machine.describe()
-        );
-        let text = format!(
-            "# Performance on {name}\n\nWritten by `compare`; [performance.md](performance.md) tells how it \
-             is measured.\n\n<!-- results -->\n{}.\n\n{}\n{}<!-- /results -->\n",
-            results.machine.describe(),
-            results.servers,
-            report::tables(&results.measured())
-        );
-        let path = Path::new("docs").join(file);
-        std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
-    }
-    let measured = all
-        .iter()
-        .map(|results| (results.machine.name(), results.measured()));
-    let measured: Vec<_> = measured.collect();
-    let summary = format!("{machines}\n{}", report::summary(&measured));
-    page::write(Path::new(PERFORMANCE), "summary", &summary)?;
-    std::fs::write("docs/performance.svg", plot::svg(&report::least_times(&measured)))
-        .map_err(|error| format!("docs/performance.svg: {error}"))?;
-    page::write(Path::new("README.md"), "figures", &report::front(&measured))
+    let first = all.first().ok_or("no saved results; run compare --write")?;
+    let sections: Vec<String> = all.iter().map(report::section).collect();
+    page::write(Path::new("docs/performance.md"), "results", &sections.join("\n"))?;
+    page::write(Path::new("README.md"), "figures", &report::headlines(first)?)
 }
 
 /// Creates a certificate for this machine, and returns the environment for the servers.

@@ -1,10 +1,13 @@
 //! Metrics, and their values over several rounds.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 /// Metric, shown as a column.
+///
+/// The CPU time of transfers includes the work after the last reply, until the server is idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Metric {
@@ -14,16 +17,14 @@ pub(crate) enum Metric {
     MibPerSecond,
     /// Total duration, in seconds.
     Seconds,
-    /// CPU time of the server and its children up to the last reply, in seconds per GiB.
+    /// CPU time of the server and its children, in seconds per GiB.
     CpuPerGib,
-    /// CPU time up to the last reply, in microseconds per request.
+    /// The same in microseconds per request.
     CpuPerRequest,
-    /// Total CPU time up to the last reply, in seconds.
+    /// The same in seconds.
     CpuSeconds,
-    /// CPU time after the last reply, in seconds per GiB.
+    /// Part of [`Self::CpuPerGib`] that follows the last reply.
     CpuAfterPerGib,
-    /// CPU time after the last reply, in microseconds per request.
-    CpuAfterPerRequest,
     /// Median latency, in microseconds.
     P50,
     /// 99th percentile of the latency, in microseconds.
@@ -36,31 +37,25 @@ impl Metric {
     /// Returns the column heading.
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Self::RequestsPerSecond => "a second",
+            Self::RequestsPerSecond => "requests/s",
             Self::MibPerSecond => "MiB/s",
-            Self::Seconds => "s",
+            Self::Seconds => "seconds",
             Self::CpuPerGib => "CPU s/GiB",
-            Self::CpuPerRequest => "CPU µs",
+            Self::CpuPerRequest => "CPU µs/request",
             Self::CpuSeconds => "CPU s",
-            Self::CpuAfterPerGib => "CPU after, s/GiB",
-            Self::CpuAfterPerRequest => "CPU after, µs",
+            Self::CpuAfterPerGib => "CPU s/GiB after the reply",
             Self::P50 => "p50 µs",
             Self::P99 => "p99 µs",
-            Self::Memory => "memory, MiB",
+            Self::Memory => "MiB of memory",
         }
     }
 
-    /// Returns true if a higher value is better.
-    pub(crate) fn is_more_better(self) -> bool {
-        matches!(self, Self::RequestsPerSecond | Self::MibPerSecond)
-    }
-
-    /// Returns the factor by which the value `one` is better than `other`.
-    pub(crate) fn times_better(self, one: f64, other: f64) -> f64 {
-        if self.is_more_better() {
-            one / other
+    /// Orders two values so that the better one is first.
+    pub(crate) fn rank(self, one: f64, other: f64) -> Ordering {
+        if matches!(self, Self::RequestsPerSecond | Self::MibPerSecond) {
+            other.total_cmp(&one)
         } else {
-            other / one
+            one.total_cmp(&other)
         }
     }
 
@@ -68,7 +63,8 @@ impl Metric {
     pub(crate) fn show(self, value: f64) -> String {
         let digits = match self {
             Self::RequestsPerSecond | Self::MibPerSecond | Self::P50 | Self::P99 => 0,
-            Self::CpuPerRequest | Self::CpuAfterPerRequest | Self::Memory => 1,
+            Self::CpuPerRequest | Self::Memory if value >= 100.0 => 0,
+            Self::CpuPerRequest | Self::Memory => 1,
             Self::Seconds if value < 0.1 => 4,
             Self::Seconds | Self::CpuPerGib | Self::CpuAfterPerGib | Self::CpuSeconds => 2,
         };
@@ -132,17 +128,15 @@ impl Rounds {
 
     /// Formats median and range for a table, or returns an empty string if the metric was not measured.
     pub(crate) fn show(&self, metric: Metric) -> String {
-        match self.spread(metric) {
-            None => String::new(),
-            Some((median, least, most)) if least.total_cmp(&most).is_eq() => metric.show(median),
-            Some((median, least, most)) => {
-                format!(
-                    "{} ({} to {})",
-                    metric.show(median),
-                    metric.show(least),
-                    metric.show(most)
-                )
-            }
+        let Some((median, least, most)) = self.spread(metric) else {
+            return String::new();
+        };
+        let [median, least, most] = [median, least, most].map(|value| metric.show(value));
+        // Only a single round has no range, so that a reader can recognise it.
+        if self.0.len() == 1 {
+            median
+        } else {
+            format!("{median} ({least}–{most})")
         }
     }
 }
@@ -158,13 +152,13 @@ mod tests {
         for value in [33_000.4, 1_200.0, 45_678.6] {
             rounds.add(Sample::from([(Metric::RequestsPerSecond, value)]));
         }
-        assert_eq!(rounds.show(Metric::RequestsPerSecond), "33,000 (1,200 to 45,679)");
+        assert_eq!(rounds.show(Metric::RequestsPerSecond), "33,000 (1,200–45,679)");
         assert_eq!(rounds.median(Metric::P50), None);
     }
 
     #[test]
     fn better_is_more_or_less() {
-        assert!(Metric::RequestsPerSecond.times_better(3.0, 2.0) > 1.4);
-        assert!(Metric::CpuPerGib.times_better(2.0, 3.0) > 1.4);
+        assert!(Metric::RequestsPerSecond.rank(3.0, 2.0).is_lt());
+        assert!(Metric::CpuPerGib.rank(2.0, 3.0).is_lt());
     }
 }

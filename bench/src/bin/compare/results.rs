@@ -1,4 +1,4 @@
-//! Saved results: one file for each machine, from which the pages are generated.
+//! Saved results: one run for each machine, from which the tables of the docs are generated.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,28 +19,27 @@ pub(crate) struct Results {
     pub(crate) machine: Machine,
     /// Servers with their versions, and the skipped ones.
     pub(crate) servers: String,
+    /// Remark on this run that was added to its file by hand.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) note: String,
     /// Entries of each row, by row ID.
     rows: BTreeMap<String, Vec<Entry>>,
 }
 
 impl Results {
-    /// Merges rows into the file of this machine.
+    /// Replaces the file of this machine, so that it never mixes the rows of several runs.
     ///
     /// # Errors
     ///
     /// Message with the file and the cause.
     pub(crate) fn save(machine: Machine, servers: String, measured: Vec<RowResults>) -> Result<(), String> {
         let path = Path::new(FOLDER).join(format!("{}.json", machine.slug()));
-        let mut rows = if path.exists() {
-            read(&path)?.rows
-        } else {
-            BTreeMap::new()
-        };
-        rows.extend(measured.into_iter().map(|of| (of.row.id.to_owned(), of.entries)));
+        let rows = measured.into_iter().map(|of| (of.row.id.to_owned(), of.entries));
         let results = Self {
             machine,
             servers,
-            rows,
+            note: String::new(),
+            rows: rows.collect(),
         };
         let text = serde_json::to_string_pretty(&results).map_err(|error| error.to_string())?;
         std::fs::create_dir_all(FOLDER)
@@ -61,7 +60,7 @@ impl Results {
         paths.iter().map(|path| read(path)).collect()
     }
 
-    /// Returns the results in the order of the rows on the pages.
+    /// Returns the results in the order of the rows on the page.
     pub(crate) fn measured(&self) -> Vec<RowResults> {
         let rows = rows::all().into_iter();
         let known = rows.filter_map(|row| {

@@ -1,4 +1,4 @@
-//! Rows of the comparison: workloads, metrics and targets.
+//! Rows of the comparison: workloads and metrics.
 
 use loadtest::profile::Operation;
 
@@ -14,18 +14,21 @@ const GIB: u64 = 1 << 30;
 pub(crate) struct Row {
     /// Unique ID, for `--rows`.
     pub(crate) id: &'static str,
-    /// Heading in the tables.
-    pub(crate) title: &'static str,
+    /// Heading of the table. Consecutive rows with the same heading stand side by side in one table.
+    pub(crate) table: &'static str,
+    /// Name of the row among the columns of its table.
+    pub(crate) column: &'static str,
     /// Workload.
     pub(crate) work: Work,
-    /// Metrics for the comparison, the most important first.
-    pub(crate) by: &'static [Metric],
-    /// Further metrics in the detailed table.
-    pub(crate) also: &'static [Metric],
-    /// Target values for filegrid.
-    pub(crate) aims: &'static [(Metric, f64)],
-    /// Factor by which filegrid should be better than the best other server, in the first metric.
-    pub(crate) times: Option<f64>,
+    /// Metrics that the table shows.
+    pub(crate) metrics: &'static [Metric],
+}
+
+impl Row {
+    /// Returns a description that is clear without the table.
+    pub(crate) fn title(&self) -> String {
+        format!("{}: {}", self.table, self.column)
+    }
 }
 
 /// Workload of a row.
@@ -73,16 +76,9 @@ pub(crate) struct Transfer {
 }
 
 /// Metrics for large files.
-const LARGE_BY: &[Metric] = &[Metric::CpuPerGib, Metric::MibPerSecond];
-const LARGE_ALSO: &[Metric] = &[Metric::CpuAfterPerGib, Metric::Memory];
+const LARGE: &[Metric] = &[Metric::MibPerSecond, Metric::CpuPerGib];
 /// Metrics for small files.
-const SMALL_BY: &[Metric] = &[Metric::RequestsPerSecond, Metric::CpuPerRequest];
-const SMALL_ALSO: &[Metric] = &[
-    Metric::CpuAfterPerRequest,
-    Metric::P50,
-    Metric::P99,
-    Metric::Memory,
-];
+const SMALL: &[Metric] = &[Metric::RequestsPerSecond, Metric::CpuPerRequest];
 
 /// Number of small files to download. Further requests download them again.
 const FILES: u64 = 2_000;
@@ -91,29 +87,36 @@ const AES: &str = "aes128-gcm@openssh.com";
 const CHACHA: &str = "chacha20-poly1305@openssh.com";
 
 /// Creates a row for transfers, with the metrics for their file size.
-fn transfer(id: &'static str, title: &'static str, of: Transfer, aims: &'static [(Metric, f64)]) -> Row {
-    let is_large = of.bytes >= MIB;
+fn transfer(id: &'static str, table: &'static str, of: Transfer) -> Row {
     Row {
         id,
-        title,
+        table,
+        column: if of.operation == Operation::Upload {
+            "upload"
+        } else {
+            "download"
+        },
         work: Work::Transfer(of),
-        by: if is_large { LARGE_BY } else { SMALL_BY },
-        also: if is_large { LARGE_ALSO } else { SMALL_ALSO },
-        aims,
-        times: None,
+        metrics: if of.bytes >= MIB { LARGE } else { SMALL },
     }
 }
 
-const fn of(
-    service: Service,
-    operation: Operation,
-    bytes: u64,
-    requests: u64,
-    connections: usize,
-) -> Transfer {
+/// Creates the rows for uploads and for downloads of one table.
+fn both(ids: [&'static str; 2], table: &'static str, upload: Transfer, downloads: u64) -> [Row; 2] {
+    let [up, down] = ids;
+    let download = Transfer {
+        operation: Operation::Download,
+        requests: downloads,
+        ..upload
+    };
+    [transfer(up, table, upload), transfer(down, table, download)]
+}
+
+/// Returns uploads of `requests` files.
+const fn of(service: Service, bytes: u64, requests: u64, connections: usize) -> Transfer {
     Transfer {
         service,
-        operation,
+        operation: Operation::Upload,
         bytes,
         files: if requests < FILES { requests } else { FILES },
         requests,
@@ -122,16 +125,10 @@ const fn of(
     }
 }
 
-const fn ssh(
-    operation: Operation,
-    bytes: u64,
-    files: u64,
-    connections: usize,
-    cipher: &'static str,
-) -> Transfer {
+const fn ssh(bytes: u64, files: u64, connections: usize, cipher: &'static str) -> Transfer {
     Transfer {
         cipher: Some(cipher),
-        ..of(Service::Sftp, operation, bytes, files, connections)
+        ..of(Service::Sftp, bytes, files, connections)
     }
 }
 
@@ -162,288 +159,178 @@ pub(crate) fn relayed() -> Vec<Row> {
         "sftp-put-4k",
         "sftp-get-4k",
     ];
-    let rows = all().into_iter().filter(|row| IDS.contains(&row.id));
-    // The targets apply to a single node.
-    rows.map(|row| Row { aims: &[], ..row }).collect()
+    all().into_iter().filter(|row| IDS.contains(&row.id)).collect()
 }
 
 fn http() -> Vec<Row> {
-    use Metric::{CpuPerGib, CpuPerRequest, RequestsPerSecond};
-    use Operation::{Archive, Download, Upload};
+    use Metric::{CpuPerRequest, P99, RequestsPerSecond};
     use Service::{Http, Https};
-    vec![
-        transfer(
-            "http-upload-1g",
-            "HTTP upload of 1 GiB",
-            of(Http, Upload, GIB, 1, 1),
-            &[(CpuPerGib, 0.40)],
-        ),
-        transfer(
-            "http-download-1g",
-            "HTTP download of 1 GiB",
-            of(Http, Download, GIB, 1, 1),
-            &[(CpuPerGib, 0.18)],
-        ),
-        transfer(
-            "http-upload-8",
-            "HTTP upload of 8 × 128 MiB",
-            of(Http, Upload, 128 * MIB, 8, 8),
-            &[],
-        ),
-        transfer(
-            "http-download-8",
-            "HTTP download of 8 × 128 MiB",
-            of(Http, Download, 128 * MIB, 8, 8),
-            &[],
-        ),
-        transfer(
-            "http-upload-4k",
-            "HTTP upload of 4 KiB, 16 connections",
-            of(Http, Upload, 4 * KIB, 10_000, 16),
-            &[(RequestsPerSecond, 33_000.0), (CpuPerRequest, 22.0)],
-        ),
-        transfer(
+    let mut rows = Vec::new();
+    rows.extend(both(
+        ["http-upload-1g", "http-download-1g"],
+        "HTTP, one file of 1 GiB",
+        of(Http, GIB, 1, 1),
+        1,
+    ));
+    rows.extend(both(
+        ["http-upload-8", "http-download-8"],
+        "HTTP, 8 files of 128 MiB at a time",
+        of(Http, 128 * MIB, 8, 8),
+        8,
+    ));
+    rows.extend(both(
+        ["http-upload-4k", "http-download-4k"],
+        "HTTP, files of 4 KiB, 16 connections",
+        of(Http, 4 * KIB, 10_000, 16),
+        20_000,
+    ));
+    rows.push(Row {
+        metrics: &[RequestsPerSecond, CpuPerRequest, P99],
+        ..transfer(
             "http-upload-4k-64",
-            "HTTP upload of 4 KiB, 64 connections",
-            of(Http, Upload, 4 * KIB, 10_000, 64),
-            &[(RequestsPerSecond, 55_000.0)],
-        ),
-        transfer(
-            "http-upload-64k",
-            "HTTP upload of 64 KiB, 16 connections",
-            of(Http, Upload, 64 * KIB, 2_000, 16),
-            &[(RequestsPerSecond, 17_000.0), (CpuPerRequest, 45.0)],
-        ),
-        transfer(
-            "http-download-4k",
-            "HTTP download of 4 KiB, 16 connections",
-            of(Http, Download, 4 * KIB, 20_000, 16),
-            &[(RequestsPerSecond, 85_000.0), (CpuPerRequest, 12.0)],
-        ),
-        transfer(
-            "http-download-64k",
-            "HTTP download of 64 KiB, 16 connections",
-            of(Http, Download, 64 * KIB, 10_000, 16),
-            &[(RequestsPerSecond, 33_000.0), (CpuPerRequest, 26.0)],
-        ),
-        transfer(
-            "https-upload-1g",
-            "HTTPS upload of 1 GiB",
-            of(Https, Upload, GIB, 1, 1),
-            &[(CpuPerGib, 0.75)],
-        ),
-        transfer(
-            "https-download-1g",
-            "HTTPS download of 1 GiB",
-            of(Https, Download, GIB, 1, 1),
-            &[(CpuPerGib, 0.60)],
-        ),
-        transfer(
-            "archive",
-            "archive of 1,000 files of 1 MiB, over HTTP",
-            Transfer {
-                files: 1_000,
-                ..of(Http, Archive, MIB, 1, 1)
-            },
-            &[(CpuPerGib, 0.22)],
-        ),
-    ]
+            "HTTP, files of 4 KiB, 64 connections",
+            of(Http, 4 * KIB, 10_000, 64),
+        )
+    });
+    rows.extend(both(
+        ["http-upload-64k", "http-download-64k"],
+        "HTTP, files of 64 KiB, 16 connections",
+        of(Http, 64 * KIB, 2_000, 16),
+        10_000,
+    ));
+    rows.extend(both(
+        ["https-upload-1g", "https-download-1g"],
+        "HTTPS, one file of 1 GiB",
+        of(Https, GIB, 1, 1),
+        1,
+    ));
+    let archive = Transfer {
+        operation: Operation::Archive,
+        files: 1_000,
+        ..of(Http, MIB, 1, 1)
+    };
+    let archive = transfer("archive", "HTTP, an archive of 1,000 files of 1 MiB", archive);
+    let resume = Row {
+        id: "resume",
+        column: "resuming at its half",
+        work: Work::Resume,
+        ..archive
+    };
+    rows.extend([archive, resume]);
+    rows
 }
 
 fn ftp() -> Vec<Row> {
-    use Metric::{CpuPerGib, RequestsPerSecond};
-    use Operation::{Download, Upload};
     use Service::{Ftp, Ftps};
-    vec![
-        transfer(
-            "ftp-stor-1g",
-            "FTP STOR of 1 GiB",
-            of(Ftp, Upload, GIB, 1, 1),
-            &[(CpuPerGib, 0.38)],
+    let tables = [
+        both(
+            ["ftp-stor-1g", "ftp-retr-1g"],
+            "FTP, one file of 1 GiB",
+            of(Ftp, GIB, 1, 1),
+            1,
         ),
-        transfer(
-            "ftp-retr-1g",
-            "FTP RETR of 1 GiB",
-            of(Ftp, Download, GIB, 1, 1),
-            &[(CpuPerGib, 0.18)],
+        both(
+            ["ftp-stor-4k", "ftp-retr-4k"],
+            "FTP, files of 4 KiB, 16 sessions",
+            of(Ftp, 4 * KIB, 2_000, 16),
+            2_000,
         ),
-        transfer(
-            "ftp-stor-4k",
-            "FTP STOR of 4 KiB, 16 sessions",
-            of(Ftp, Upload, 4 * KIB, 2_000, 16),
-            &[(RequestsPerSecond, 12_000.0)],
+        both(
+            ["ftps-stor-1g", "ftps-retr-1g"],
+            "FTPS, one file of 1 GiB",
+            of(Ftps, GIB, 1, 1),
+            1,
         ),
-        transfer(
-            "ftp-retr-4k",
-            "FTP RETR of 4 KiB, 16 sessions",
-            of(Ftp, Download, 4 * KIB, 2_000, 16),
-            &[(RequestsPerSecond, 15_000.0)],
+        both(
+            ["ftps-stor-4k", "ftps-retr-4k"],
+            "FTPS, files of 4 KiB, 16 sessions",
+            of(Ftps, 4 * KIB, 2_000, 16),
+            2_000,
         ),
-        transfer(
-            "ftps-stor-1g",
-            "FTPS STOR of 1 GiB",
-            of(Ftps, Upload, GIB, 1, 1),
-            &[(CpuPerGib, 0.75)],
-        ),
-        transfer(
-            "ftps-retr-1g",
-            "FTPS RETR of 1 GiB",
-            of(Ftps, Download, GIB, 1, 1),
-            &[(CpuPerGib, 0.50)],
-        ),
-        transfer(
-            "ftps-stor-4k",
-            "FTPS STOR of 4 KiB, 16 sessions",
-            of(Ftps, Upload, 4 * KIB, 2_000, 16),
-            &[],
-        ),
-        transfer(
-            "ftps-retr-4k",
-            "FTPS RETR of 4 KiB, 16 sessions",
-            of(Ftps, Download, 4 * KIB, 2_000, 16),
-            &[],
-        ),
-    ]
+    ];
+    tables.concat()
 }
 
 fn sftp() -> Vec<Row> {
-    use Metric::{CpuPerGib, RequestsPerSecond};
-    use Operation::{Download, Upload};
-    vec![
-        transfer(
-            "sftp-put-1g",
-            "SFTP put of 1 GiB, AES-128-GCM",
-            ssh(Upload, GIB, 1, 1, AES),
-            &[(CpuPerGib, 0.75)],
-        ),
-        transfer(
-            "sftp-get-1g",
-            "SFTP get of 1 GiB, AES-128-GCM",
-            ssh(Download, GIB, 1, 1, AES),
-            &[(CpuPerGib, 0.60)],
-        ),
-        transfer(
-            "sftp-put-1g-chacha",
-            "SFTP put of 1 GiB, ChaCha20-Poly1305",
-            ssh(Upload, GIB, 1, 1, CHACHA),
-            &[(CpuPerGib, 1.35)],
-        ),
-        transfer(
-            "sftp-get-1g-chacha",
-            "SFTP get of 1 GiB, ChaCha20-Poly1305",
-            ssh(Download, GIB, 1, 1, CHACHA),
-            &[(CpuPerGib, 1.15)],
-        ),
-        transfer(
+    use Metric::{CpuPerGib, Memory, MibPerSecond};
+    let mut rows = Vec::new();
+    rows.extend(both(
+        ["sftp-put-1g", "sftp-get-1g"],
+        "SFTP, one file of 1 GiB, AES-128-GCM",
+        ssh(GIB, 1, 1, AES),
+        1,
+    ));
+    rows.extend(both(
+        ["sftp-put-1g-chacha", "sftp-get-1g-chacha"],
+        "SFTP, one file of 1 GiB, ChaCha20-Poly1305",
+        ssh(GIB, 1, 1, CHACHA),
+        1,
+    ));
+    rows.push(Row {
+        metrics: &[MibPerSecond, CpuPerGib, Memory],
+        ..transfer(
             "sftp-put-64",
-            "SFTP put of 64 × 16 MiB at a time, AES-128-GCM",
-            ssh(Upload, 16 * MIB, 64, 64, AES),
-            &[],
-        ),
-        transfer(
-            "sftp-put-4k",
-            "SFTP put of 4 KiB, one session, AES-128-GCM",
-            ssh(Upload, 4 * KIB, 1_000, 1, AES),
-            &[(RequestsPerSecond, 2_880.0)],
-        ),
-        transfer(
-            "sftp-get-4k",
-            "SFTP get of 4 KiB, one session, AES-128-GCM",
-            ssh(Download, 4 * KIB, 1_000, 1, AES),
-            &[(RequestsPerSecond, 1_760.0)],
-        ),
-        transfer(
-            "sftp-put-4k-chacha",
-            "SFTP put of 4 KiB, one session, ChaCha20-Poly1305",
-            ssh(Upload, 4 * KIB, 1_000, 1, CHACHA),
-            &[],
-        ),
-        transfer(
-            "sftp-get-4k-chacha",
-            "SFTP get of 4 KiB, one session, ChaCha20-Poly1305",
-            ssh(Download, 4 * KIB, 1_000, 1, CHACHA),
-            &[],
-        ),
-    ]
+            "SFTP, 64 files of 16 MiB at a time, AES-128-GCM",
+            ssh(16 * MIB, 64, 64, AES),
+        )
+    });
+    rows.extend(both(
+        ["sftp-put-4k", "sftp-get-4k"],
+        "SFTP, files of 4 KiB, one session, AES-128-GCM",
+        ssh(4 * KIB, 1_000, 1, AES),
+        1_000,
+    ));
+    rows.extend(both(
+        ["sftp-put-4k-chacha", "sftp-get-4k-chacha"],
+        "SFTP, files of 4 KiB, one session, ChaCha20-Poly1305",
+        ssh(4 * KIB, 1_000, 1, CHACHA),
+        1_000,
+    ));
+    rows
 }
 
 fn others() -> Vec<Row> {
-    use Metric::{
-        CpuPerGib, CpuPerRequest, CpuSeconds, Memory, MibPerSecond, P50, P99, RequestsPerSecond, Seconds,
-    };
-    let proposals = |id, title, clients, times| Row {
+    use Metric::{CpuSeconds, Memory, Seconds};
+    use Work::{Connections, Idle, StartUp};
+    let footprint = |id, column, work, metrics| Row {
         id,
-        title,
+        table: "Start and memory",
+        column,
+        work,
+        metrics,
+    };
+    let proposals = |id, column, clients| Row {
+        id,
+        table: "Writes to a metadata cluster of three members",
+        column,
         work: Work::Proposals { clients },
-        by: &[RequestsPerSecond, CpuPerRequest],
-        also: &[P50, P99],
-        aims: &[],
-        times: Some(times),
-    };
-    let memory = |id, title, service| Row {
-        id,
-        title,
-        work: Work::Connections(service, 1_000),
-        by: &[Memory],
-        also: &[],
-        aims: &[],
-        times: None,
+        metrics: SMALL,
     };
     vec![
         Row {
-            id: "resume",
-            title: "the second half of that archive",
-            work: Work::Resume,
-            by: &[CpuPerGib, MibPerSecond],
-            also: &[],
-            aims: &[],
-            times: None,
-        },
-        Row {
             id: "listing",
-            title: "a recursive listing of 1,000,000 files",
+            table: "HTTP, a tree of 1,000,000 files",
+            column: "listing",
             work: Work::Listing { files: 1_000_000 },
-            by: &[Seconds, CpuSeconds],
-            also: &[MibPerSecond, Memory],
-            aims: &[(Seconds, 1.0)],
-            times: None,
+            metrics: &[Seconds, CpuSeconds, Memory],
         },
-        Row {
-            id: "start",
-            title: "from the start to the first answer, with an empty directory",
-            work: Work::StartUp,
-            by: &[Seconds],
-            also: &[CpuSeconds],
-            aims: &[],
-            times: None,
-        },
-        Row {
-            id: "idle",
-            title: "memory with nothing to do",
-            work: Work::Idle,
-            by: &[Memory],
-            also: &[],
-            aims: &[],
-            times: None,
-        },
-        memory(
+        footprint("start", "first start", StartUp, &[Seconds]),
+        footprint("idle", "idle", Idle, &[Memory]),
+        footprint(
             "connections-http",
-            "memory with 1,000 open connections of HTTP",
-            Service::Http,
+            "1,000 HTTP connections",
+            Connections(Service::Http, 1_000),
+            &[Memory],
         ),
-        memory(
+        footprint(
             "connections-sftp",
-            "memory with 1,000 open sessions of SFTP",
-            Service::Sftp,
+            "1,000 SFTP sessions",
+            Connections(Service::Sftp, 1_000),
+            &[Memory],
         ),
-        proposals("proposals-1", "proposals to three members, 1 client", 1, 2.0),
-        proposals("proposals-64", "proposals to three members, 64 clients", 64, 3.0),
-        proposals(
-            "proposals-256",
-            "proposals to three members, 256 clients",
-            256,
-            3.0,
-        ),
+        proposals("proposals-1", "1 client", 1),
+        proposals("proposals-64", "64 clients", 64),
+        proposals("proposals-256", "256 clients", 256),
     ]
 }
 
@@ -452,16 +339,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_told_apart_and_have_what_they_aim_at() {
+    fn rows_have_unique_ids_and_titles() {
         let rows = all();
         let ids: std::collections::HashSet<_> = rows.iter().map(|row| row.id).collect();
-        assert_eq!(ids.len(), rows.len());
-        for row in rows {
-            assert!(
-                row.aims.iter().all(|(metric, _)| row.by.contains(metric)),
-                "{}",
-                row.id
-            );
-        }
+        let titles: std::collections::HashSet<_> = rows.iter().map(Row::title).collect();
+        assert_eq!((ids.len(), titles.len()), (rows.len(), rows.len()));
     }
 }

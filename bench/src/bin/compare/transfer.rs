@@ -7,6 +7,7 @@ use loadtest::connect::Servers;
 use loadtest::files::Files;
 use loadtest::payload::Content;
 use loadtest::profile::{Mix, Operation, Profile};
+use loadtest::resource_usage::ResourceUsage;
 use loadtest::results::RunResults;
 use loadtest::run_config::{Access, RunConfig};
 use loadtest::schedule::{Pace, Until};
@@ -149,17 +150,45 @@ fn sample(figures: &RunResults) -> Sample {
         (Metric::P50, all.latency.p50_us),
         (Metric::P99, all.latency.p99_us),
     ]);
-    if let Some(cpu) = usage.server_cpu_s {
-        sample.insert(Metric::CpuSeconds, cpu);
-        sample.insert(Metric::CpuPerGib, cpu / gib);
-        sample.insert(Metric::CpuPerRequest, cpu * 1e6 / requests);
-    }
-    if let Some(cpu) = usage.server_cpu_after_s {
-        sample.insert(Metric::CpuAfterPerGib, cpu / gib);
-        sample.insert(Metric::CpuAfterPerRequest, cpu * 1e6 / requests);
-    }
+    sample.extend(cpu_sample(usage, requests, gib));
     if let Some(bytes) = usage.server_memory_peak_bytes {
         sample.insert(Metric::Memory, bytes as f64 / f64::from(1 << 20));
     }
     sample
+}
+
+/// Returns the CPU time until the server is idle. It is missing unless the work after the last reply is known.
+fn cpu_sample(usage: &ResourceUsage, requests: f64, gib: f64) -> Sample {
+    let Some((until_reply, after)) = usage.server_cpu_s.zip(usage.server_cpu_after_s) else {
+        return Sample::new();
+    };
+    let cpu = until_reply + after;
+    Sample::from([
+        (Metric::CpuSeconds, cpu),
+        (Metric::CpuPerGib, cpu / gib),
+        (Metric::CpuPerRequest, cpu * 1e6 / requests),
+        (Metric::CpuAfterPerGib, after / gib),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cpu_time_includes_the_work_after_the_last_reply() {
+        let mut usage = ResourceUsage {
+            server_cpu_s: Some(1.0),
+            ..ResourceUsage::default()
+        };
+        assert!(cpu_sample(&usage, 4.0, 2.0).is_empty());
+        usage.server_cpu_after_s = Some(2.0);
+        let expected = Sample::from([
+            (Metric::CpuSeconds, 3.0),
+            (Metric::CpuPerGib, 1.5),
+            (Metric::CpuPerRequest, 750_000.0),
+            (Metric::CpuAfterPerGib, 1.0),
+        ]);
+        assert_eq!(cpu_sample(&usage, 4.0, 2.0), expected);
+    }
 }

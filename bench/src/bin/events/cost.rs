@@ -38,7 +38,8 @@ pub(crate) fn measure(environment: &Environment, rounds: usize) -> Result<String
         }
     }
     let mut text =
-        "| uploads of 4 KiB on 16 connections | a second | times | CPU µs |\n|---|---:|---:|---:|\n"
+        "| uploads of 4 KiB on 16 connections | a second | times | CPU µs until the last reply |\n\
+         |---|---:|---:|---:|\n"
             .to_owned();
     let median = |results: &Rounds| results.median(Metric::RequestsPerSecond);
     let base = results.first().and_then(median).unwrap_or(f64::NAN);
@@ -71,6 +72,8 @@ fn sample(environment: &Environment, receiver: &Receiver, webhooks: Option<usize
     let results = user.upload_files(node.pid(), "/files", WARM_UP, Until::Time(MEASURED))?;
     // Frees the memory of the arrivals.
     drop(receiver.take(0, Duration::ZERO));
+    // Files of this size are hashed before their reply. Deliveries that
+    // lag behind are not counted: `rates` has their cost.
     let cpu_us = results.usage.server_us_per_request;
     Ok(Sample::from([
         (Metric::RequestsPerSecond, results.all.per_second),

@@ -20,8 +20,6 @@ mod mirrors;
 #[path = "../compare/network.rs"]
 mod network;
 mod node;
-#[path = "../compare/page.rs"]
-mod page;
 mod principal;
 #[allow(dead_code, reason = "`compare` uses the rest")]
 #[path = "../compare/servers/process.rs"]
@@ -34,7 +32,7 @@ mod s3;
 mod scaling;
 mod streams;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -44,9 +42,6 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::machine::Machine;
 use crate::node::{Environment, TemporaryDirectory};
-
-/// Page with the results.
-const PERFORMANCE: &str = "docs/performance.md";
 
 /// Measures webhooks and the change feed.
 #[derive(Debug, Parser)]
@@ -69,9 +64,6 @@ struct Options {
     /// Directory for the data of the nodes, on the disk to measure; the data is deleted at the end
     #[arg(long, default_value = "target/events")]
     directory: PathBuf,
-    /// Update the section of docs/performance.md
-    #[arg(long)]
-    write: bool,
 }
 
 #[allow(clippy::print_stdout, reason = "prints the results")]
@@ -97,31 +89,29 @@ fn main() -> Result<(), String> {
         signal_hook::flag::register(signal, interrupted).map_err(|error| error.to_string())?;
     }
     let machine = Machine::inspect(temporary.path())?;
-    let mut missed = Vec::new();
-    let (section, tables) = if options.mirrors {
-        ("mirrors", vec![mirrors::measure(&environment, options.rounds)?])
+    let mut excessive = Vec::new();
+    let tables = if options.mirrors {
+        vec![mirrors::measure(&environment, options.rounds)?]
     } else if options.scaling {
         let table;
-        (table, missed) = scaling::measure(&environment, options.rounds, options.entries)?;
-        ("scaling", vec![table])
+        (table, excessive) = scaling::measure(&environment, options.rounds, options.entries)?;
+        vec![table]
     } else {
-        let tables = vec![
+        vec![
             latency::measure(&environment)?,
             rates::measure(&environment)?,
             cost::measure(&environment, options.rounds)?,
             streams::measure(&environment)?,
-        ];
-        ("events", tables)
+        ]
     };
-    let text = format!("{}.\n\n{}", machine.describe(), tables.join("\n"));
-    println!("{text}");
-    if options.write {
-        page::write(Path::new(PERFORMANCE), section, &text)?;
-    }
-    if missed.is_empty() {
+    println!("{}.\n\n{}", machine.describe(), tables.join("\n"));
+    if excessive.is_empty() {
         return Ok(());
     }
-    Err(format!("these rows miss the aim: {}", missed.join("; ")))
+    let (limit, rows) = (scaling::CPU_GROWTH_MAX, excessive.join("; "));
+    Err(format!(
+        "the CPU time of these rows grows more than {limit} times: {rows}"
+    ))
 }
 
 /// Raises the limit of open files to its hard limit, as streams and receivers need thousands.

@@ -77,7 +77,7 @@ impl Node {
         variables: &[(&str, &OsStr)],
     ) -> Result<Self, String> {
         if environment.interrupted.load(Ordering::Relaxed) {
-            return Err("interrupted; no results were written".to_owned());
+            return Err("interrupted".to_owned());
         }
         let program = &environment.program;
         if !program.is_file() {

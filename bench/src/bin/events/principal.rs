@@ -169,7 +169,7 @@ impl Principal {
             ));
         }
         if !outcome.is_complete {
-            return Err("interrupted; no results were written".to_owned());
+            return Err("interrupted".to_owned());
         }
         Ok(results)
     }

@@ -16,7 +16,7 @@ use crate::print_progress;
 /// Ratio of the two numbers of entries.
 const GROWTH: usize = 10;
 /// Greatest ratio of their CPU times.
-const AIM: f64 = 15.0;
+pub(crate) const CPU_GROWTH_MAX: f64 = 15.0;
 /// Files of one upload or delete.
 const REQUEST_FILES: usize = 500;
 /// Time for which a list is read again and again, since one pass may take only milliseconds.
@@ -35,7 +35,7 @@ const ORDERS: [(&str, bool); 6] = [
 /// Titles of the rows, each with its CPU seconds.
 type Costs = Vec<(String, f64)>;
 
-/// Measures both sizes in each round. Returns a table, and the titles of the rows that miss the aim.
+/// Measures both sizes in each round. Returns a table, and the titles of the rows that grow too much.
 pub(crate) fn measure(
     environment: &Environment,
     rounds: usize,
@@ -54,7 +54,7 @@ pub(crate) fn measure(
             }
         }
     }
-    let (larger, mut missed) = (entries * GROWTH, Vec::new());
+    let (larger, mut excessive) = (entries * GROWTH, Vec::new());
     let mut text =
         format!("| CPU s | {entries} entries | {larger} entries | times |\n|---|---:|---:|---:|\n");
     for (title, rounds) in rows {
@@ -63,11 +63,11 @@ pub(crate) fn measure(
         let [small, large] = rounds.each_ref().map(|rounds| rounds.show(Metric::Seconds));
         // Writing to a String cannot fail.
         let _ = writeln!(text, "| {title} | {small} | {large} | {times:.1} |");
-        if !(0.0..=AIM).contains(&times) {
-            missed.push(title);
+        if !(0.0..=CPU_GROWTH_MAX).contains(&times) {
+            excessive.push(title);
         }
     }
-    Ok((text, missed))
+    Ok((text, excessive))
 }
 
 /// Measures all rows on a new node.
