@@ -188,7 +188,7 @@ fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
     text
 }
 
-/// Writes the tables of all machines to the docs, and the headline rows of the first machine to the README.
+/// Writes the tables of all machines to the docs, and the headlines of the first one to the README.
 fn write_pages() -> Result<(), String> {
     let all = Results::all()?;
     let first = all.first().ok_or("no saved results; run compare --write")?;

@@ -157,7 +157,7 @@ fn sample(figures: &RunResults) -> Sample {
     sample
 }
 
-/// Returns the CPU time until the server is idle. It is missing unless the work after the last reply is known.
+/// Returns the CPU time until the server is idle, or nothing if the part after the reply is unknown.
 fn cpu_sample(usage: &ResourceUsage, requests: f64, gib: f64) -> Sample {
     let Some((until_reply, after)) = usage.server_cpu_s.zip(usage.server_cpu_after_s) else {
         return Sample::new();
