@@ -6,7 +6,10 @@ on:
 permissions:
   contents: write
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
   release:
+    needs: ci
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
@@ -22,8 +25,6 @@ jobs:
           sudo apt-get update -q
           sudo apt-get install -yq debian-archive-keyring mmdebstrap pebble qemu-user-static runc skopeo \
             systemd-container umoci
-      - name: Run the tests
-        run: cargo test --workspace
       - name: Build the packages
         run: packaging/build
       - name: Check that the tag is the version

@@ -1,4 +1,5 @@
 """Runs the static programs of each architecture. QEMU runs those of another one."""
+import os
 import platform
 import shutil
 import subprocess
@@ -11,7 +12,9 @@ MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 
 
 class Archives(unittest.TestCase):
-    def test_programs_run_without_libraries(self):
+    NEEDS = "needs curl, dpkg-deb, file, history, netns"
+
+    def test_programs_take_a_file_and_return_it(self):
         archives = sorted(DIST.glob("*-linux-*.tar.gz"))
         self.assertTrue(archives, "run packaging/build")
         for archive in archives:
@@ -26,8 +29,8 @@ class Archives(unittest.TestCase):
         with tarfile.open(archive) as files:
             files.extractall(directory)
         (programs,) = directory.glob("*/bin")
-        if "statically linked" not in run("file", programs / "filegrid"):
-            self.skipTest("these programs are not static")
+        is_static = "statically linked" in run("file", programs / "filegrid")
+        self.assertEqual(is_static, "FILEGRID_DIST_IS_DEBUG" not in os.environ)
         emulator = [] if machine == platform.machine() else [f"qemu-{machine}-static"]
         run(*emulator, programs / "filegrid-meta", "--version")
         network = Network(machine)

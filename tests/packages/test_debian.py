@@ -99,6 +99,8 @@ class Machine:
 
 
 class DebianPackage(unittest.TestCase):
+    NEEDS = "needs curl, dpkg-deb, history, mmdebstrap, netns, openssl, pebble, pgrep, systemd-nspawn"
+
     def setUp(self):
         directory = WORK / "debian"
         shutil.rmtree(directory, ignore_errors=True)

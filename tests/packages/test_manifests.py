@@ -8,10 +8,16 @@ from support import ROOT, WORK, Network, poll, run
 PACKAGING = ROOT / "packaging"
 
 
-class Manifests(unittest.TestCase):
+class Compose(unittest.TestCase):
+    NEEDS = "needs docker-compose"
+
     def test_docker_compose_accepts_its_files(self):
         for file in PACKAGING.glob("compose*.yaml"):
             run("docker-compose", "--file", file, "config", "--quiet")
+
+
+class Kubernetes(unittest.TestCase):
+    NEEDS = "needs etcd, kube-apiserver, kubectl, netns, openssl"
 
     def test_kubernetes_creates_the_objects(self):
         """Applies the manifest to an API server with the strictest rules for pods."""

@@ -1,0 +1,53 @@
+"""Installs filegrid from the repository with the command of the guide, and uses it outside of the checkout."""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from support import ROOT, poll, run
+
+LISTENERS = ["listen", "listen-tls", "ftp", "ftps", "sftp", "admin", "metrics"]
+
+
+class CargoInstall(unittest.TestCase):
+    NEEDS = "needs cargo, curl, history"
+
+    def install(self, directory):
+        """Returns the installed program. It is that of the last commit."""
+        guide = (ROOT / "docs/guides/install.md").read_text().split("\n## From the source\n")[1]
+        command = shlex.split(re.search(r"```sh\n(.*?)\n", guide).group(1))
+        # Cargo names its copies of a repository after the last part of the URL.
+        repository = directory / directory.name
+        repository.symlink_to(ROOT)
+        command[command.index("--git") + 1] = repository.as_uri()
+        run(*command, "--root", directory, "--target-dir", ROOT / "target", cwd=directory)
+        # The program must not read anything from its source.
+        home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
+        copies = list(home.glob(f"git/*/{directory.name}-*"))
+        self.assertTrue(copies)
+        for copy in copies:
+            shutil.rmtree(copy)
+        repository.unlink()
+        return directory / "bin/filegrid"
+
+    def test_installed_program_takes_an_upload_and_returns_it(self):
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="filegrid-")))
+        command = [self.install(directory), *(f"--{listener}=127.0.0.1:0" for listener in LISTENERS)]
+        output = directory / "output"
+        with output.open("w") as file:
+            node = self.enterContext(subprocess.Popen(command, cwd=directory, stdout=file))
+        self.addCleanup(node.kill)
+        content = "".join(f"line {number}\n" for number in range(200_000))
+        (directory / "README.md").write_text(content)
+        # The first start prints these commands.
+        poll(lambda: "/api/download/single" in output.read_text())
+        *upload, download = re.findall(r"^\s*((?:\w+=\S*)?curl .*)$", output.read_text(), re.MULTILINE)
+        run("bash", "-ec", "\n".join([*upload, f"{download} --fail --output returned"]), cwd=directory)
+        self.assertTrue((directory / "returned").read_text() == content)
+        node.terminate()
+        self.assertEqual(node.wait(), 0)

@@ -1,0 +1,37 @@
+"""Runs all tests whose needs this machine meets, and names the others as skipped. With CI set, those fail."""
+
+import argparse
+import os
+import sys
+import time
+
+import packages
+import rust
+from needs import ROOT, TARGET, search_path
+from tally import Tally
+
+# Sizes of randomised tests. Plain `cargo test` uses smaller ones.
+SIZES = {"FILEGRID_SEEDS": "400", "FILEGRID_PARAMIKO_MIB": "256"}
+LONG_SIZES = {"FILEGRID_CRASH_ROUNDS": "100", "FILEGRID_HANDSHAKES": "5000"}
+
+
+def main() -> int:
+    """Returns the exit status."""
+    parser = argparse.ArgumentParser(prog="tests/run", description=__doc__)
+    parser.add_argument("--long", action="store_true", help="also run the tests that take minutes each")
+    parser.add_argument("pattern", nargs="?", default="", help="run only the tests whose names contain this text")
+    options = parser.parse_args()
+    for name, size in (SIZES | LONG_SIZES if options.long else SIZES).items():
+        os.environ.setdefault(name, size)
+    os.environ["PATH"] = search_path()
+    os.environ["CARGO_TARGET_DIR"] = str(TARGET)
+    tally = Tally(options.pattern, is_long=options.long, is_strict=os.environ.get("CI", "") not in ("", "false", "0"))
+    started = time.monotonic()
+    rust.run(ROOT, tally)
+    packages.run(tally)
+    print(f"\nThe tests took {time.monotonic() - started:.0f} s.\n{tally.summary()}")
+    return 0 if tally.is_success() else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

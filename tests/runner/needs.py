@@ -1,0 +1,81 @@
+"""Needs of tests, and whether this machine meets them.
+
+A test names its needs in one text: `needs curl, python:paramiko`, `takes minutes`, or `takes minutes; needs root`.
+"""
+
+import functools
+import os
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = ROOT / "target"
+
+
+@dataclass(frozen=True)
+class Needs:
+    """Conditions under which a test can run."""
+
+    is_long: bool
+    names: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, text: str) -> "Needs":
+        """Reads the text of a test, and raises ValueError if it has another form."""
+        if text == "takes minutes":
+            return cls(is_long=True, names=())
+        rest = text.removeprefix("takes minutes; ")
+        if not rest.startswith("needs "):
+            raise ValueError(f'"{text}" is no list of needs; expected a text such as "needs curl, root"')
+        return cls(is_long=rest != text, names=tuple(rest.removeprefix("needs ").split(", ")))
+
+    def missing(self) -> list[str]:
+        """Returns the needs that this machine does not meet."""
+        return [name for name in self.names if not is_met(name)]
+
+
+def search_path() -> str:
+    """Returns PATH with the directories that `install` fills."""
+    later = ["/usr/sbin", "/sbin", TARGET / "debian/usr/bin", TARGET / "debian/usr/sbin", TARGET / "conda/bin"]
+    # The Python with the installed packages must hide the one of the system.
+    return os.pathsep.join(map(str, [TARGET / "python/bin", os.environ["PATH"], *later]))
+
+
+def output_of(*command: str) -> str | None:
+    """Returns the output of a command, or None if it is missing or fails."""
+    try:
+        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
+    except (OSError, subprocess.CalledProcessError):
+        return None
+    return done.stdout
+
+
+def can_open(path: str) -> bool:
+    """Returns true if this user can open a device for reading and writing."""
+    try:
+        os.close(os.open(path, os.O_RDWR))
+    except OSError:
+        return False
+    return True
+
+
+@functools.cache
+def is_met(need: str) -> bool:
+    """Returns true if this machine meets a need. docs/testing.md lists the kinds."""
+    match need.split(":"):
+        case ["python", module]:
+            return output_of("python3", "-c", f"import {module}") is not None
+        case ["npm", package]:
+            return (TARGET / "npm/node_modules" / package).is_dir()
+        case ["root"]:
+            return os.geteuid() == 0
+        case ["netns"]:
+            return is_met("root") and output_of("unshare", "--net", "--mount", "ip", "link") is not None
+        case ["fuse"]:
+            return can_open("/dev/fuse")
+        case ["history"]:
+            return output_of("git", "rev-parse", "--is-shallow-repository") == "false\n"
+        case _:
+            return shutil.which(need) is not None
