@@ -32,9 +32,9 @@ fn options(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn readme_and_help_name_the_same_options() {
-    let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
-    let listed = readme.split("Options: ").nth(1).unwrap();
+fn manual_and_help_name_the_same_options() {
+    let manual = include_str!("../../docs/operations/commands.md");
+    let listed = manual.split("Options: ").nth(1).unwrap();
     let listed = listed.split(';').next().unwrap();
     let help = help();
     assert_eq!(options(listed), options(&help));
@@ -45,9 +45,9 @@ fn readme_and_help_name_the_same_options() {
         };
         assert!(help.contains(&shown), "{option}");
     }
-    let example = readme
+    let example = manual
         .split('`')
-        .find(|code| code.starts_with("filegrid add-user"))
+        .find(|code| code.starts_with("filegrid add-user --"))
         .unwrap();
     let output = run(Path::new("."), &[], &["add-user", "--help"]);
     let user_help = String::from_utf8(output.stdout).unwrap();
