@@ -42,12 +42,10 @@ class CargoInstall(unittest.TestCase):
         with output.open("w") as file:
             node = self.enterContext(subprocess.Popen(command, cwd=directory, stdout=file))
         self.addCleanup(node.kill)
-        content = "".join(f"line {number}\n" for number in range(200_000))
-        (directory / "README.md").write_text(content)
         # The first start prints these commands.
         poll(lambda: "/api/download/single" in output.read_text())
-        *upload, download = re.findall(r"^\s*((?:\w+=\S*)?curl .*)$", output.read_text(), re.MULTILINE)
-        run("bash", "-ec", "\n".join([*upload, f"{download} --fail --output returned"]), cwd=directory)
-        self.assertTrue((directory / "returned").read_text() == content)
+        upload, download = re.findall(r"^curl .*$", output.read_text(), re.MULTILINE)
+        run("bash", "-c", upload, cwd=directory)
+        self.assertEqual(run("bash", "-c", download, cwd=directory), Path("/etc/os-release").read_text())
         node.terminate()
         self.assertEqual(node.wait(), 0)

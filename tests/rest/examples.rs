@@ -174,11 +174,10 @@ fn the_overview_tells_the_limits_of_the_code() {
 
 #[test]
 #[ignore = "needs curl"]
-fn the_line_that_the_first_start_prints_uploads_the_readme() {
+fn the_line_that_the_first_start_prints_uploads_a_file() {
     let server = Server::start();
     let printed = Command::new("bash")
         .args(["-c", server.first_upload()])
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
         .env("NO_PROXY", "127.0.0.1")
         .output()
         .unwrap();
@@ -187,8 +186,7 @@ fn the_line_that_the_first_start_prints_uploads_the_readme() {
         r#"{"rslt":"OK"}"#,
         "{printed:?}"
     );
-    let readme = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
-    assert!(server.get("/README.md").body == readme);
+    assert!(server.get("/os-release").body == std::fs::read("/etc/os-release").unwrap());
 }
 
 #[test]

@@ -206,6 +206,8 @@ fn print_keys(keys: &UserKeys) {
 }
 
 /// Prints two commands to paste after the first start: one uploads a file, the other one downloads it.
+///
+/// The file is on every Linux system, so the commands work in any directory.
 pub fn print_first_upload(node: &Node) {
     let (Some(first), Some(http)) = (&node.first, node.addresses.http) else {
         return;
@@ -222,7 +224,7 @@ pub fn print_first_upload(node: &Node) {
     // A closed standard output must not end the node.
     let _ = writeln!(
         std::io::stdout(),
-        "curl -sS http://{http}/api/upload {token} -F 'f1=@README.md'\n\
-         curl -sS 'http://{http}/api/download/single?path=/README.md' {token}"
+        "curl -sS http://{http}/api/upload {token} -F 'f1=@/etc/os-release'\n\
+         curl -sS 'http://{http}/api/download/single?path=/os-release' {token}"
     );
 }
