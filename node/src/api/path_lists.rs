@@ -24,7 +24,9 @@ pub(super) struct FileList {
     pub(super) paths: TextList,
 }
 
-/// List of texts in one allocation. A million short ones would otherwise take 14 times the length of their JSON.
+/// List of texts in one allocation.
+///
+/// A million short ones would otherwise take 14 times the length of their JSON.
 #[derive(Default)]
 pub(super) struct TextList {
     joined: String,
@@ -66,7 +68,7 @@ impl<'de> Visitor<'de> for TextList {
     }
 }
 
-/// Memory of the paths that a request keeps for its change. It counts towards the budget of the association.
+/// Memory of the paths that a request keeps for its change, from its association's budget.
 pub(super) struct PathMemory {
     share: Share,
     bytes: usize,

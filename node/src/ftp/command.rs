@@ -107,6 +107,20 @@ pub enum FtpCommand {
 }
 
 impl FtpCommand {
+    /// Returns the verb of a command that uses a data connection.
+    pub(super) fn transfer_verb(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Retr(_) => "RETR",
+            Self::Stor(_) => "STOR",
+            Self::Appe(_) => "APPE",
+            Self::Stou(_) => "STOU",
+            Self::List(_) => "LIST",
+            Self::Nlst(_) => "NLST",
+            Self::Mlsd(_) => "MLSD",
+            _ => return None,
+        })
+    }
+
     /// Parses a line.
     ///
     /// # Errors

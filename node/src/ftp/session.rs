@@ -131,20 +131,6 @@ pub async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: ConnectionPermit
     session.control.end().await;
 }
 
-/// Returns the verb of a command that uses a data connection.
-fn transfer_verb(command: &FtpCommand) -> Option<&'static str> {
-    Some(match command {
-        FtpCommand::Retr(_) => "RETR",
-        FtpCommand::Stor(_) => "STOR",
-        FtpCommand::Appe(_) => "APPE",
-        FtpCommand::Stou(_) => "STOU",
-        FtpCommand::List(_) => "LIST",
-        FtpCommand::Nlst(_) => "NLST",
-        FtpCommand::Mlsd(_) => "MLSD",
-        _ => return None,
-    })
-}
-
 /// Switches the control connection to TLS. `early` is the received beginning of the handshake.
 async fn secure(
     ftp: &FtpService,
@@ -235,7 +221,7 @@ impl Session {
             _ => return None,
         };
         let mut operation = Operation::new(name, &[]);
-        operation.command = transfer_verb(command).map(|verb| (verb, text.to_owned()));
+        operation.command = command.transfer_verb().map(|verb| (verb, text.to_owned()));
         let path = self
             .path(text)
             .map_or_else(|_| text.to_owned(), |path| path.to_string());
