@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
@@ -72,16 +71,10 @@ fn bundle() -> Result<std::path::PathBuf, String> {
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, String> {
-    let wrong =
-        |why: &dyn std::fmt::Display| format!("cannot read certificates from {}: {why}", path.display());
     let mut roots = RootCertStore::empty();
-    let certificates = CertificateDer::pem_file_iter(path).map_err(|error| wrong(&error))?;
-    for certificate in certificates {
-        let certificate = certificate.map_err(|error| wrong(&error))?;
-        roots.add(certificate).map_err(|error| wrong(&error))?;
-    }
-    if roots.is_empty() {
-        return Err(wrong(&"the file has no certificate"));
+    for certificate in filegrid_meta::key_file::certificates(path)? {
+        let added = roots.add(certificate);
+        added.map_err(|error| format!("cannot load {}: {error}", path.display()))?;
     }
     Ok(roots)
 }

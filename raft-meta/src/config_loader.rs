@@ -32,7 +32,7 @@ pub fn read<T: Default + Serialize + DeserializeOwned>(
 ) -> Result<T, String> {
     let mut table = match file {
         Some(path) => {
-            let text = std::fs::read_to_string(path)
+            let text = crate::text_file::read(path)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
             text.parse::<toml::Table>()
                 .map_err(|error| format!("cannot parse {}: {error}", path.display()))?

@@ -15,10 +15,15 @@ use rustls::pki_types::CertificateDer;
 static KNOWN: Mutex<BTreeMap<PathBuf, i64>> = Mutex::new(BTreeMap::new());
 
 /// Records the certificates of a file for the metrics, and replaces those read from it earlier.
+///
+/// Logs a warning if one of them has expired.
 pub fn note(file: &Path, certificates: &[CertificateDer<'_>]) {
     if let Some(first) = earliest(certificates) {
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         known.insert(file.to_owned(), first);
+        if first < crate::clock::now_ms() / 1000 {
+            tracing::warn!(file = %file.display(), "a certificate has expired, so peers may refuse it; renew it");
+        }
     }
 }
 

@@ -18,10 +18,12 @@ pub mod data_version;
 pub mod expiry;
 pub mod health_server;
 pub mod imported_hash;
+pub mod key_file;
 pub mod limits;
 pub mod log;
 pub mod node_api;
 pub mod operator_api;
+pub mod public_keys;
 pub mod raft;
 pub mod registry;
 pub mod rpc;
@@ -29,6 +31,7 @@ pub mod server;
 pub mod service_manager;
 pub mod state_machine;
 pub mod store;
+pub mod text_file;
 
 /// Default log filter of programs that run a member.
 ///

@@ -60,6 +60,36 @@ pub(crate) fn file_lengths(files: &[SourceFile]) -> Vec<Finding> {
         .collect()
 }
 
+/// Finds programs that read text or PEM by themselves, and so miss forms in which people save files.
+pub(crate) fn own_readers(files: &[SourceFile]) -> Vec<Finding> {
+    const READERS: [&str; 4] = [
+        "fs::read_to_string(",
+        "from_pem_file(",
+        "pem_file_iter(",
+        "load_secret_key(",
+    ];
+    // These read only what the kernel or the program itself has written.
+    const EXEMPT: &str = "acme/files.rs init/machine.rs synced_epoch.rs lost_logs.rs hot_files.rs \
+        data_version.rs current_dir.rs resource_usage.rs";
+    let mut findings = Vec::new();
+    for file in files {
+        let is_program = ["loadtest", "node", "raft-meta", "tools"]
+            .iter()
+            .any(|name| file.path.starts_with(&format!("{name}/src/")));
+        let is_test = file.path.contains("tests") || file.path.contains("simulation");
+        if !is_program || is_test || EXEMPT.split(' ').any(|name| file.path.ends_with(name)) {
+            continue;
+        }
+        for (line, text) in file.code() {
+            if READERS.iter().any(|reader| text.contains(reader)) && !text.contains("\"/proc/") {
+                findings
+                    .push(file.finding(line, "use `text_file` or `key_file` of filegrid-meta".to_owned()));
+            }
+        }
+    }
+    findings
+}
+
 /// Finds definitions under a name that was replaced.
 pub(crate) fn old_names(files: &[SourceFile]) -> Vec<Finding> {
     let renames: Vec<Vec<&str>> = RENAMES.lines().map(|line| line.split(' ').collect()).collect();

@@ -19,7 +19,7 @@ use source::{Finding, SourceFile, root};
 const BASELINE: &str = "tests/tidy/baseline.txt";
 const UNTRACKED: [&str; 4] = ["target", ".git", "node_modules", "filegrid-data"];
 /// Rules by their names in the baseline. Clippy's `too_many_lines` checks the length of functions.
-const RULES: [(&str, Check); 12] = [
+const RULES: [(&str, Check); 13] = [
     ("opening", text::openings),
     ("first-line", text::first_lines),
     ("line", text::long_lines),
@@ -32,6 +32,7 @@ const RULES: [(&str, Check); 12] = [
     ("import", code::upward_imports),
     ("undeclared", code::undeclared_files),
     ("ignore", code::ignored_tests),
+    ("reader", code::own_readers),
 ];
 
 /// Returns the findings of a rule in the files of the repository.

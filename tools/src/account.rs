@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use filegrid_meta::credentials;
 use filegrid_meta::registry::{Access, LimitsChange};
+use filegrid_meta::{credentials, public_keys, text_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -163,19 +163,23 @@ pub fn access(text: &str) -> Result<Access, String> {
 ///
 /// Message with the cause.
 pub fn read_password() -> Result<String, String> {
-    let mut line = String::new();
-    let read = std::io::stdin().read_line(&mut line);
-    read.map_err(|error| format!("cannot read the password from standard input: {error}"))?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    text_file::read_line(std::io::stdin().lock())
+        .map_err(|error| format!("cannot read the password from standard input: {error}"))
 }
 
-/// Reads the public keys of a file, one a line.
+/// Reads the public keys of a file, one a line. A private key never leaves this machine.
 ///
 /// # Errors
 ///
 /// Message with the cause.
 pub fn read_keys(file: &Path) -> Result<String, String> {
-    std::fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+    let failed = |cause: String| format!("cannot read {}: {cause}", file.display());
+    // PuTTYgen writes comments in the encoding of Windows.
+    let text = text_file::read_lossy(file).map_err(|error| failed(error.to_string()))?;
+    if text.is_empty() {
+        return Ok(text);
+    }
+    public_keys::normalize(&text).map_err(failed)
 }
 
 /// Returns the path of the accounts of an association.

@@ -15,8 +15,8 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use filegrid_meta::credentials;
 use filegrid_meta::rpc::{CertificateAuthority, Identity};
+use filegrid_meta::{credentials, text_file};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
 
 const CERTIFICATE: &str = "authority.pem";
@@ -63,12 +63,11 @@ impl AuthorityDirectory {
     ///
     /// Message with the file and the cause.
     pub fn open(directory: &Path) -> Result<Self, String> {
-        let key = directory.join(KEY);
-        let authority = CertificateAuthority::from_key(&read(&key)?);
+        let authority = CertificateAuthority::from_key_file(&directory.join(KEY))?;
         Ok(Self {
             directory: directory.to_owned(),
             certificate: read(&directory.join(CERTIFICATE))?,
-            authority: authority.map_err(|error| format!("{}: {error}", key.display()))?,
+            authority,
         })
     }
 
@@ -136,7 +135,7 @@ impl AuthorityDirectory {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
+    text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn make_directory(path: &Path) -> Result<(), String> {

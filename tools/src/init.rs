@@ -103,7 +103,7 @@ pub fn member(
 /// Reads the operator's configuration, if it exists.
 fn operator_config(directory: &Path) -> Result<Option<toml::Table>, String> {
     let operator = directory.join(OPERATOR).join("filegridctl.toml");
-    let known = match std::fs::read_to_string(&operator) {
+    let known = match filegrid_meta::text_file::read(&operator) {
         Ok(text) => Some(text.parse::<toml::Table>()),
         Err(_) => None,
     };

@@ -129,7 +129,7 @@ fn is_loopback(address: &str) -> bool {
 /// The first is the default of a node that was started in the current directory, the last that of the package.
 fn data_directories() -> Vec<PathBuf> {
     let configured = || {
-        let text = std::fs::read_to_string(installed("filegrid")?).ok()?;
+        let text = filegrid_meta::text_file::read(&installed("filegrid")?).ok()?;
         let settings: toml::Table = text.parse().ok()?;
         settings.get("data")?.as_str().map(PathBuf::from)
     };
@@ -144,7 +144,7 @@ fn find_token(directories: &[PathBuf]) -> Result<(String, PathBuf), String> {
     let mut unreadable = None;
     for directory in directories {
         let file = directory.join("operator.token");
-        match std::fs::read_to_string(&file) {
+        match filegrid_meta::text_file::read(&file) {
             Ok(token) => return Ok((token.trim().to_owned(), file)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => unreadable = Some(format!("cannot read {}: {error}", file.display())),

@@ -10,7 +10,15 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 ///
 /// Message that names `url`, if there are none.
 pub(crate) fn config_for(url: &str) -> Result<TlsConfig, String> {
-    let found = rustls_native_certs::load_native_certs();
+    let mut found = rustls_native_certs::load_native_certs();
+    // The library reads only strict PEM, and does not say why a file is of no use.
+    if let Some(file) = std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()) {
+        match filegrid_meta::key_file::certificates(file.as_ref()) {
+            Ok(certificates) => found.certs.extend(certificates),
+            Err(cause) if found.certs.is_empty() => return Err(format!("SSL_CERT_FILE: {cause}")),
+            Err(_) => {}
+        }
+    }
     if found.certs.is_empty() {
         return Err(format!(
             "cannot check the certificate of {url}: this machine has no certificates of authorities; install \

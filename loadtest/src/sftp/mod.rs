@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use russh::keys::{PrivateKey, load_secret_key};
+use russh::keys::{PrivateKey, decode_secret_key};
 use russh::{Preferred, cipher, client};
 
 use self::connection::{Connection, expect_ok, refusal};
@@ -44,7 +44,8 @@ impl Login {
     /// If it cannot be read.
     pub fn read(access: &SftpAccess) -> Result<Self, String> {
         let key = access.key.as_ref().map(|path| {
-            let key = load_secret_key(path, access.password.as_deref());
+            let text = filegrid_meta::key_file::ssh_private_key(path)?;
+            let key = decode_secret_key(&text, access.password.as_deref());
             key.map(Arc::new)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))
         });

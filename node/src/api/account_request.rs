@@ -1,5 +1,6 @@
 //! Requests that create or change an account, at `/ftpaccounts` and `/admin`.
 
+use filegrid_meta::public_keys;
 use filegrid_meta::registry::{
     Access, AccountChange, Edit, Limits, LimitsChange, NewAccount, Outcome, RegistryCommand,
 };
@@ -84,7 +85,7 @@ impl AccountRequest {
         password_hash: Edit,
         created_by: &str,
     ) -> Result<u64, Error> {
-        let change = self.into_change(password_hash);
+        let change = self.into_change(password_hash)?;
         let account = NewAccount {
             username: change.username.ok_or_else(|| missing_field("Username"))?,
             access: change.access.ok_or_else(|| missing_field("AccessRights"))?,
@@ -106,13 +107,13 @@ impl AccountRequest {
     }
 
     /// Returns the new values of an existing account.
-    pub(super) fn into_change(self, password_hash: Edit) -> AccountChange {
-        AccountChange {
+    pub(super) fn into_change(self, password_hash: Edit) -> Result<AccountChange, Error> {
+        Ok(AccountChange {
             username: self.username,
             access: self.access_rights,
             chroot: self.chroot,
             password_hash,
-            rsa_key: edit_of(self.rsa_key),
+            rsa_key: edit_of_keys(self.rsa_key)?,
             description: self.description,
             enabled: self.enabled,
             publish_unconfirmed: self.publish_unconfirmed,
@@ -124,7 +125,17 @@ impl AccountRequest {
                 upload_bytes_per_second: self.upload_bytes_per_second,
                 download_bytes_per_second: self.download_bytes_per_second,
             },
-        }
+        })
+    }
+}
+
+/// Returns the change of the public keys, in the form that the registry accepts.
+fn edit_of_keys(value: Option<Option<String>>) -> Result<Edit, Error> {
+    match edit_of(value) {
+        Edit::Set(text) => public_keys::normalize(&text)
+            .map(Edit::Set)
+            .map_err(|cause| Error::BadRequest(format!("RsaKey: {cause}"))),
+        other => Ok(other),
     }
 }
 

@@ -148,7 +148,7 @@ impl Api {
         let command = RegistryCommand::UpdateAccount {
             association,
             id,
-            change: request.into_change(password_hash),
+            change: request.into_change(password_hash)?,
         };
         self.registrar.submit(command).await?;
         self.json(exchange, OK.to_vec()).await

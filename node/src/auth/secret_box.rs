@@ -259,7 +259,7 @@ impl SecretsKey {
     /// Reads a key file; `None` if it does not exist.
     fn read(path: &Path) -> Result<Option<Self>, String> {
         let unusable = |why: &dyn std::fmt::Display| format!("cannot use {}: {why}", path.display());
-        let text = match std::fs::read_to_string(path) {
+        let text = match filegrid_meta::text_file::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             text => text.map_err(|error| unusable(&error))?,
         };

@@ -10,8 +10,7 @@ use std::task::{Context, Poll};
 
 use hyper::Uri;
 use hyper::header::HeaderValue;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
@@ -68,8 +67,7 @@ impl Connector {
     ) -> Result<Self, String> {
         let mut roots = SYSTEM_ROOTS.clone();
         if let Some(path) = ca {
-            add_certificates(&mut roots, path)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            add_certificates(&mut roots, path)?;
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
@@ -248,13 +246,9 @@ fn without_brackets(host: &str) -> &str {
 }
 
 fn add_certificates(roots: &mut RootCertStore, path: &Path) -> Result<(), String> {
-    let system_count = roots.len();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|error| error.to_string())? {
-        let certificate = certificate.map_err(|error| error.to_string())?;
-        roots.add(certificate).map_err(|error| error.to_string())?;
-    }
-    if roots.len() == system_count {
-        return Err("it contains no certificate; expected PEM".to_owned());
+    for certificate in filegrid_meta::key_file::certificates(path)? {
+        let added = roots.add(certificate);
+        added.map_err(|error| format!("cannot load {}: {error}", path.display()))?;
     }
     Ok(())
 }

@@ -353,7 +353,7 @@ fn read_keys(data: &Path) -> BTreeMap<String, String> {
                 .is_ok_and(|file| file.is_file() && file.len() <= KEY_FILE_MAX_BYTES);
             if is_small
                 && let Some(name) = entry.file_name().to_str()
-                && let Ok(text) = std::fs::read_to_string(entry.path())
+                && let Ok(text) = filegrid_meta::text_file::read(&entry.path())
             {
                 files.insert(format!("{directory}/{name}"), text);
             }

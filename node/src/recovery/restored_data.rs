@@ -253,7 +253,10 @@ impl NewData {
     /// Writes keys, certificates and the state of the node.
     fn write_files(&self, manifest: &Manifest, secrets_key: &Path) -> io::Result<()> {
         let mut files = manifest.files.clone();
-        files.insert("secrets.key".to_owned(), std::fs::read_to_string(secrets_key)?);
+        files.insert(
+            "secrets.key".to_owned(),
+            filegrid_meta::text_file::read(secrets_key)?,
+        );
         for (name, text) in files {
             let path = Path::new(&name);
             if !path.components().all(|part| matches!(part, Component::Normal(_))) {

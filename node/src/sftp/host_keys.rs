@@ -4,6 +4,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use filegrid_meta::key_file;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, SignatureAlgorithm};
 use russh::keys::ssh_key::LineEnding;
 use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey, decode_secret_key};
@@ -20,6 +21,8 @@ const KINDS: [Algorithm; 3] = [
     },
     Algorithm::Rsa { hash: None },
 ];
+
+const IS_ENCRYPTED: &str = "it is encrypted; remove its passphrase with ssh-keygen -p -N '' -f FILE";
 
 /// Host keys of a server.
 pub struct HostKeys {
@@ -81,8 +84,19 @@ fn wrong(path: &Path, why: &dyn std::fmt::Display) -> String {
 }
 
 fn read(path: &Path) -> Result<PrivateKey, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| wrong(path, &error))?;
-    let key = decode_secret_key(&text, None).map_err(|error| wrong(path, &error))?;
+    let text = key_file::ssh_private_key(path)?;
+    let key = decode_secret_key(&text, None).map_err(|error| match error {
+        _ if text.contains("\nEncryption: aes") => wrong(
+            path,
+            &"it is encrypted; remove its passphrase with puttygen -P FILE",
+        ),
+        russh::keys::Error::KeyIsEncrypted => wrong(path, &IS_ENCRYPTED),
+        _ if text.contains("ENCRYPTED") => wrong(path, &IS_ENCRYPTED),
+        error => wrong(
+            path,
+            &format_args!("the key is damaged or not supported: {error}"),
+        ),
+    })?;
     if KINDS.contains(&key.algorithm()) {
         return Ok(key);
     }

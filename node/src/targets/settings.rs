@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use filegrid_meta::key_file;
 use hyper::Uri;
 use object_store::path::Path as ObjectPath;
 use object_store::signer::Url;
@@ -233,16 +234,24 @@ impl ExpectedHostKey {
 ///
 /// Customers send these keys. Most formats with a passphrase let them choose the time and the memory for it, so only
 /// that of OpenSSH with a limit is accepted, and the old one of RSA keys, which is fast.
-pub(super) fn parse_private_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
-    let text = text.trim();
-    let is_begin = |line: &&str| line.starts_with("-----BEGIN ") && line.ends_with(" PRIVATE KEY-----");
-    let mut begins = text.lines().filter(is_begin);
-    let (Some(begin), None) = (begins.next(), begins.next()) else {
-        return None;
-    };
-    if text.len() > PRIVATE_KEY_MAX_BYTES || text.starts_with("PuTTY-") {
-        return None;
+pub(super) fn parse_private_key(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, String> {
+    if text.trim().len() > PRIVATE_KEY_MAX_BYTES {
+        return Err(format!("longer than {PRIVATE_KEY_MAX_BYTES} bytes"));
     }
+    let text = key_file::parse_ssh_private_key(text.as_bytes())?;
+    if text.starts_with(key_file::PUTTY_START) {
+        return Err(
+            "it is a key of PuTTY; convert it with puttygen FILE -O private-openssh -o NEW".to_owned(),
+        );
+    }
+    parse_pem_key(&text, passphrase).ok_or_else(|| {
+        "cannot be read; check the passphrase, or convert the key with ssh-keygen -p -f FILE".to_owned()
+    })
+}
+
+/// Parses one block of strict PEM.
+fn parse_pem_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
+    let begin = text.lines().next()?;
     if begin != "-----BEGIN OPENSSH PRIVATE KEY-----" {
         let passphrase = passphrase.filter(|_| begin == "-----BEGIN RSA PRIVATE KEY-----");
         return decode_secret_key(text, passphrase).ok();
@@ -260,7 +269,7 @@ pub(super) fn parse_private_key(text: &str, passphrase: Option<&str>) -> Option<
 
 /// Parses a private key and decrypts it. Blocks for up to some seconds.
 pub(super) fn decrypt_private_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
-    let key = parse_private_key(text, passphrase)?;
+    let key = parse_private_key(text, passphrase).ok()?;
     if key.is_encrypted() {
         key.decrypt(passphrase?).ok()
     } else {
@@ -427,8 +436,8 @@ impl SftpTarget {
         match (&credentials.private_key, &credentials.password) {
             // Trying the passphrase would take too long here.
             (Some(key), _) => match parse_private_key(key, credentials.passphrase.as_deref()) {
-                Some(_) => Ok(()),
-                None => Err("privateKey: cannot be read; check its format and the passphrase".to_owned()),
+                Ok(_) => Ok(()),
+                Err(cause) => Err(format!("privateKey: {cause}")),
             },
             (None, Some(_)) => Ok(()),
             (None, None) => Err("password: send a password or a privateKey".to_owned()),
@@ -536,11 +545,13 @@ mod tests {
             let body = STANDARD.encode(bytes);
             format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body}\n-----END OPENSSH PRIVATE KEY-----\n")
         };
-        assert!(parse_private_key(&key(24), Some("secret")).is_some());
-        assert!(parse_private_key(&key(24), None).is_none());
-        assert!(parse_private_key(&key(u32::MAX), Some("secret")).is_none());
+        assert!(parse_private_key(&key(24), Some("secret")).is_ok());
+        assert!(parse_private_key(&key(24), None).is_err());
+        assert!(parse_private_key(&key(u32::MAX), Some("secret")).is_err());
+        let pasted = format!("\u{feff}{}", key(24).replace('\n', "\r\n  "));
+        assert!(parse_private_key(&pasted, Some("secret")).is_ok());
         let putty = format!("PuTTY-User-Key-File-3: ssh-ed25519\n{}", key(24));
-        assert!(parse_private_key(&putty, Some("secret")).is_none());
+        assert!(parse_private_key(&putty, Some("secret")).is_err());
     }
 
     #[test]

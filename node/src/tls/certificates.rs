@@ -1,18 +1,17 @@
 //! Server certificates, loaded from files and reloaded when the files change.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
-use filegrid_meta::expiry;
+use filegrid_meta::{expiry, key_file};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use webpki::EndEntityCert;
@@ -26,10 +25,10 @@ use crate::clock;
 /// even if they are written one after the other.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// PEM files of a certificate chain and its private key.
+/// Files of a certificate chain and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// Certificate chain, beginning with the server's own certificate.
+    /// Certificate chain, in any order.
     pub chain: PathBuf,
     /// Private key as PKCS#8, PKCS#1 or SEC1.
     pub key: PathBuf,
@@ -201,17 +200,9 @@ fn load(files: &[CertificateFiles], provider: &CryptoProvider) -> Result<Vec<Arc
 }
 
 fn load_one(files: &CertificateFiles, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-    let wrong =
-        |path: &Path, cause: &dyn std::fmt::Display| format!("cannot load {}: {cause}", path.display());
-    let chain: Vec<_> = CertificateDer::pem_file_iter(&files.chain)
-        .and_then(Iterator::collect)
-        .map_err(|error| wrong(&files.chain, &error))?;
-    if chain.is_empty() {
-        return Err(wrong(&files.chain, &"it contains no certificate"));
-    }
-    expiry::note(&files.chain, &chain);
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| wrong(&files.key, &error))?;
-    CertifiedKey::from_der(chain, key, provider).map_err(|error| wrong(&files.key, &error))
+    let (chain, key) = key_file::chain_and_key(&files.chain, &files.key)?;
+    CertifiedKey::from_der(chain, key, provider)
+        .map_err(|error| format!("cannot load {}: {error}", files.key.display()))
 }
 
 /// Returns inode, size and modification time of the files, which change with their content.

@@ -1,8 +1,11 @@
 //! Certificate authority of a cluster: signs a certificate for each member, node and operator.
 
+use std::path::Path;
+
 use rcgen::{BasicConstraints, CertificateParams, DnType, Error, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
 use super::Identity;
+use crate::key_file;
 
 /// Signs certificates of one cluster.
 ///
@@ -50,9 +53,11 @@ impl CertificateAuthority {
     ///
     /// # Errors
     ///
-    /// If the text is no private key in PEM.
-    pub fn from_key(pem: &str) -> Result<Self, Error> {
-        Self::new(KeyPair::from_pem(pem)?)
+    /// A message that names the file and the cause.
+    pub fn from_key_file(path: &Path) -> Result<Self, String> {
+        let key = KeyPair::try_from(&key_file::private_key(path)?);
+        key.and_then(Self::new)
+            .map_err(|error| format!("cannot use {}: {error}", path.display()))
     }
 
     fn new(key: KeyPair) -> Result<Self, Error> {

@@ -17,12 +17,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::{CertificateAuthority, Identity, Role};
-use crate::expiry;
+use crate::{expiry, key_file};
 
 /// DNS name that clients verify. Every member's certificate has it besides its own name.
 pub(super) const ANY_MEMBER: &str = "member.filegrid";
 
-/// Paths of PEM files.
+/// Paths of certificates and a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// Certificate of the authority.
@@ -58,14 +58,14 @@ impl Credentials {
         if identity.role == Role::Member {
             create_secret(path).map_err(|error| format!("cannot create {}: {error}", path.display()))?;
         }
-        let text = read_secret(path).map_err(|error| {
+        check_secret(path).map_err(|error| {
             format!(
                 "cannot read the shared secret {}: {error}; the first member creates it, all others need the same file",
                 path.display()
             )
         })?;
         let invalid = |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", path.display());
-        let authority = CertificateAuthority::from_key(&text).map_err(|error| invalid(&error))?;
+        let authority = CertificateAuthority::from_key_file(path)?;
         let own = authority.certify(identity).map_err(|error| invalid(&error))?;
         let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
         let root = parse(authority.certificate()).map_err(|error| invalid(&error))?;
@@ -102,15 +102,16 @@ fn create_secret(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     }
 }
 
-fn read_secret(path: &Path) -> std::io::Result<String> {
-    let mode = std::fs::metadata(path)?.permissions().mode();
+/// Checks that this process can read the secret, and other users cannot.
+fn check_secret(path: &Path) -> std::io::Result<()> {
+    let mode = File::open(path)?.metadata()?.permissions().mode();
     if mode & 0o007 != 0 {
         return Err(std::io::Error::other(format!(
             "all users can read it (mode {:o}); run chmod 600",
             mode & 0o777
         )));
     }
-    std::fs::read_to_string(path)
+    Ok(())
 }
 
 /// Encryption and authentication of connections.
@@ -155,10 +156,9 @@ impl Security {
     ///
     /// A message that names the file and the cause.
     pub fn from_files(files: &TlsFiles) -> Result<Self, String> {
-        let authority = certificates(&files.authority)?;
-        let chain = certificates(&files.certificate)?;
-        let key = PrivateKeyDer::from_pem_file(&files.key)
-            .map_err(|error| format!("cannot read {}: {error}", files.key.display()))?;
+        let authority = key_file::certificates(&files.authority)?;
+        expiry::note(&files.authority, &authority);
+        let (chain, key) = key_file::chain_and_key(&files.certificate, &files.key)?;
         Self::new(&authority, chain, key)
             .map_err(|error| format!("cannot use {}: {error}", files.certificate.display()))
     }
@@ -278,29 +278,15 @@ fn plain(stream: TcpStream) -> Stream {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let failed = |error| format!("cannot read {}: {error}", path.display());
-    let all: Vec<_> = CertificateDer::pem_file_iter(path)
-        .map_err(failed)?
-        .collect::<Result<_, _>>()
-        .map_err(failed)?;
-    if all.is_empty() {
-        return Err(format!(
-            "cannot use {}: it contains no certificate",
-            path.display()
-        ));
-    }
-    expiry::note(path, &all);
-    Ok(all)
-}
-
-/// Returns the identities in the first certificate of a file.
+/// Returns the identities in the first certificate of a file that has any.
 ///
 /// # Errors
 ///
 /// A message that names the file and the cause.
 pub fn identities_of(file: &Path) -> Result<Vec<Identity>, String> {
-    Ok(identities(Some(&certificates(file)?)))
+    let certificates = key_file::certificates(file)?;
+    let mut all = certificates.iter().map(Identity::of_certificate);
+    Ok(all.find(|identities| !identities.is_empty()).unwrap_or_default())
 }
 
 /// Returns the identities in the first certificate of a verified chain.

@@ -80,7 +80,8 @@ pub(super) struct Credentials {
     /// Read the password from standard input. An empty one removes it.
     #[arg(long)]
     password_stdin: bool,
-    /// File with up to 10 OpenSSH public keys, which replace earlier ones. An empty file removes them.
+    /// File with up to 10 public keys of OpenSSH or PuTTY, which replace earlier ones.
+    /// An empty file removes them.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 }

@@ -141,7 +141,7 @@ impl Admin {
         let update = RegistryCommand::UpdateAccount {
             association,
             id,
-            change: request.into_change(password_hash),
+            change: request.into_change(password_hash)?,
         };
         self.registrar.submit(update).await?;
         self.reply_account(exchange, 200, association, id).await

@@ -282,7 +282,13 @@ impl<'a> ResourceAccess<'a> {
     }
 
     /// Seals the new credentials of a resource, and returns all that it has then.
-    fn change_credentials(&self, resource: &mut Resource, request: Fields) -> Result<Fields, Error> {
+    fn change_credentials(&self, resource: &mut Resource, mut request: Fields) -> Result<Fields, Error> {
+        // Nodes of earlier versions read only strict PEM. The check of the settings reports a key that is not read.
+        if let Some(serde_json::Value::String(key)) = request.get_mut("privateKey")
+            && let Ok(strict) = filegrid_meta::key_file::parse_ssh_private_key(key.as_bytes())
+        {
+            *key = strict;
+        }
         let (secrets, context) = (self.registrar.secrets(), resource_context(resource.id));
         let mut credentials = Fields::new();
         if !resource.sealed.is_empty() {
