@@ -190,6 +190,30 @@ fn an_import_copies_names_times_and_empty_directories() {
 }
 
 #[test]
+fn a_dry_run_counts_the_files_in_directories_that_it_would_delete() {
+    let server = Server::start();
+    for path in [
+        "/old/customer/a",
+        "/old/customer/in/b",
+        "/old/customer.txt",
+        "/old/kept",
+    ] {
+        server.put(path, b"12345");
+    }
+    let source = tempfile::tempdir().unwrap();
+    write(source.path(), "kept", b"12345", 0);
+    let planned = import(&server, source.path(), &["--delete", "--dry-run"]);
+    assert_eq!(
+        planned["onlyInFilegridContent"],
+        json!({ "files": 3, "bytes": 15 })
+    );
+    assert_eq!(
+        planned["onlyInFilegridPaths"],
+        json!(["/customer", "/customer.txt"])
+    );
+}
+
+#[test]
 fn an_import_names_all_that_it_leaves_out() {
     let server = Server::start();
     server.put("/old/directory/x", b"1");

@@ -13,6 +13,7 @@ mod example_cluster;
 #[path = "../ftp/client.rs"]
 mod ftp;
 mod grow;
+mod import_accounts;
 mod import_files;
 mod interruptions;
 mod links;
@@ -28,6 +29,7 @@ mod relay;
 mod relay_ftp;
 mod relay_sftp;
 mod restore;
+mod saved_files;
 mod secure;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../sftp/client.rs"]

@@ -96,7 +96,15 @@ fn accounts_of_proftpd_keep_their_passwords() {
     let server = Server::start();
     let (users, groups) = (file("proftpd/ftpd.passwd"), file("proftpd/ftpd.group"));
     let (users, groups) = (users.to_str().unwrap(), groups.to_str().unwrap());
-    let arguments = ["proftpd", users, "--strip", "/srv/ftp"];
+    let conf = file("proftpd/proftpd.conf");
+    let arguments = [
+        "proftpd",
+        users,
+        "--strip",
+        "/srv/ftp",
+        "--proftpd-conf",
+        conf.to_str().unwrap(),
+    ];
     let planned = import(&server, &[&arguments[..], &["--dry-run"]].concat());
     let all = [
         "anna new RW /customers/anna",
@@ -155,7 +163,14 @@ fn virtual_users_of_vsftpd_keep_their_passwords_and_rights() {
     let own = file("vsftpd/users");
     std::fs::write(&settings, format!("{common}user_config_dir={}\n", own.display())).unwrap();
     let users = file("vsftpd/passwd");
-    let options = ["--vsftpd-conf", settings.to_str().unwrap(), "--strip", "/srv/ftp"];
+    let waived = "--waive=mkdir,anon_world_readable_only";
+    let options = [
+        "--vsftpd-conf",
+        settings.to_str().unwrap(),
+        "--strip",
+        "/srv/ftp",
+        waived,
+    ];
     let imported = import(
         &server,
         &[&["vsftpd", users.to_str().unwrap()][..], &options].concat(),
@@ -170,8 +185,9 @@ fn virtual_users_of_vsftpd_keep_their_passwords_and_rights() {
             "emil created RW /shared",
         ]
     );
-    assert!(notes(&imported, "emil").contains("now also replace"));
-    assert_logins(&server, &["anna", "bert", "carl", "emil"]);
+    assert!(notes(&imported, "emil").contains("disabled: overwrite"));
+    assert_logins(&server, &["anna", "bert", "carl"]);
+    assert!(!logs_in_by_ftp(&server, "emil", "emils old password"));
 }
 
 #[test]
@@ -193,16 +209,16 @@ fn users_of_sftpgo_keep_their_passwords_and_keys() {
         ]
     );
     for (name, note) in [
-        ("anna", "quota, limit of sessions"),
         ("bert", "/private"),
-        ("carl", "allowed networks"),
         ("dora", "new password"),
         ("emil", "expired"),
         ("emil", "/srv/shared"),
     ] {
         assert!(notes(&imported, name).contains(note), "{imported:?}");
     }
-    assert_logins(&server, &["anna", "carl"]);
+    assert_logins(&server, &["anna"]);
+    // Its group allows only another network.
+    assert!(!logs_in_by_ftp(&server, "carl", "carls old password"));
     let accounts = format!("/admin/associations/{}/accounts", server.association());
     let accounts = server
         .ask_admin(server.operator_token(), "GET", &accounts, &Value::Null)

@@ -1,7 +1,7 @@
 //! `filegridctl import`.
 
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use filegrid_meta::registry::Access;
@@ -52,6 +52,9 @@ pub(super) enum Import {
     Proftpd {
         /// AuthUserFile, as `ftpasswd` writes it.
         users: PathBuf,
+        /// Configuration of ProFTPD, which is searched for restrictions [default: that in /etc].
+        #[arg(long, value_name = "FILE")]
+        proftpd_conf: Option<PathBuf>,
         /// Import only members of this group; can be repeated.
         #[arg(long, value_name = "NAME")]
         group: Vec<String>,
@@ -78,7 +81,7 @@ pub(super) enum Import {
         /// Import only users with these UIDs [default: 1000-59999].
         #[arg(long, value_name = "FIRST-LAST", value_parser = uids, conflicts_with = "group")]
         uids: Option<RangeInclusive<u32>>,
-        /// Directory with passwd, shadow and group.
+        /// Directory with passwd, shadow and group, and the configurations of OpenSSH, vsftpd and ProFTPD.
         #[arg(long, value_name = "DIR", default_value = "/etc")]
         etc: PathBuf,
         #[command(flatten)]
@@ -106,6 +109,10 @@ pub(super) struct AccountImport {
     /// Directory here with the home directories.
     #[arg(long, value_name = "PATH", default_value = "/")]
     to: String,
+    /// Restrictions of the other server to drop, as the notes name them, separated by commas.
+    /// An account with any other restriction that has no equivalent here is created disabled.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    waive: Vec<String>,
     /// Show the accounts and what is lost, and create nothing.
     #[arg(long)]
     dry_run: bool,
@@ -114,11 +121,23 @@ pub(super) struct AccountImport {
 }
 
 impl AccountImport {
-    fn run(&self, client: &AdminClient, accounts: Vec<OldAccount>) -> Result<CommandOutput, String> {
+    fn run(
+        &self,
+        client: &AdminClient,
+        source: &Path,
+        accounts: Vec<OldAccount>,
+    ) -> Result<CommandOutput, String> {
+        if accounts.is_empty() {
+            return Err(format!(
+                "found no accounts in {}; expected the users of the other server, see --help",
+                source.display()
+            ));
+        }
         let association = client.association_key(self.association.name())?;
         let options = ImportOptions {
             strip: self.strip.clone(),
             to: self.to.clone(),
+            waived: self.waive.clone(),
             is_dry_run: self.dry_run,
         };
         client.import_accounts(association, accounts, &options)
@@ -151,15 +170,20 @@ impl Import {
                 users,
                 vsftpd_conf,
                 options,
-            } => options.run(client, read_vsftpd(users, vsftpd_conf)?),
+            } => options.run(client, users, read_vsftpd(users, vsftpd_conf)?),
             Self::Proftpd {
                 users,
+                proftpd_conf,
                 group,
                 group_file,
                 access,
                 options,
-            } => options.run(client, read_proftpd(users, group_file, group, access.access)?),
-            Self::Sftpgo { dump, options } => options.run(client, read_sftpgo(dump)?),
+            } => {
+                let accounts =
+                    read_proftpd(users, proftpd_conf.as_deref(), group_file, group, access.access)?;
+                options.run(client, users, accounts)
+            }
+            Self::Sftpgo { dump, options } => options.run(client, dump, read_sftpgo(dump)?),
             Self::SystemUsers {
                 group,
                 uids,
@@ -168,7 +192,7 @@ impl Import {
                 options,
             } => {
                 let users = read_system_users(etc, group, uids.as_ref(), access.access)?;
-                options.run(client, users)
+                options.run(client, &etc.join("passwd"), users)
             }
         }
     }

@@ -1,22 +1,30 @@
 //! Import of accounts and files from other servers.
+//!
+//! An import never grants more than the other server did. Each reader lists the settings that it applies, and those
+//! that are harmless. Any other setting is a restriction: the account is created disabled, with a note that names it.
 
+mod directives;
 pub mod files;
 mod passwd;
+mod rights;
 mod sftpgo;
 mod vsftpd;
+mod vsftpd_conf;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::io::ErrorKind;
 use std::path::{Component, Path};
 
-use filegrid_meta::imported_hash;
 use filegrid_meta::limits::ACCOUNT_KEYS_MAX_COUNT;
-use filegrid_meta::registry::{Access, Limits, NewAccount, Registry, RegistryCommand, SshKey};
+use filegrid_meta::registry::{Access, Limits, LimitsChange, NewAccount, Registry, RegistryCommand};
+use filegrid_meta::{imported_hash, public_keys, text_file};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 pub use self::passwd::{read_proftpd, read_system_users};
+use self::rights::access_name;
 pub use self::sftpgo::read_sftpgo;
 pub use self::vsftpd::read_vsftpd;
 use crate::account::{AccountValues, accounts_of};
@@ -43,7 +51,11 @@ pub struct OldAccount {
     pub description: String,
     /// False if logins are refused.
     pub is_enabled: bool,
-    /// Properties that have no equivalent here.
+    /// Limits that have an equivalent here.
+    pub limits: LimitsChange,
+    /// Restrictions that have no equivalent here: their names for `--waive`, and their explanations.
+    pub restrictions: BTreeMap<String, String>,
+    /// Other differences.
     pub notes: Vec<String>,
     /// Reason not to import the account.
     pub refusal: Option<String>,
@@ -65,6 +77,8 @@ pub struct ImportOptions {
     pub strip: String,
     /// Directory here that has the home directories.
     pub to: String,
+    /// Names of restrictions that do not disable an account.
+    pub waived: Vec<String>,
     /// Shows the result without creating an account.
     pub is_dry_run: bool,
 }
@@ -78,6 +92,11 @@ struct ImportedAccount {
     /// Root directory here; `None` if the home directory has no equivalent.
     chroot: Option<String>,
     state: ImportState,
+    /// `None` unless the account is new or was created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enabled: Option<bool>,
+    /// Names of the restrictions for which it is disabled.
+    restrictions: Vec<String>,
     notes: Vec<String>,
 }
 
@@ -123,8 +142,64 @@ impl OldAccount {
             keys: String::new(),
             description: String::new(),
             is_enabled: true,
+            limits: LimitsChange::default(),
+            restrictions: BTreeMap::new(),
             notes: Vec::new(),
             refusal: None,
+        }
+    }
+
+    /// Disables an account that cannot log in at the other server.
+    fn disable(&mut self, cause: &str) {
+        self.is_enabled = false;
+        self.notes.push(format!("disabled: {cause}"));
+    }
+
+    /// Records a restriction that has no equivalent here.
+    fn restrict(&mut self, name: &str, explanation: &str) {
+        self.restrictions
+            .entry(name.to_owned())
+            .or_insert_with(|| explanation.to_owned());
+    }
+
+    /// Records that the account has a date of expiry.
+    fn expire(&mut self, has_expired: bool) {
+        if has_expired {
+            self.disable("it has expired");
+        } else {
+            self.restrict("expiry", "it would not expire here");
+        }
+    }
+
+    /// Disables the account for each restriction that is not waived, and returns their names.
+    fn enforce(&mut self, waived: &[String]) -> Vec<String> {
+        let mut enforced = Vec::new();
+        for (name, explanation) in std::mem::take(&mut self.restrictions) {
+            let shown = name.escape_debug();
+            if waived.iter().any(|waived| waived.eq_ignore_ascii_case(&name)) {
+                self.notes.push(format!("waived: {shown}: {explanation}"));
+            } else {
+                self.disable(&format!("{shown}: {explanation}"));
+                enforced.push(name);
+            }
+        }
+        enforced
+    }
+
+    /// Replaces the notes by the ways in which an existing account may allow more than this one.
+    fn compare(&mut self, stored: &Value, root: Option<&str>) {
+        let is_enabled_here = stored["enabled"] == true;
+        self.notes
+            .retain(|note| is_enabled_here && note.starts_with("disabled: "));
+        for note in &mut self.notes {
+            *note = format!("it is enabled here, but would be {note}");
+        }
+        let [access, chroot] =
+            ["accessRights", "chroot"].map(|name| stored[name].as_str().unwrap_or_default());
+        if access != access_name(self.access) || root.is_some_and(|root| Path::new(root) != Path::new(chroot))
+        {
+            self.notes
+                .push(format!("it keeps {access} in {chroot}: see account update"));
         }
     }
 
@@ -151,10 +226,15 @@ impl OldAccount {
             rsa_key: (!keys.is_empty()).then_some(keys),
             description: Some(self.description.clone()),
             enabled: Some(self.is_enabled),
+            limits: self.limits.clone(),
             ..AccountValues::default()
         };
         match &self.password {
             None => {}
+            Some(OldPassword::Plain(password)) if password.contains(char::REPLACEMENT_CHARACTER) => {
+                self.notes
+                    .push("its password is lost: it is not UTF-8".to_owned());
+            }
             Some(OldPassword::Plain(password)) => account.password = Some(password.clone()),
             Some(OldPassword::Hash(hash)) => {
                 let unlocked = hash.trim_start_matches('!');
@@ -166,7 +246,7 @@ impl OldAccount {
                             .push("its password was locked, so only its keys are imported".to_owned());
                     }
                     Ok(()) => {
-                        self.notes.push("it was locked, and is disabled here".to_owned());
+                        self.notes.push("disabled: it was locked".to_owned());
                         account.password_hash = Some(unlocked.to_owned());
                         account.enabled = Some(false);
                     }
@@ -197,20 +277,24 @@ impl AdminClient {
     ) -> Result<CommandOutput, String> {
         let suffix = self.login_suffix(association)?;
         let known = self.list(&accounts_of(association))?;
-        let known: BTreeSet<&str> = known
+        let known: BTreeMap<&str, &Value> = known
             .iter()
-            .filter_map(|account| account["username"].as_str())
+            .filter_map(|account| Some((account["username"].as_str()?, account)))
             .collect();
         let mut rules = AccountRules::new(association);
         let mut imported = Vec::new();
         for mut old in accounts {
             let root = root_of(&old.home, options);
             let chroot = root.clone().ok();
-            let state = if known.contains(old.username.as_str()) {
-                old.notes.clear();
+            let mut restrictions = old.enforce(&options.waived);
+            let mut enabled = None;
+            let state = if let Some(stored) = known.get(old.username.as_str()) {
+                old.compare(stored, chroot.as_deref());
                 ImportState::Exists
             } else {
-                match old.convert(root).and_then(|account| rules.check(account)) {
+                let account = old.convert(root).and_then(|account| rules.check(account));
+                enabled = account.as_ref().ok().and_then(|account| account.enabled);
+                match account {
                     Err(reason) => {
                         old.notes.push(reason);
                         ImportState::Refused
@@ -228,11 +312,16 @@ impl AdminClient {
                     }
                 }
             };
+            if enabled.is_none() {
+                restrictions.clear();
+            }
             imported.push(ImportedAccount {
                 username: old.username,
                 access_rights: old.access,
                 chroot,
                 state,
+                enabled,
+                restrictions,
                 notes: old.notes,
             });
         }
@@ -281,7 +370,7 @@ impl AccountRules {
                 publish_unconfirmed: false,
                 created_at: None,
                 created_by: None,
-                limits: Limits::default(),
+                limits: Limits::default().with(&account.limits),
             },
         };
         match self.registry.apply(&create) {
@@ -307,71 +396,48 @@ fn root_of(home: &str, options: &ImportOptions) -> Result<String, String> {
 
 /// Returns the keys that work here, one a line. Adds the others to the notes.
 fn usable_keys(text: &str, notes: &mut Vec<String>) -> String {
-    let lines = text.lines().map(str::trim);
-    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut keys = Vec::new();
-    for (index, line) in lines.enumerate() {
-        let has_type = ["ssh-", "ecdsa-", "sk-"]
-            .iter()
-            .any(|start| line.starts_with(start));
-        // Without its options, such as from= and command=, a key would allow more than before.
-        let key = if has_type {
-            SshKey::parse(line).map(drop)
-        } else {
-            Err("it has options, which have no equivalent".to_owned())
-        };
+    // A key with options, such as from= and command=, is among the errors: without them it would allow more.
+    for (index, (_, key)) in public_keys::split(text).into_iter().enumerate() {
         match key {
-            Ok(()) if keys.len() == ACCOUNT_KEYS_MAX_COUNT => {
+            Ok(_) if keys.len() == ACCOUNT_KEYS_MAX_COUNT => {
                 notes.push(format!(
                     "only its first {ACCOUNT_KEYS_MAX_COUNT} keys are imported"
                 ));
                 break;
             }
-            Ok(()) => keys.push(line),
+            Ok(line) => keys.push(line),
             Err(reason) => notes.push(format!("key {} is not imported: {reason}", index + 1)),
         }
     }
     keys.join("\n")
 }
 
-/// Returns the permission that comes closest to the rights on another server, and the difference.
-///
-/// # Errors
-///
-/// If every permission would allow more than the account could do.
-fn closest_access(
-    reads: bool,
-    uploads: bool,
-    changes: bool,
-) -> Result<(Access, Option<&'static str>), String> {
-    match (reads, uploads, changes) {
-        (true, false, _) => Ok((Access::ReadOnly, None)),
-        (true, true, true) => Ok((Access::ReadWrite, None)),
-        (true, true, false) => Ok((
-            Access::ReadWrite,
-            Some("it can now also replace, rename and delete files, which RW includes"),
-        )),
-        (false, true, false) => Ok((Access::WriteOnly, None)),
-        (false, true, true) => Ok((
-            Access::WriteOnly,
-            Some("it can no longer replace or delete files, which WO excludes"),
-        )),
-        (false, false, _) => Err("it can neither download nor upload files".to_owned()),
-    }
-}
-
-fn access_name(access: Access) -> &'static str {
-    match access {
-        Access::ReadOnly => "RO",
-        Access::ReadWrite => "RW",
-        Access::WriteOnly => "WO",
-    }
-}
-
 /// Reads a text file of another server. Names in other encodings than UTF-8 are refused later.
 fn read_text(path: &Path) -> Result<String, String> {
-    let text = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    text_file::read_lossy(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+/// Works like [`read_text`], but returns `None` if the file does not exist.
+fn read_optional(path: &Path) -> Result<Option<String>, String> {
+    match std::fs::metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        _ => read_text(path).map(Some),
+    }
+}
+
+/// Returns the trimmed lines with their numbers, without empty lines and comments.
+fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = (1..).zip(text.lines().map(str::trim));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Returns true if a name matches a word of a list. One `*` in a word stands for any text.
+fn is_listed(list: &str, name: &str) -> bool {
+    list.split(' ').any(|word| match word.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        None => word == name,
+    })
 }
 
 /// Returns the table of the accounts. `suffix` follows their names in logins, if not empty.
@@ -410,6 +476,21 @@ fn import_output(accounts: &[ImportedAccount], suffix: &str) -> CommandOutput {
         .map(|state| format!("{} {}", count(state), state.name()))
         .collect();
     let _ = writeln!(text, "{} accounts: {}", accounts.len(), counts.join(", "));
+    let restricted = accounts.iter().filter(|account| !account.restrictions.is_empty());
+    let names: BTreeSet<_> = restricted
+        .clone()
+        .flat_map(|account| &account.restrictions)
+        .collect();
+    if !names.is_empty() {
+        let names: Vec<_> = names.iter().map(|name| name.escape_debug().to_string()).collect();
+        let _ = writeln!(
+            text,
+            "{} of them disabled, because they could do more here: see account enable, or import new accounts with \
+             --waive {}",
+            restricted.count(),
+            names.join(",")
+        );
+    }
     if !suffix.is_empty() {
         let _ = writeln!(
             text,

@@ -2,63 +2,61 @@
 
 use std::path::Path;
 
-use filegrid_meta::registry::Access;
+use filegrid_meta::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{OldAccount, OldPassword, closest_access, read_text};
+use super::rights::FileRight;
+use super::{OldAccount, OldPassword, is_listed, read_text};
 use crate::nodes::now_ms;
 
-/// Restrictions that have no equivalent here, by their place in a user or in the settings of a group.
-const RESTRICTIONS: &[(&str, &str)] = &[
-    ("/quota_size", "quota"),
-    ("/quota_files", "limit of files"),
-    ("/max_sessions", "limit of sessions"),
-    ("/upload_bandwidth", "upload bandwidth"),
-    ("/download_bandwidth", "download bandwidth"),
-    ("/upload_data_transfer", "upload volume"),
-    ("/download_data_transfer", "download volume"),
-    ("/total_data_transfer", "transfer volume"),
-    ("/filters/allowed_ip", "allowed networks"),
-    ("/filters/denied_ip", "denied networks"),
-    ("/filters/denied_login_methods", "denied login methods"),
-    ("/filters/denied_protocols", "denied protocols"),
-    ("/filters/file_patterns", "file patterns"),
-    ("/filters/max_upload_file_size", "limit of the file size"),
-    ("/filters/bandwidth_limits", "bandwidth by network"),
-    ("/filters/access_time", "access times"),
-    ("/filters/two_factor_protocols", "two-factor authentication"),
-    ("/filters/totp_config/enabled", "two-factor authentication"),
-    ("/filters/tls_certs", "client certificates"),
-    ("/filters/start_directory", "start directory"),
-    ("/filters/password_expiration", "expiry of the password"),
-];
+/// Parts of a dump that restrict no user.
+const DUMP_HARMLESS: &str = "admins api_keys configs event_actions folders groups roles shares users version";
+/// Fields of users, of the settings of groups and of their filters that are evaluated here.
+const APPLIED: &str = "allowed_ip description download_bandwidth expiration_date expires_in filesystem filters groups \
+    home_dir max_sessions password permissions public_keys quota_files quota_size status upload_bandwidth username \
+    virtual_folders";
+/// Such fields that do not limit logins or access to files.
+const HARMLESS: &str = "additional_* allow_api_key_auth created_at default_shares_expiration disable_fs_checks email \
+    external_auth_cache_time first_* gid has_password hooks id last_* oidc_custom_fields \
+    password_strength recovery_codes role start_directory tls_certs tls_username uid updated_at used_* user_type";
+/// Options of `web_client` that disable only what does not exist here.
+const WEB_HARMLESS: &str = "api-key-auth-change-disabled info-change-disabled mfa-disabled password-reset-disabled \
+    publickey-change-disabled tls-cert-change-disabled";
 
-/// Type of the group from which a user inherits its home directory.
+/// Types of groups. A user inherits single values from its primary group,
+/// and lists from all but memberships.
 const PRIMARY: u64 = 1;
+const MEMBERSHIP: u64 = 3;
+/// Provider of encrypted files in the home directory.
+const ENCRYPTED_DISK: u64 = 4;
+const DAY_MS: i64 = 86_400_000;
+/// Unit of bandwidths.
+const KIB: u64 = 1024;
 
-#[derive(Deserialize)]
-struct Dump {
-    users: Option<Vec<Value>>,
-    groups: Option<Vec<Value>>,
-}
-
-/// Fields of a user that have an equivalent here.
 #[derive(Deserialize)]
 struct SftpgoUser {
     username: String,
     #[serde(default)]
     status: i64,
-    /// Unix time in milliseconds; 0 for never.
-    #[serde(default)]
-    expiration_date: i64,
     #[serde(default)]
     password: String,
     public_keys: Option<Vec<String>>,
     #[serde(default)]
-    home_dir: String,
-    #[serde(default)]
     description: String,
+    #[serde(default)]
+    role: String,
+    #[serde(default)]
+    created_at: i64,
+    groups: Option<Vec<Value>>,
+}
+
+/// A user with the groups from which it inherits.
+struct UserSettings<'d> {
+    user: &'d Value,
+    /// Settings of the primary group; null without one.
+    primary: &'d Value,
+    groups: Vec<&'d Value>,
 }
 
 /// Reads the users of a dump.
@@ -67,117 +65,199 @@ struct SftpgoUser {
 ///
 /// Message with the file and its fault.
 pub fn read_sftpgo(file: &Path) -> Result<Vec<OldAccount>, String> {
-    let invalid =
-        |error: serde_json::Error| format!("{} is not a dump of SFTPGo with users: {error}", file.display());
-    let dump: Dump = serde_json::from_str(&read_text(file)?).map_err(invalid)?;
-    let groups = dump.groups.unwrap_or_default();
-    let users = dump.users.unwrap_or_default().into_iter();
-    users
-        .map(|user| convert(&user, &groups).map_err(invalid))
-        .collect()
+    let invalid = |cause: &dyn std::fmt::Display| {
+        format!(
+            "{} is not a dump of SFTPGo: {cause}; expected the JSON of Maintenance, Backup or of /api/v2/dumpdata",
+            file.display()
+        )
+    };
+    let dump: Value = serde_json::from_str(&read_text(file)?).map_err(|error| invalid(&error))?;
+    let Some(users) = dump["users"].as_array() else {
+        return Err(match dump["error"].as_str() {
+            Some(error) => invalid(&format_args!("it is the error {error:?}")),
+            None => invalid(&"it has no list of users"),
+        });
+    };
+    let account = |(index, user): (usize, _)| {
+        convert(user, &dump).map_err(|error| invalid(&format_args!("user {}: {error}", index + 1)))
+    };
+    users.iter().enumerate().map(account).collect()
 }
 
-fn convert(user: &Value, groups: &[Value]) -> Result<OldAccount, serde_json::Error> {
+fn convert(user: &Value, dump: &Value) -> Result<OldAccount, serde_json::Error> {
     let known = SftpgoUser::deserialize(user)?;
-    let group = primary_group(user, groups);
-    let settings = group.map_or(&Value::Null, |group| &group["user_settings"]);
-    let home = match settings["home_dir"].as_str() {
-        None | Some("") => known.home_dir,
-        Some(home) => home.replace("%username%", &known.username),
-    };
-    let access = access(user, settings);
-    let closest = access.as_ref().map_or(Access::ReadOnly, |(access, _)| *access);
-    let mut account = OldAccount::new(&known.username, &home, closest);
+    let mut account = OldAccount::new(&known.username, "", Access::ReadOnly);
     account.password = (!known.password.is_empty()).then_some(OldPassword::Hash(known.password));
     account.keys = known.public_keys.unwrap_or_default().join("\n");
     account.description = known.description;
-    account.is_enabled = known.status == 1;
-    match access {
-        Ok((_, difference)) => account.notes.extend(difference.map(str::to_owned)),
-        Err(reason) => account.refusal = Some(reason),
+    if known.status != 1 {
+        account.disable("SFTPGo has disabled it");
     }
-    if known.expiration_date > 0 {
-        let has_expired = known.expiration_date <= now_ms();
-        account.is_enabled &= !has_expired;
-        account.notes.push(if has_expired {
-            "it has expired, and is disabled here".to_owned()
-        } else {
-            "it does not expire here: disable it in time".to_owned()
-        });
+    let settings = UserSettings::new(user, &known.groups.unwrap_or_default(), dump, &mut account);
+    account.home = match settings.primary["home_dir"].as_str() {
+        None | Some("") => user["home_dir"].as_str().unwrap_or_default().to_owned(),
+        Some(home) => home
+            .replace("%username%", &known.username)
+            .replace("%role%", &known.role),
+    };
+    settings.apply_permissions(&mut account);
+    settings.apply_limits(&mut account)?;
+    let days: i64 = settings.number("expires_in")?.unwrap_or(0);
+    let by_group = (days > 0).then(|| known.created_at.saturating_add(days.saturating_mul(DAY_MS)));
+    if let Some(time_ms) = settings.number::<i64>("expiration_date")?.or(by_group) {
+        account.expire(time_ms <= now_ms());
     }
-    account.notes.extend(losses(user, settings, group));
+    settings.note_storage(&mut account);
+    let own = settings
+        .all()
+        .flat_map(|of| fields(of).chain(fields(&of["filters"])));
+    let common = fields(dump).filter(|(name, _)| !is_listed(DUMP_HARMLESS, name));
+    for (name, _) in own
+        .filter(|(name, value)| may_restrict(name, value))
+        .chain(common)
+    {
+        account.restrict(name, "this setting of SFTPGo has no equivalent");
+    }
     Ok(account)
 }
 
-/// Returns the group from which a user inherits settings.
-fn primary_group<'g>(user: &Value, groups: &'g [Value]) -> Option<&'g Value> {
-    let mut of_user = user["groups"].as_array()?.iter();
-    let primary = of_user.find(|group| group["type"].as_u64() == Some(PRIMARY))?;
-    groups.iter().find(|group| group["name"] == primary["name"])
+impl<'d> UserSettings<'d> {
+    fn new(user: &'d Value, memberships: &[Value], dump: &'d Value, account: &mut OldAccount) -> Self {
+        let mut settings = Self {
+            user,
+            primary: &Value::Null,
+            groups: Vec::new(),
+        };
+        for membership in memberships.iter().filter(|group| group["type"] != MEMBERSHIP) {
+            let name = &membership["name"];
+            let Some(group) = items(&dump["groups"]).find(|group| group["name"] == *name) else {
+                account.restrict("groups", &format!("the dump lacks its group {name}"));
+                continue;
+            };
+            if membership["type"] == PRIMARY {
+                settings.primary = &group["user_settings"];
+            }
+            settings.groups.push(group);
+        }
+        settings
+    }
+
+    /// Returns the user and the settings of its groups.
+    fn all(&self) -> impl Iterator<Item = &'d Value> {
+        let groups = self.groups.iter().map(|group| &group["user_settings"]);
+        std::iter::once(self.user).chain(groups)
+    }
+
+    /// Returns a number of the user, or else of its primary group; `None` for 0.
+    fn number<T: Deserialize<'d>>(&self, name: &str) -> Result<Option<T>, serde_json::Error> {
+        let value = [&self.user[name], &self.primary[name]]
+            .into_iter()
+            .find(|value| !is_default(value));
+        let value = value.map(T::deserialize).transpose();
+        value.map_err(|error| serde::de::Error::custom(format_args!("{name}: {error}")))
+    }
+
+    fn apply_limits(&self, account: &mut OldAccount) -> Result<(), serde_json::Error> {
+        let edit = |name, unit: u64| {
+            let number = self.number::<u64>(name);
+            number.map(|number| number.map_or(Edit::Keep, |number| Edit::Set(number.saturating_mul(unit))))
+        };
+        let limits = &mut account.limits;
+        limits.max_bytes = edit("quota_size", 1)?;
+        limits.max_files = edit("quota_files", 1)?;
+        limits.upload_bytes_per_second = edit("upload_bandwidth", KIB)?;
+        limits.download_bytes_per_second = edit("download_bandwidth", KIB)?;
+        limits.max_sessions = self.number("max_sessions")?.map_or(Edit::Keep, Edit::Set);
+        let mut networks = Vec::new();
+        for of in self.all() {
+            networks.extend(
+                Option::<Vec<String>>::deserialize(&of["filters"]["allowed_ip"])?.unwrap_or_default(),
+            );
+        }
+        if !networks.is_empty() {
+            limits.allowed_networks = Edit::Set(networks);
+        }
+        Ok(())
+    }
+
+    fn apply_permissions(&self, account: &mut OldAccount) {
+        let root = self.primary["permissions"]
+            .get("/")
+            .unwrap_or(&self.user["permissions"]["/"]);
+        account.set_rights(|right| permits(root, right));
+        let granted = FileRight::of(account.access);
+        let paths = self
+            .all()
+            .filter_map(|of| of["permissions"].as_object())
+            .flatten();
+        for (path, permissions) in paths.filter(|(path, _)| *path != "/") {
+            if granted.iter().all(|right| permits(permissions, *right)) {
+                account.notes.push(format!(
+                    "it has the same rights in {path} as in its root directory"
+                ));
+            } else {
+                account.restrict("permissions", &format!("it had fewer rights in {path}"));
+            }
+        }
+    }
+
+    /// Notes files that are not in the home directory.
+    fn note_storage(&self, account: &mut OldAccount) {
+        let owners = std::iter::once(&self.user).chain(&self.groups);
+        for folder in owners.flat_map(|of| items(&of["virtual_folders"])) {
+            let [path, source] =
+                ["virtual_path", "mapped_path"].map(|key| folder[key].as_str().unwrap_or("?"));
+            account.notes.push(format!(
+                "its virtual folder {path} is lost: import the files of {source} into its root directory"
+            ));
+        }
+        let providers = [self.primary, self.user].map(|of| &of["filesystem"]["provider"]);
+        if let Some(provider) = providers.into_iter().find(|provider| !is_default(provider)) {
+            let note = "its files are not plain files of that machine: download them with a client";
+            account.notes.push(note.to_owned());
+            if *provider != ENCRYPTED_DISK {
+                account.restrict("filesystem", "its storage confined it, not its home directory");
+            }
+        }
+    }
 }
 
-/// Returns the permission that comes closest to those in the root directory, and the difference.
-fn access(user: &Value, group: &Value) -> Result<(Access, Option<&'static str>), String> {
-    let inherited = group["permissions"]["/"].as_array();
-    let permissions = inherited.or_else(|| user["permissions"]["/"].as_array());
-    let has = |names: &[&str]| {
-        let mut all = permissions.into_iter().flatten().filter_map(Value::as_str);
-        all.any(|permission| permission == "*" || names.contains(&permission))
-    };
-    closest_access(
-        has(&["download"]),
-        has(&["upload"]),
-        has(&["overwrite"]) && has(&["delete", "delete_files"]) && has(&["rename", "rename_files"]),
-    )
+/// Returns true if a list of permissions grants a right.
+fn permits(permissions: &Value, right: FileRight) -> bool {
+    let has = |name: &str| items(permissions).any(|permission| permission == "*" || permission == name);
+    match right {
+        FileRight::List => has("list"),
+        FileRight::Download => has("download"),
+        FileRight::Upload => has("upload"),
+        FileRight::CreateDirectory => has("create_dirs"),
+        FileRight::Overwrite => has("overwrite"),
+        FileRight::Delete => has("delete") || has("delete_files") && has("delete_dirs"),
+        FileRight::Rename => has("rename") || has("rename_files") && has("rename_dirs"),
+    }
 }
 
-/// Returns the properties of a user that have no equivalent here.
-fn losses(user: &Value, settings: &Value, group: Option<&Value>) -> Vec<String> {
-    let mut notes = Vec::new();
-    let is_set = |place: &str| {
-        [user, settings]
-            .iter()
-            .any(|of| of.pointer(place).is_some_and(|value| !is_default(value)))
-    };
-    let restrictions = RESTRICTIONS.iter().filter(|(place, _)| is_set(place));
-    let mut names: Vec<&str> = restrictions.map(|(_, name)| *name).collect();
-    names.dedup();
-    if !names.is_empty() {
-        notes.push(format!("without equivalent here: {}", names.join(", ")));
+/// Returns true unless a field is applied, or known to be harmless.
+fn may_restrict(name: &str, value: &Value) -> bool {
+    match name {
+        "totp_config" => !is_default(&value["enabled"]),
+        "web_client" => {
+            !items(value).all(|option| is_listed(WEB_HARMLESS, option.as_str().unwrap_or_default()))
+        }
+        name => !is_listed(APPLIED, name) && !is_listed(HARMLESS, name),
     }
-    let permissions = [user, settings]
-        .into_iter()
-        .filter_map(|of| of["permissions"].as_object());
-    let paths: Vec<&str> = permissions
-        .flat_map(|paths| paths.keys())
-        .map(String::as_str)
-        .filter(|path| *path != "/")
-        .collect();
-    if !paths.is_empty() {
-        notes.push(format!(
-            "other permissions for {} have no equivalent",
-            paths.join(", ")
-        ));
-    }
-    let folders = [Some(user), group].into_iter().flatten();
-    let folders = folders
-        .filter_map(|of| of["virtual_folders"].as_array())
-        .flatten();
-    for folder in folders {
-        let [path, source] = ["virtual_path", "mapped_path"].map(|key| folder[key].as_str().unwrap_or("?"));
-        notes.push(format!(
-            "its virtual folder {path} is lost: import the files of {source} into its root directory"
-        ));
-    }
-    let storages = [user, settings].map(|of| of.pointer("/filesystem/provider"));
-    if storages
+}
+
+/// Returns the fields of an object that are set.
+fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value
+        .as_object()
         .into_iter()
         .flatten()
-        .any(|provider| !is_default(provider))
-    {
-        notes.push("its files are not plain files of that machine: download them with a client".to_owned());
-    }
-    notes
+        .filter(|(_, value)| !is_default(value))
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
 }
 
 /// Returns true if a value stands for a property that is not set.
@@ -188,6 +268,6 @@ fn is_default(value: &Value) -> bool {
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.is_empty(),
+        Value::Object(fields) => fields.values().all(is_default),
     }
 }

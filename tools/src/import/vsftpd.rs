@@ -1,69 +1,18 @@
 //! Virtual users of vsftpd.
 
-use std::collections::HashMap;
-use std::io::ErrorKind;
+use std::collections::HashSet;
 use std::path::Path;
 
-use filegrid_meta::imported_hash;
 use filegrid_meta::registry::Access;
 
-use super::passwd::system_home;
-use super::{OldAccount, OldPassword, closest_access, read_text};
+use super::rights::FileRight;
+use super::vsftpd_conf::VsftpdConf;
+use super::{OldAccount, OldPassword, content_lines, read_text};
 
-/// Settings of `vsftpd.conf`, or of a user's file in `user_config_dir`.
-#[derive(Clone, Default)]
-struct VsftpdSettings(HashMap<String, String>);
-
-impl VsftpdSettings {
-    /// Adds the settings of a file, which override earlier ones.
-    fn add(&mut self, text: &str) {
-        let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let settings = lines.filter_map(|line| line.split_once('='));
-        self.0
-            .extend(settings.map(|(key, value)| (key.to_owned(), value.trim_end().to_owned())));
-    }
-
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0
-            .get(key)
-            .map(String::as_str)
-            .filter(|value| !value.is_empty())
-    }
-
-    /// Returns a setting that is on or off. `default` is that of vsftpd.
-    fn is_on(&self, key: &str, default: bool) -> bool {
-        self.get(key).map_or(default, |value| {
-            ["YES", "TRUE", "1"]
-                .iter()
-                .any(|yes| value.eq_ignore_ascii_case(yes))
-        })
-    }
-
-    /// Returns the home directory of a virtual user.
-    fn home(&self, username: &str) -> Option<String> {
-        let home = match self.get("local_root") {
-            Some(root) => root.to_owned(),
-            None => system_home(self.get("guest_username").unwrap_or("ftp"))?,
-        };
-        Some(match self.get("user_sub_token") {
-            Some(token) => home.replace(token, username),
-            None => home,
-        })
-    }
-
-    /// Returns the permission that comes closest to the rights of a virtual user, and the difference.
-    fn access(&self) -> Result<(Access, Option<&'static str>), String> {
-        let writes = self.is_on("write_enable", false);
-        // By default, virtual users have the rights of anonymous ones.
-        let is_local = self.is_on("virtual_use_local_privs", false);
-        let may = |key| writes && (is_local || self.is_on(key, false));
-        closest_access(
-            self.is_on("download_enable", true),
-            may("anon_upload_enable"),
-            may("anon_other_write_enable"),
-        )
-    }
-}
+/// Name and password of a user.
+type Login = (String, Option<OldPassword>);
+/// Number of a line, and what was expected there. A line is never quoted: it may be a password.
+type LineFault = (usize, &'static str);
 
 /// Reads the virtual users of vsftpd from a password file, or from the text of a Berkeley DB.
 ///
@@ -73,76 +22,140 @@ impl VsftpdSettings {
 ///
 /// Message with the file and its fault.
 pub fn read_vsftpd(users: &Path, settings: &Path) -> Result<Vec<OldAccount>, String> {
-    let mut common = VsftpdSettings::default();
-    common.add(&read_text(settings)?);
-    let text = read_text(users)?;
-    let logins = match text.lines().next() {
-        Some(first) if first.contains(':') => password_file(&text),
-        _ => database_text(&text),
-    };
+    let conf = VsftpdConf::read(settings)?;
+    let text = read_text(users).map_err(|cause| {
+        format!("{cause}; pass a password file, or the text that db_dump -p prints for a Berkeley DB")
+    })?;
+    let logins = logins(&text);
+    let logins = logins
+        .map_err(|(line, expected)| format!("{}, line {line}: expected {expected}", users.display()))?;
     let mut accounts = Vec::new();
     for (username, password) in logins {
-        let mut own = common.clone();
-        if let Some(directory) = common.get("user_config_dir") {
-            let file = Path::new(directory).join(&username);
-            match std::fs::read(&file) {
-                Ok(text) => own.add(&String::from_utf8_lossy(&text)),
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
-            }
-        }
-        let home = own.home(&username);
-        let access = own.access();
-        let closest = access.as_ref().map_or(Access::ReadOnly, |(access, _)| *access);
-        let mut account = OldAccount::new(&username, home.as_deref().unwrap_or("/"), closest);
+        let mut account = OldAccount::new(&username, "/", Access::ReadOnly);
         account.password = password;
-        match access {
-            Ok((_, difference)) => account.notes.extend(difference.map(str::to_owned)),
-            Err(reason) => account.refusal = Some(reason),
-        }
-        if home.is_none() {
-            let reason = format!(
-                "its home directory is unknown: {} has no local_root, and this system has no user for its guests",
-                settings.display()
-            );
-            account.refusal = Some(reason);
+        let own = conf.apply(&mut account)?;
+        let is_local = own.is_on("virtual_use_local_privs", false) || !own.is_on("guest_enable", false);
+        own.set_rights(&mut account, is_local, FileRight::of(Access::ReadWrite));
+        match own.home(&username) {
+            Some(home) => account.home = home,
+            None => {
+                account.refusal = Some(format!(
+                    "its home directory is unknown: {} has no local_root, and this system has no user for it",
+                    settings.display()
+                ));
+            }
         }
         accounts.push(account);
     }
     Ok(accounts)
 }
 
-/// Parses lines with a name, a hash and other fields.
-fn password_file(text: &str) -> Vec<(String, Option<OldPassword>)> {
-    let lines = text.lines().filter_map(|line| line.split_once(':'));
-    let logins = lines.map(|(name, rest)| {
-        let hash = rest.split(':').next().unwrap_or_default();
-        (name.to_owned(), OldPassword::of_field(hash))
-    });
-    logins.collect()
-}
-
-/// Parses names and passwords on alternating lines, as `db_load -T` reads and `db_dump -p` writes them.
-fn database_text(text: &str) -> Vec<(String, Option<OldPassword>)> {
-    let data = text.split_once("HEADER=END\n").map_or(text, |(_, data)| data);
-    let lines = data.lines().take_while(|line| *line != "DATA=END");
-    let values: Vec<String> = lines
-        .map(|line| unescape(line.strip_prefix(' ').unwrap_or(line)))
-        .collect();
-    let logins = values.chunks_exact(2).filter_map(|pair| match pair {
-        [name, password] => Some((name.clone(), Some(database_password(password)))),
-        _ => None,
-    });
-    logins.collect()
-}
-
-/// Returns a password of the database, which `pam_userdb` can store as a hash.
-fn database_password(text: &str) -> OldPassword {
-    if imported_hash::check(text).is_ok() {
-        OldPassword::Hash(text.to_owned())
-    } else {
-        OldPassword::Plain(text.to_owned())
+/// Parses a list of users. Its first entry decides the format, which all others must have.
+fn logins(text: &str) -> Result<Vec<Login>, LineFault> {
+    match content_lines(text).next() {
+        Some((_, first)) if first.starts_with("VERSION=") => database_dump(text),
+        Some((_, first)) if first.contains(':') => password_file(text),
+        _ => database_source(text),
     }
+}
+
+/// Parses lines with a name, a hash and other fields.
+fn password_file(text: &str) -> Result<Vec<Login>, LineFault> {
+    let login = |(number, line): (usize, &str)| {
+        let mut fields = line.split(':').map(str::trim);
+        match (fields.next(), fields.next()) {
+            (Some(name), Some(hash)) if is_name(name) => Ok((name.to_owned(), OldPassword::of_field(hash))),
+            _ => Err((number, "NAME:HASH")),
+        }
+    };
+    content_lines(text).map(login).collect()
+}
+
+/// Parses names and passwords on alternating lines, as `db_load -T` reads them.
+fn database_source(text: &str) -> Result<Vec<Login>, LineFault> {
+    let mut lines = (1..).zip(text.lines());
+    let mut logins = Vec::new();
+    while let Some((number, line)) = lines.next() {
+        let name = line.trim();
+        match name.strip_prefix('#') {
+            // If the next line is the password of this user, it would become a name.
+            Some(word) if word.starts_with(char::is_alphanumeric) && !word.contains(' ') => {
+                return Err((
+                    number,
+                    "a name, or a comment with a space after #; delete both lines of a former user",
+                ));
+            }
+            Some(_) => {}
+            None if name.is_empty() => {}
+            None => logins.push(database_login(number, name, lines.next().map(|(_, line)| line))?),
+        }
+    }
+    // `db_load` keeps the last password of a name.
+    let mut seen = HashSet::new();
+    logins.reverse();
+    logins.retain(|(name, _)| seen.insert(name.clone()));
+    logins.reverse();
+    Ok(logins)
+}
+
+/// Parses the output of `db_dump -p`.
+fn database_dump(text: &str) -> Result<Vec<Login>, LineFault> {
+    let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
+    let mut header = lines.by_ref().take_while(|(_, line)| line.trim() != "HEADER=END");
+    if !header.any(|(_, line)| line.trim() == "format=print") {
+        return Err((2, "format=print; run db_dump with -p"));
+    }
+    header.for_each(drop);
+    let mut logins = Vec::new();
+    while let Some((number, line)) = lines.next() {
+        if line.trim() == "DATA=END" {
+            return Ok(logins);
+        }
+        let password = lines.next().and_then(|(_, line)| line.strip_prefix(' '));
+        logins.push(database_login(number, line.trim(), password)?);
+    }
+    Err((text.lines().count(), "DATA=END; the dump is incomplete"))
+}
+
+/// Parses the name in the line `number`, and the password in the next.
+fn database_login(number: usize, name: &str, password: Option<&str>) -> Result<Login, LineFault> {
+    if !is_name(name) {
+        return Err((
+            number,
+            "NAME:HASH in all lines, or names and passwords on alternating lines",
+        ));
+    }
+    let password = password.filter(|password| !password.is_empty());
+    let password = unescape(password.ok_or((number + 1, "the password for the name in the line before"))?);
+    let password = if matches!(password.as_str(), "*" | "!" | "!!") {
+        None
+    } else if is_hash(&password) {
+        Some(OldPassword::Hash(password))
+    } else {
+        Some(OldPassword::Plain(password))
+    };
+    Ok((unescape(name), password))
+}
+
+/// Returns false for hashes, and for lines of configurations, JSON and HTML.
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && !text.starts_with(['$', '[']) && !text.contains([':', '=', '{', '<', '"'])
+}
+
+/// Returns true if a password of the database looks like a hash, which must never become a password.
+fn is_hash(text: &str) -> bool {
+    let text = text.trim_start_matches('!');
+    let is_digits = |text: &str| {
+        text.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"./".contains(&byte))
+    };
+    // The last digit of DES has only four bits.
+    let is_des =
+        text.len() == 13 && is_digits(text) && text.ends_with(|last| ".26AEIMQUYcgkosw".contains(last));
+    let is_extended_des = text.len() == 20 && text.strip_prefix('_').is_some_and(is_digits);
+    let has_method = text.starts_with('$') && text.matches('$').count() >= 3
+        || text.starts_with('{') && text.contains('}');
+    is_des || is_extended_des || has_method && text.len() > 20
 }
 
 /// Replaces `\\` and bytes such as `\c3` by what they stand for.
@@ -172,48 +185,36 @@ mod tests {
     #[test]
     fn databases_are_read_before_and_after_db_load() {
         // The first text was loaded by `db_load -T -t hash`, the second printed by `db_dump -p`.
-        let source = "tom\nöffne dich: 1\\\\2\nfred\nbar\n";
+        let source = "tom\nöffne dich: 1\\\\2\nfred\n#bar\n";
         let dump = "VERSION=3\nformat=print\ntype=hash\nh_nelem=2\ndb_pagesize=4096\nHEADER=END\n tom\n \
-                    \\c3\\b6ffne dich: 1\\\\2\n fred\n bar\nDATA=END\n";
+                    \\c3\\b6ffne dich: 1\\\\2\n fred\n #bar\nDATA=END\n";
         let login = |name: &str, password: &str| {
             let password = OldPassword::Plain(password.to_owned());
             (name.to_owned(), Some(password))
         };
-        let logins = vec![login("tom", "öffne dich: 1\\2"), login("fred", "bar")];
-        assert_eq!(database_text(source), logins);
-        assert_eq!(database_text(dump), logins);
+        let expected = vec![login("tom", "öffne dich: 1\\2"), login("fred", "#bar")];
+        let spaced = format!(
+            "# users: all\n\ntom\nrevoked\n{}\n",
+            source.replace("fred", "\nfred")
+        );
+        for text in [source, dump, &spaced] {
+            assert_eq!(logins(text).unwrap(), expected, "{text}");
+        }
     }
 
     #[test]
-    fn rights_of_virtual_users_need_several_settings() {
-        let access = |text: &str| {
-            let mut settings = VsftpdSettings::default();
-            settings.add(text);
-            settings
-                .access()
-                .map(|(access, difference)| (access, difference.is_some()))
-        };
-        let upload = "write_enable=YES\nanon_upload_enable=YES\n";
-        for (text, expected) in [
-            ("", (Access::ReadOnly, false)),
-            ("anon_upload_enable=YES\n", (Access::ReadOnly, false)),
-            ("write_enable=YES\n", (Access::ReadOnly, false)),
-            (
-                "write_enable=YES\nvirtual_use_local_privs=yes\n",
-                (Access::ReadWrite, false),
-            ),
-            (upload, (Access::ReadWrite, true)),
-            (
-                &format!("{upload}anon_other_write_enable=YES\n"),
-                (Access::ReadWrite, false),
-            ),
-            (
-                &format!("{upload}download_enable=NO\n"),
-                (Access::WriteOnly, false),
-            ),
+    fn a_list_that_fits_no_format_is_refused_with_its_line() {
+        for (text, line) in [
+            ("anna:$1$a$b\nbert\n", 2),
+            ("anna\nsecret\nbert:$1$a$b\nx\n", 3),
+            ("anna\n\nsecret\n", 2),
+            ("anna\nsecret\nbert\n", 4),
+            ("#anna\nsecret\n#bert\nsecret\n", 1),
+            ("listen=YES\nwrite_enable=YES\n", 1),
+            ("VERSION=3\nformat=bytevalue\nHEADER=END\n 61\n 62\nDATA=END\n", 2),
+            ("VERSION=3\nformat=print\nHEADER=END\n a\n b\n", 5),
         ] {
-            assert_eq!(access(text), Ok(expected), "{text}");
+            assert_eq!(logins(text).unwrap_err().0, line, "{text}");
         }
-        assert!(access("download_enable=NO\n").is_err());
     }
 }

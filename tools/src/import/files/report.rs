@@ -12,6 +12,8 @@ use crate::output::{CommandOutput, size};
 
 /// Left-out entries that are named. Further ones are only counted.
 const LEFT_OUT_MAX_COUNT: usize = 100_000;
+/// Superfluous entries that are named.
+const SUPERFLUOUS_MAX_COUNT: usize = 20;
 
 /// Number that all threads increase.
 #[derive(Default)]
@@ -59,7 +61,11 @@ pub(super) struct ImportReport {
     /// Directories without files that were created; in a dry run those that would be.
     pub(super) directories: Counter,
     /// Entries of filegrid that the source does not have. A directory stands for its contents.
-    pub(super) superfluous: Counter,
+    superfluous: Counter,
+    /// Paths of the first of these entries.
+    superfluous_paths: Mutex<Vec<String>>,
+    /// Files among these entries and in them.
+    pub(super) superfluous_files: FileCounter,
     /// Files with the same size and time as in filegrid, but different content.
     pub(super) different: Counter,
     /// Files whose checksum the server has not computed yet.
@@ -88,6 +94,18 @@ impl ImportReport {
         let mut left_out = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
         if left_out.len() < LEFT_OUT_MAX_COUNT {
             left_out.push(LeftOutEntry { path, reason });
+        }
+    }
+
+    /// Notes a file or directory that only filegrid has.
+    pub(super) fn add_superfluous(&self, path: &str) {
+        self.superfluous.add(1);
+        let mut paths = self
+            .superfluous_paths
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if paths.len() < SUPERFLUOUS_MAX_COUNT {
+            paths.push(path.to_owned());
         }
     }
 
@@ -124,6 +142,10 @@ impl ImportReport {
             }
         }
         let superfluous = self.superfluous.get();
+        let paths = self
+            .superfluous_paths
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if superfluous > 0 {
             let state = if deletes {
                 deleted
@@ -132,8 +154,13 @@ impl ImportReport {
             };
             let _ = writeln!(
                 text,
-                "{superfluous} files or directories are only in filegrid, and {state}"
+                "{} are only in filegrid, and {state}; the first {} of {superfluous} paths:",
+                self.superfluous_files.text(),
+                paths.len()
             );
+            for path in &*paths {
+                let _ = writeln!(text, "  {}", path.escape_debug());
+            }
         }
         if left_out_count > 0 {
             let _ = writeln!(text, "left out: {left_out_count}");
@@ -146,7 +173,8 @@ impl ImportReport {
             json: json!({
                 "dryRun": is_dry_run, "seconds": elapsed.as_secs(), "transferred": self.transferred.json(),
                 "unchanged": self.unchanged.json(), "emptyDirectories": self.directories.get(),
-                "onlyInFilegrid": superfluous, "different": self.different.get(),
+                "onlyInFilegrid": superfluous, "onlyInFilegridContent": self.superfluous_files.json(),
+                "onlyInFilegridPaths": &*paths, "different": self.different.get(),
                 "unverified": self.unverified.get(), "leftOutCount": left_out_count, "leftOut": &*left_out,
             }),
             failed: left_out_count > 0,

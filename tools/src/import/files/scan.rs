@@ -107,7 +107,7 @@ impl<'a> Scan<'a> {
     fn find(&mut self, path: &str) -> Result<Option<ListedEntry>, String> {
         while let Some(entry) = self.listed.next(self.server)? {
             match compare_paths(&entry.path, path) {
-                Ordering::Less => self.pass(entry),
+                Ordering::Less => self.pass(entry)?,
                 Ordering::Equal => return Ok(Some(entry)),
                 Ordering::Greater => {
                     self.listed.page.push_front(entry);
@@ -123,22 +123,34 @@ impl<'a> Scan<'a> {
         while self.superfluous.len() < DELETE_MAX_COUNT
             && let Some(entry) = self.listed.next(self.server)?
         {
-            self.pass(entry);
+            self.pass(entry)?;
         }
         let paths = std::mem::take(&mut self.superfluous);
         Ok((!paths.is_empty()).then_some(Job::Delete(paths)))
     }
 
-    /// Passes an entry of filegrid that the source does not have. A directory stands for its contents.
-    fn pass(&mut self, entry: ListedEntry) {
+    /// Passes an entry of filegrid that the source does not have, and its contents.
+    fn pass(&mut self, entry: ListedEntry) -> Result<(), String> {
         if self.listed.is_ignored(&entry.path) {
-            return;
+            return Ok(());
         }
-        self.listed.ignore_below(&entry.path);
-        self.report.superfluous.add(1);
+        self.report.add_superfluous(&entry.path);
+        let (path, below) = (entry.path.clone(), format!("{}/", entry.path));
+        // The contents are counted at once, because a connection may delete them before the next page is listed.
+        let mut next = Some(entry);
+        while let Some(entry) = next.take_if(|entry| entry.path == path || entry.path.starts_with(&below)) {
+            if !entry.is_dir {
+                self.report.superfluous_files.add(entry.size);
+            }
+            next = self.listed.next(self.server)?;
+        }
+        if let Some(entry) = next {
+            self.listed.page.push_front(entry);
+        }
         if self.deletes {
-            self.superfluous.push(entry.path);
+            self.superfluous.push(path);
         }
+        Ok(())
     }
 }
 
