@@ -12,7 +12,7 @@ pub const SSH_KEY_MAX_BYTES: usize = 8192;
 pub const RSA_MIN_BITS: usize = 2048;
 /// Longest accepted RSA key, as in OpenSSH: verification time grows with the square of the length.
 pub const RSA_MAX_BITS: usize = 16_384;
-/// Largest configuration, certificate or key file: a bundle of all public authorities takes some 250 KiB.
+/// Largest configuration, certificate or key file: all public authorities together take 250 KiB.
 pub const TEXT_FILE_MAX_BYTES: u64 = 16 << 20;
 /// Largest file of another server: a dump of SFTPGo with 100,000 users takes some 200 MiB.
 pub const IMPORT_FILE_MAX_BYTES: u64 = 1 << 30;

@@ -22,7 +22,7 @@ pub fn read(path: &Path) -> io::Result<String> {
     decode(&read_bytes(path)?)
 }
 
-/// Reads a file of another server, whose lines may have any encoding. Bytes that are not UTF-8 become U+FFFD.
+/// Reads a file of another server, in any encoding. Bytes that are not UTF-8 become U+FFFD.
 ///
 /// # Errors
 ///

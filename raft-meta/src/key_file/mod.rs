@@ -144,7 +144,7 @@ pub fn chain_and_key(
     Ok((chain, key))
 }
 
-/// Reads a private key for SSH, and returns it as strict PEM or in the format of PuTTY. It may be encrypted.
+/// Reads a private key for SSH, as strict PEM or in the format of PuTTY. It may be encrypted.
 ///
 /// # Errors
 ///
