@@ -71,13 +71,9 @@ pub const LOGIN_BODY_MAX_BYTES: usize = 4 << 10;
 pub const REQUEST_BODY_MAX_BYTES: usize = 64 << 10;
 /// Longest request body with a list, part of the API contract.
 pub const LIST_BODY_MAX_BYTES: usize = 4 << 20;
-/// Number of moves, copies or deletes beyond which no change fits.
-///
-/// Each takes at least 160 of `CHANGE_MAX_BYTES`.
+/// Most moves, copies or deletes that can fit into a change: each takes at least 160 bytes.
 pub const LIST_CHANGES_MAX_COUNT: usize = CHANGE_MAX_BYTES / 160;
-/// Memory for the parsed paths of one such change.
-///
-/// Paths of many short names take 30 times their length.
+/// Memory for the parsed paths of one such change, which can take 30 times their length.
 pub const LIST_PATHS_MAX_BYTES: usize = 48 << 20;
 /// Memory for bodies and small files of unfinished requests on a node.
 ///
