@@ -44,10 +44,12 @@ impl Registry {
                 let key = Uuid::try_parse(association).ok();
                 (key.or_else(|| self.handle(association)), username)
             }
-            None => (
-                self.bare_name_association().or_else(|| self.old_bare_name(login)),
-                login,
-            ),
+            None => {
+                let owner = self
+                    .owner_of_all_bare_names()
+                    .or_else(|| self.old_bare_name(login));
+                (owner.or_else(|| self.bare_name_association()), login)
+            }
         }
     }
 

@@ -191,12 +191,38 @@ impl Registry {
 
     /// Returns the association whose accounts log in by `Username` alone.
     ///
-    /// That is the association that the operator has chosen, initially the first one. If only one association
-    /// is older than this choice, it is that one.
+    /// That is the association that the operator has chosen, initially the first one. Among associations that are
+    /// older than this choice, it is the oldest, but the others keep the names that they have.
     #[must_use]
     pub fn bare_name_association(&self) -> Option<Uuid> {
+        self.owner_of_all_bare_names().or_else(|| self.oldest_undecided())
+    }
+
+    /// Returns the association that the operator has chosen, or the only one that is older than this choice.
+    pub(super) fn owner_of_all_bare_names(&self) -> Option<Uuid> {
         let only = || self.undecided.first().filter(|_| self.undecided.len() == 1);
         self.bare_names_of.or_else(|| only().copied())
+    }
+
+    /// Returns the association of the first start, if it is older than [`Association::bare_names`].
+    ///
+    /// Such rows have no time, so its first API user or its name identifies it. `None` unless exactly one matches.
+    fn oldest_undecided(&self) -> Option<Uuid> {
+        let only = |is_first: fn(&AssociationState) -> bool| {
+            let undecided = self
+                .undecided
+                .iter()
+                .filter_map(|key| self.association_state(*key));
+            let mut found = undecided.filter(|tenant| is_first(tenant));
+            found.next().filter(|_| found.next().is_none())
+        };
+        let by_user = only(|tenant| {
+            tenant
+                .users()
+                .any(|user| user.description == "made at the first start")
+        });
+        let oldest = by_user.or_else(|| only(|tenant| tenant.association.name == "first"));
+        oldest.map(|tenant| tenant.association.key)
     }
 
     /// Returns the association that used a login name without `@` first.

@@ -178,6 +178,34 @@ fn several_associations_from_before_the_grant_keep_their_names_until_it() {
 }
 
 #[test]
+fn the_oldest_association_from_before_the_grant_gets_the_free_names() {
+    let rename = |association, name: &str| RegistryCommand::UpdateAssociation {
+        key: key(association),
+        name: Some(name.to_owned()),
+        enabled: None,
+    };
+    let mut registry = old_registry(3, &[("jim", 3)]);
+    registry.apply(&rename(2, "first")).unwrap();
+    for association in 1..=3 {
+        for name in ["jim", "new"] {
+            registry.apply(&create(association, account(name))).unwrap();
+        }
+    }
+    assert_eq!(registry.bare_name_association(), Some(key(2)));
+    assert_eq!(found(&registry, "new"), Some((2, 2)));
+    assert_eq!(found(&registry, "jim"), Some((3, 1)));
+    assert_eq!(registry.login_of(key(2), "jim"), format!("jim@{}", key(2)));
+    // Its first API user identifies it under any name.
+    let scopes = crate::registry::Scopes::all();
+    let (user, _) =
+        crate::credentials::new_user(key(2), scopes, "/", "made at the first start", None).unwrap();
+    for command in [user, rename(2, "Acme"), rename(1, "first")] {
+        registry.apply(&command).unwrap();
+    }
+    assert_eq!(found(&registry, "new"), Some((2, 2)));
+}
+
+#[test]
 fn invalid_fields_of_accounts_are_named() {
     let mut registry = registry(1);
     for name in ["", "a@b", " a", "a ", "a\nb", "a\0", &"x".repeat(129)] {
