@@ -19,6 +19,7 @@ use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
 use crate::access_log::RequestId;
 use crate::auth::AccountPrincipal;
+use crate::client_limits::TOO_MANY_SESSIONS;
 use crate::error::Error;
 use crate::limits::{
     LOGIN_FAILURES_MAX_COUNT, SFTP_CHANNELS_MAX_COUNT, SFTP_REPLIES_JOINED_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES,
@@ -229,7 +230,11 @@ async fn send(handle: &Handle, channel: ChannelId, mut replies: Replies, flow: &
 async fn refuse(handle: &Handle, channel: ChannelId, reason: String, is_only: bool) {
     if is_only {
         // Clients show this text, and often not that of a channel.
-        let sent = handle.disconnect(Disconnect::TooManyConnections, reason, String::new());
+        let code = match reason.as_str() {
+            TOO_MANY_SESSIONS => Disconnect::TooManyConnections,
+            _ => Disconnect::ByApplication,
+        };
+        let sent = handle.disconnect(code, reason, String::new());
         // The client may be gone.
         let _ = sent.await;
         return;

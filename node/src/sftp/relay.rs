@@ -90,12 +90,15 @@ pub(super) async fn relay_session(
     if let Err(reason) = passed {
         let node = format!("{node:016x}");
         tracing::info!(node, error = reason, "relay of an SSH session failed");
-        if let SessionProtocol::Scp(_) = speaks {
-            let text = format!("node {node}, which has the files, does not answer: try again");
-            let line = Line::Trouble { text, fatal: true };
-            outlet.send(line.bytes().unwrap_or_default());
+        let text = format!("node {node}, which has the files, does not answer: try again");
+        match speaks {
+            SessionProtocol::Sftp => outlet.refuse(text),
+            SessionProtocol::Scp(_) => {
+                let line = Line::Trouble { text, fatal: true };
+                outlet.send(line.bytes().unwrap_or_default());
+                outlet.fails();
+            }
         }
-        outlet.fails();
     }
 }
 
