@@ -41,6 +41,9 @@ impl Cli {
         let file = self
             .config
             .or_else(|| config_loader::installed("member/filegrid-meta"));
-        config::load(file.as_deref(), std::env::vars(), options)
+        for warning in config_loader::mistyped_variables::<config::Raw>(config::VARIABLE_PREFIX) {
+            tracing::warn!("{warning}");
+        }
+        config::load(file.as_deref(), config_loader::variables(), options)
     }
 }

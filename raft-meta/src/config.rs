@@ -13,6 +13,9 @@ use crate::limits::CLUSTER_NAME_MAX_BYTES;
 use crate::raft::{Retention, Timing};
 use crate::rpc::{Credentials, Destination, Identity, Security, TlsFiles};
 
+/// Start of the names of environment variables.
+pub const VARIABLE_PREFIX: &str = "FILEGRID_META_";
+
 /// The configuration as written in the file.
 ///
 /// `raft-meta/filegrid-meta.toml` documents every key with its default.
@@ -175,7 +178,7 @@ pub fn load(
     variables: impl Iterator<Item = (String, String)>,
     options: Overrides,
 ) -> Result<Config, String> {
-    let mut raw: Raw = crate::config_loader::read(file, variables, "FILEGRID_META_")?;
+    let mut raw: Raw = crate::config_loader::read(file, variables, VARIABLE_PREFIX)?;
     raw.data = options.data.unwrap_or(raw.data);
     raw.id = options.id.unwrap_or(raw.id);
     raw.listen = options.listen.unwrap_or(raw.listen);
@@ -314,7 +317,7 @@ pub fn credentials(
     match (files.iter().all(|file| file.is_empty()), secret_file.is_empty()) {
         (true, true) => Err(
             "tls_authority, tls_certificate and tls_key are not set; set them to files that filegridctl makes, or \
-             set secret_file to a file that all members, nodes and operators share"
+             set secret_file, which replaces plain_text, to a file that all members, nodes and operators share"
                 .to_owned(),
         ),
         (true, false) => Ok(Credentials::SharedSecret(PathBuf::from(secret_file))),

@@ -8,6 +8,39 @@ use serde::de::DeserializeOwned;
 /// Directory for the configuration of installed programs.
 pub const INSTALLED: &str = "/etc/filegrid";
 
+/// Keys of version 0.1.0 that have no effect. Without credentials, the error names their replacement.
+const RETIRED_KEYS: [&str; 2] = ["plain_text", "metadata_plain_text"];
+/// Ends of keys that people forget.
+const UNITS: [&str; 4] = ["_s", "_ms", "_mib", "_days"];
+
+/// Returns the environment variables of this process. Bytes that are not UTF-8 become U+FFFD.
+pub fn variables() -> impl Iterator<Item = (String, String)> {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
+}
+
+/// Returns a warning for each variable of this process that nearly names a key of `T`.
+///
+/// Other unknown variables are no mistake: Kubernetes, for one, sets `FILEGRID_PORT` for a service of that name.
+#[must_use]
+pub fn mistyped_variables<T: Default + Serialize>(prefix: &str) -> Vec<String> {
+    let known = toml::Table::try_from(T::default()).unwrap_or_default();
+    let warning = |(name, _): (String, String)| {
+        let written = name.strip_prefix(prefix)?.to_ascii_lowercase();
+        let distance = |key: &&String| strsim::damerau_levenshtein(&written, key);
+        let is_near = |key: &&String| {
+            let lacks_unit = key.strip_prefix(&written).is_some_and(|end| UNITS.contains(&end));
+            lacks_unit || distance(key) <= if key.len() < 8 { 1 } else { 2 }
+        };
+        let nearest = known.keys().filter(is_near).min_by_key(distance);
+        let meant = nearest.filter(|key| **key != written)?.to_ascii_uppercase();
+        Some(format!(
+            "ignoring {name}, which is not a setting; did you mean {prefix}{meant}?"
+        ))
+    };
+    variables().filter_map(warning).collect()
+}
+
 /// Returns the configuration of an installed program: `/etc/filegrid/PROGRAM.toml`.
 ///
 /// Programs read it if no file is named. `None` if it is missing, or this user may not read it.
@@ -39,6 +72,7 @@ pub fn read<T: Default + Serialize + DeserializeOwned>(
         }
         None => toml::Table::new(),
     };
+    table.retain(|key, _| !RETIRED_KEYS.contains(&key));
     let known = toml::Table::try_from(T::default()).map_err(|error| error.to_string())?;
     for (name, value) in variables {
         if let Some(key) = name.strip_prefix(prefix).map(str::to_ascii_lowercase)
@@ -54,6 +88,9 @@ pub fn read<T: Default + Serialize + DeserializeOwned>(
 
 /// Converts the value of a variable to the type of its key.
 fn typed(name: &str, value: &str, default: &toml::Value) -> Result<toml::Value, String> {
+    if value.contains(char::REPLACEMENT_CHARACTER) {
+        return Err(format!("{name}: {value:?} is not UTF-8; convert the value"));
+    }
     match default {
         toml::Value::Integer(_) => value
             .trim()
@@ -66,6 +103,10 @@ fn typed(name: &str, value: &str, default: &toml::Value) -> Result<toml::Value, 
             .map(toml::Value::Boolean)
             .map_err(|_| format!("{name}: {value:?} is not a boolean; expected true or false")),
         toml::Value::Array(_) => {
+            // A list may be written as in the file.
+            if let Ok(list @ toml::Value::Array(_)) = value.trim().parse() {
+                return Ok(list);
+            }
             let items = value.split(',').map(str::trim).filter(|item| !item.is_empty());
             let items = items.map(|item| toml::Value::String(item.to_owned()));
             Ok(toml::Value::Array(items.collect()))

@@ -21,6 +21,7 @@ pub mod imported_hash;
 pub mod key_file;
 pub mod limits;
 pub mod log;
+pub mod log_filter;
 pub mod node_api;
 pub mod operator_api;
 pub mod public_keys;

@@ -150,6 +150,8 @@ pub const BACKUP_HEADER_MAX_BYTES: usize = 4096;
 pub const BACKUPS_MAX_COUNT: usize = 2;
 /// Time without requests after which a backup is aborted.
 pub const BACKUP_IDLE_TIMEOUT_S: u64 = 60;
+/// Time without messages after which a node counts as down. A running node sends one each second.
+pub const NODE_DOWN_AFTER_MS: u64 = 10_000;
 /// Entries on one page of an operator's listing: at most some 2 KiB each.
 pub const OPERATOR_PAGE_MAX_COUNT: usize = 1000;
 

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use filegrid_meta::LOG_FILTER;
 use filegrid_meta::cli::Cli;
 use filegrid_meta::data_dir::write_ports;
 use filegrid_meta::health_server::HealthServer;
+use filegrid_meta::log_filter;
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::service_manager::ServiceManager;
 use rustix::fs::Mode;
@@ -22,16 +22,22 @@ fn main() -> ExitCode {
     // The data has secrets. Copies of its files in other directories must not be readable by other users
     // either.
     umask(Mode::RWXG | Mode::RWXO);
-    let filter = tracing_subscriber::EnvFilter::try_from_env("FILEGRID_META_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(LOG_FILTER));
+    let (filter, warning) = log_filter::from_variable("FILEGRID_META_LOG");
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr);
     log.with_ansi(std::io::stderr().is_terminal()).init();
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     match run(Cli::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!("{error}");
+            if tracing::enabled!(tracing::Level::ERROR) {
+                tracing::error!("{error}");
+            } else {
+                log_filter::print_filtered("filegrid-meta", &error);
+            }
             ExitCode::FAILURE
         }
     }

@@ -133,3 +133,34 @@ fn what_is_wrong_is_said() {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(said.contains("tls_authority"), "{said}");
 }
+
+#[test]
+fn mistakes_in_variables_are_named_whatever_the_log_filter_is() {
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("member.toml");
+    std::fs::write(&file, "plain_text = true\n").unwrap();
+    for (filter, named) in [
+        ("off", "secret_file"),
+        ("warning", "not a level"),
+        ("warn", "FILEGRID_META_MEMBERS?"),
+    ] {
+        let mut command = command(&directory.path().join("data"));
+        command
+            .arg("--config")
+            .arg(&file)
+            .stderr(std::process::Stdio::piped());
+        command.env("FULL_NAME", std::ffi::OsStr::from_bytes(b"M\xfcller"));
+        command
+            .env("FILEGRID_META_MEMBER", "1@a:1")
+            .env("FILEGRID_META_LOG", filter);
+        let output = command.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{said}");
+        assert!(
+            said.contains(named) && said.contains("replaces plain_text"),
+            "{said}"
+        );
+    }
+}

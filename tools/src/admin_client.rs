@@ -1,8 +1,11 @@
 //! Client of the operator's API, which each node has at its address `admin`.
 
 use std::io::ErrorKind;
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::path::Path;
 use std::time::Duration;
 
+use filegrid_meta::config_loader::variables;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -10,8 +13,9 @@ use ureq::http::{Response, StatusCode};
 use ureq::typestate::WithBody;
 use ureq::{Agent, Body, RequestBuilder, Timeout};
 
+use crate::member_api::MemberApi;
 use crate::output::CommandOutput;
-use crate::settings::AdminSettings;
+use crate::settings::{self, AdminSettings};
 
 /// Maximum time for a request in seconds. A node may have to wait for the metadata cluster.
 const TIMEOUT_S: u64 = 30;
@@ -27,8 +31,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Query for pages of lists for which nodes of version 0.1 otherwise return an array.
 pub(crate) const PAGES: &str = "limit=500";
 
+/// Client for the commands that manage customers and nodes.
+pub struct AdminClient(Backend);
+
+enum Backend {
+    Node(NodeApi),
+    /// Serves only the commands that `member_api` describes.
+    Members(Box<MemberApi>),
+}
+
 /// Client that sends requests with the operator's token to a node.
-pub struct AdminClient {
+struct NodeApi {
     agent: Agent,
     settings: AdminSettings,
 }
@@ -59,20 +72,62 @@ impl AdminClient {
         if let Some(tls) = &settings.tls {
             config = config.tls_config(tls.clone());
         }
-        Self {
+        Self(Backend::Node(NodeApi {
             agent: config.build().into(),
             settings,
+        }))
+    }
+
+    /// Creates a client for the node of the configuration.
+    pub(crate) fn of_node(config: Option<&Path>) -> Result<Self, String> {
+        settings::load_admin(config, variables()).map(Self::new)
+    }
+
+    /// Works like [`Self::of_node`], but uses the operator's certificate if the token or the node is missing.
+    pub(crate) fn of_node_or_members(config: Option<&Path>) -> Result<Self, String> {
+        if !settings::has_credentials(config, variables())? {
+            return Self::of_node(config);
+        }
+        let cause = match settings::load_admin(config, variables()) {
+            Ok(node) if is_listening(&node.address) => return Ok(Self::new(node)),
+            Ok(node) => unreachable_message(&node.address, &"it accepts no connection"),
+            Err(cause) => cause,
+        };
+        let members = settings::load(config, variables());
+        let members = members
+            .map_err(|error| format!("cannot use the members: {error}; cannot use a node: {cause}"))?;
+        Ok(Self(Backend::Members(Box::new(MemberApi::new(members, cause)?))))
+    }
+
+    /// Returns the client of the members, if they serve the commands.
+    pub(crate) fn members(&self) -> Option<&MemberApi> {
+        match &self.0 {
+            Backend::Node(_) => None,
+            Backend::Members(members) => Some(members),
+        }
+    }
+
+    fn node(&self) -> Result<&NodeApi, String> {
+        match &self.0 {
+            Backend::Node(node) => Ok(node),
+            Backend::Members(members) => Err(members.needs_node()),
         }
     }
 
     /// Returns the JSON at a path.
     pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
-        result_of(self.send_get(path)?)
+        match &self.0 {
+            Backend::Node(node) => result_of(node.send_get(path)?),
+            Backend::Members(members) => members.get(path)?,
+        }
     }
 
     /// Returns the JSON at a path; `None` if the object does not exist.
     pub(crate) fn find(&self, path: &str) -> Result<Option<Value>, String> {
-        match self.send_get(path)? {
+        if let Some(members) = self.members() {
+            return members.get(path).map(Result::ok);
+        }
+        match self.node()?.send_get(path)? {
             (StatusCode::NOT_FOUND, _) => Ok(None),
             response => result_of(response).map(Some),
         }
@@ -104,26 +159,32 @@ impl AdminClient {
 
     /// Sends a request without a body, and returns the JSON of the response; null if there is none.
     pub(crate) fn post(&self, path: &str) -> Result<Value, String> {
-        let request = self.authorize(self.agent.post(self.url(path)));
-        self.read_change(request.send_empty())
+        let node = self.node()?;
+        let request = node.authorize(node.agent.post(node.url(path)));
+        node.read_change(request.send_empty())
     }
 
     /// Sends a request that creates an object, and returns the JSON of the response.
     pub(crate) fn create(&self, path: &str, object: &Value) -> Result<Value, String> {
-        self.send_json(self.agent.post(self.url(path)), object)
+        let node = self.node()?;
+        node.send_json(node.agent.post(node.url(path)), object)
     }
 
     /// Sends new values of an object, and returns the JSON of the response.
     pub(crate) fn update(&self, path: &str, change: &Value) -> Result<Value, String> {
-        self.send_json(self.agent.patch(self.url(path)), change)
+        let node = self.node()?;
+        node.send_json(node.agent.patch(node.url(path)), change)
     }
 
     /// Deletes an object.
     pub(crate) fn delete(&self, path: &str) -> Result<(), String> {
-        let request = self.authorize(self.agent.delete(self.url(path)));
-        self.read_change(request.call()).map(drop)
+        let node = self.node()?;
+        let request = node.authorize(node.agent.delete(node.url(path)));
+        node.read_change(request.call()).map(drop)
     }
+}
 
+impl NodeApi {
     /// Sends a query. Repeats it while the metadata cluster has no leader.
     #[allow(clippy::disallowed_methods, reason = "the program has no shards")]
     fn send_get(&self, path: &str) -> Result<(StatusCode, String), String> {
@@ -171,10 +232,7 @@ impl AdminClient {
         let address = &self.settings.address;
         let failed = |error: ureq::Error| {
             if is_unreachable(&error) {
-                format!(
-                    "cannot reach the operator's API at {address}: {error}; check that the node runs, and that admin \
-                     or FILEGRIDCTL_ADMIN is its address"
-                )
+                unreachable_message(address, &error)
             } else if error.to_string().contains("invalid peer certificate") {
                 format!(
                     "cannot trust the operator's API at {address}: {error}; use a name that its certificate has, and \
@@ -196,6 +254,23 @@ impl AdminClient {
             _ => Ok((response.status(), text)),
         }
     }
+}
+
+/// Returns true if an address accepts connections.
+fn is_listening(address: &str) -> bool {
+    // The client of the node knows the default ports, and reports names that do not resolve.
+    let Ok(mut addresses) = address.to_socket_addrs() else {
+        return true;
+    };
+    addresses
+        .any(|address| TcpStream::connect_timeout(&address, Duration::from_secs(CONNECT_TIMEOUT_S)).is_ok())
+}
+
+fn unreachable_message(address: &str, cause: &dyn std::fmt::Display) -> String {
+    format!(
+        "cannot reach the operator's API at {address}: {cause}; check that the node runs, and that admin or \
+         FILEGRIDCTL_ADMIN is its address"
+    )
 }
 
 /// Returns true if the error shows that the node has not received the request.

@@ -2,13 +2,14 @@
 
 use std::fmt::Write as _;
 
-use filegrid_meta::registry::AssociationChange;
+use filegrid_meta::registry::{AssociationChange, RegistryCommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, PAGES, changed_fields, read};
 use crate::limits::{LimitsInfo, edited, limit_fields};
+use crate::nodes::{now_ms, parse_node};
 use crate::output::CommandOutput;
 
 /// Longest wait of one request in seconds, shorter than its timeout.
@@ -38,7 +39,7 @@ struct AssociationInfo {
 impl AdminClient {
     /// Creates an association with its home on a node, and waits until the node serves it.
     ///
-    /// Without `home`, chooses the node with the fewest associations. With the `key` of an existing
+    /// Without `home`, chooses the running node with the fewest associations. With the `key` of an existing
     /// association of the same name and home, changes nothing, so that the call can be repeated.
     ///
     /// # Errors
@@ -63,8 +64,21 @@ impl AdminClient {
             return Ok(association_output(&known, &[("created", false.into())]));
         }
         let home = self.choose_home(home)?;
-        let association = json!({ "name": name, "associationKey": key, "home": home });
-        let created: AssociationInfo = read(&self.create("/admin/associations", &association)?)?;
+        let created = if let Some(members) = self.members() {
+            let key = key.unwrap_or_else(Uuid::new_v4);
+            members.change(&RegistryCommand::CreateAssociation {
+                key,
+                name: name.to_owned(),
+                node: Some(parse_node(&home)?),
+                created_at: Some(now_ms()),
+                created_by: None,
+            })?;
+            self.get(&path_of(key))?
+        } else {
+            let association = json!({ "name": name, "associationKey": key, "home": home });
+            self.create("/admin/associations", &association)?
+        };
+        let created: AssociationInfo = read(&created)?;
         // The association exists, so a failure while waiting must not hide its key.
         let waited = self.wait_for_home_node(created.association_key, wait_s);
         let is_ready = matches!(waited, Ok(Some(AssociationInfo { is_ready: true, .. })));
@@ -148,6 +162,10 @@ impl AdminClient {
     ///
     /// Message with the cause, if nothing was changed.
     pub fn update_association(&self, key: Uuid, change: AssociationChange) -> Result<CommandOutput, String> {
+        if let Some(members) = self.members() {
+            members.change(&RegistryCommand::ChangeAssociation { key, change })?;
+            return self.show_association(key);
+        }
         let fields = [
             ("name", change.name.map(Value::from)),
             ("enabled", change.enabled.map(Value::from)),
@@ -175,7 +193,10 @@ impl AdminClient {
     ///
     /// Message with the cause.
     pub fn delete_association(&self, key: Uuid, force: bool, wait_s: u64) -> Result<CommandOutput, String> {
-        self.delete(&format!("{}?force={force}", path_of(key)))?;
+        match self.members() {
+            Some(members) => members.delete_association(key, force)?,
+            None => self.delete(&format!("{}?force={force}", path_of(key)))?,
+        }
         let Some(state) = self.wait_for_home_node(key, wait_s)? else {
             return Ok(CommandOutput::new(
                 format!("association {key} is deleted\n"),

@@ -5,12 +5,14 @@ mod bin;
 mod import;
 mod limits;
 mod named_operator;
+mod node;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use filegrid_meta::config_loader::variables;
 use filegrid_meta::credentials;
 use filegrid_meta::registry::{AssociationChange, Edit, Scopes, UserChange};
 use uuid::Uuid;
@@ -20,10 +22,12 @@ use self::bin::Bin;
 use self::import::Import;
 use self::limits::{LimitArgs, number};
 use self::named_operator::NamedOperator;
+use self::node::Node;
 use crate::admin_client::AdminClient;
 use crate::ca::AuthorityDirectory;
 use crate::client::OperatorClient;
 use crate::init;
+use crate::nodes::parse_node;
 use crate::output::CommandOutput;
 use crate::{backup, settings, user};
 
@@ -32,7 +36,8 @@ use crate::{backup, settings, user};
 /// The commands cluster, backup and fsck connect to the members of the metadata cluster, with an operator's
 /// certificate. All others that need a server use the operator's API of a node. Set its address in admin
 /// (FILEGRIDCTL_ADMIN), by default 127.0.0.1:8081, and the operator's token in operator_token
-/// (FILEGRIDCTL_OPERATOR_TOKEN).
+/// (FILEGRIDCTL_OPERATOR_TOKEN). Without the token or the node, association, api-user, node, lost and account list
+/// use the certificate too.
 #[derive(Debug, Parser)]
 #[command(name = "filegridctl", version)]
 pub struct Cli {
@@ -119,24 +124,6 @@ enum Topic {
 }
 
 #[derive(Debug, Subcommand)]
-enum Node {
-    /// List the nodes with their addresses, number of associations and last contact.
-    List,
-    /// Stop new clients and associations of a node.
-    ///
-    /// /readyz reports the state to load balancers. The node still serves its associations.
-    Drain {
-        /// Node ID, 16 hexadecimal digits.
-        id: String,
-    },
-    /// Return a drained node to service.
-    Undrain {
-        /// Node ID, 16 hexadecimal digits.
-        id: String,
-    },
-}
-
-#[derive(Debug, Subcommand)]
 enum Association {
     /// Create an association.
     Create {
@@ -146,7 +133,7 @@ enum Association {
         /// An existing association of this name is kept.
         #[arg(long)]
         key: Option<Uuid>,
-        /// Home node, 16 hexadecimal digits [default: the node with the fewest associations].
+        /// Home node, 16 hexadecimal digits [default: the running node with the fewest associations].
         #[arg(long, value_name = "NODE", value_parser = node_id)]
         home: Option<String>,
         /// Maximum time to wait for the home node.
@@ -402,6 +389,7 @@ impl Cli {
     ///
     /// Message with the cause.
     pub fn run(&self) -> Result<CommandOutput, String> {
+        let node_or_members = || AdminClient::of_node_or_members(self.config.as_deref());
         match &self.topic {
             Topic::Cluster(command) => self.cluster(command),
             Topic::Backup { file } => self.with_client(async |operator| operator.backup(file).await),
@@ -411,11 +399,11 @@ impl Cli {
                 let patience = Duration::from_secs(*wait);
                 self.with_client(async |operator| operator.fsck(node, patience).await)
             }
-            Topic::Node(command) => node(&self.admin_client()?, command),
-            Topic::Lost => self.admin_client()?.list_lost(),
-            Topic::Association(command) => association(&self.admin_client()?, command),
-            Topic::ApiUser(command) => api_user(&self.admin_client()?, command),
-            Topic::Account(command) => command.run(&self.admin_client()?),
+            Topic::Node(command) => command.run(&node_or_members()?),
+            Topic::Lost => node_or_members()?.list_lost(),
+            Topic::Association(command) => association(&node_or_members()?, command),
+            Topic::ApiUser(command) => api_user(&node_or_members()?, command),
+            Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
             Topic::Import(command) => command.run(&self.admin_client()?),
             Topic::Webhook(command) => webhook(&self.admin_client()?, command),
@@ -430,7 +418,7 @@ impl Cli {
 
     /// Creates the client for the operator's API of the configured node.
     fn admin_client(&self) -> Result<AdminClient, String> {
-        settings::load_admin(self.config.as_deref(), std::env::vars()).map(AdminClient::new)
+        AdminClient::of_node(self.config.as_deref())
     }
 
     fn cluster(&self, command: &Cluster) -> Result<CommandOutput, String> {
@@ -476,18 +464,10 @@ impl Cli {
         &self,
         request: impl AsyncFnOnce(&OperatorClient) -> Result<CommandOutput, String>,
     ) -> Result<CommandOutput, String> {
-        let settings = settings::load(self.config.as_deref(), std::env::vars())?;
+        let settings = settings::load(self.config.as_deref(), variables())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
         runtime.block_on(async { request(&OperatorClient::new(settings)).await })
-    }
-}
-
-fn node(client: &AdminClient, command: &Node) -> Result<CommandOutput, String> {
-    match command {
-        Node::List => client.list_nodes(),
-        Node::Drain { id } => client.drain(&node_id(id)?, true),
-        Node::Undrain { id } => client.drain(&node_id(id)?, false),
     }
 }
 
@@ -587,7 +567,7 @@ fn webhook(client: &AdminClient, command: &Webhook) -> Result<CommandOutput, Str
 
 /// Parses a node ID as a number, as in the registry.
 fn node_number(text: &str) -> Result<u64, String> {
-    u64::from_str_radix(&node_id(text)?, 16).map_err(|error| error.to_string())
+    parse_node(&node_id(text)?)
 }
 
 /// Checks a node ID and returns it in lower case, as in certificates.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use filegrid_meta::operator_api::REGISTER;
 use filegrid_meta::raft::Client;
-use filegrid_meta::registry::{Outcome, RegistryCommand};
+use filegrid_meta::registry::{Outcome, RegistryCommand, RegistryError};
 use filegrid_meta::rpc::{CallError, Dialer, Identity, Method, RpcError};
 use filegrid_meta::store::Reply;
 use serde::Serialize;
@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use crate::settings::{OPERATOR, Settings};
 
 /// Maximum time for a request and its retries, in seconds. Covers several elections.
-const TIMEOUT_S: u64 = 15;
+pub(crate) const TIMEOUT_S: u64 = 15;
 /// Pause between retries, in milliseconds.
-const RETRY_PAUSE_MS: u64 = 200;
+pub(crate) const RETRY_PAUSE_MS: u64 = 200;
 
 /// Client that sends an operator's requests to the members.
 pub struct OperatorClient {
@@ -59,17 +59,26 @@ impl OperatorClient {
 
     /// Proposes a change of the registry. May propose it twice, so the command must be idempotent.
     pub(crate) async fn change_registry(&self, command: &RegistryCommand) -> Result<Outcome, String> {
+        self.propose(command)
+            .await?
+            .map_err(|refused| refused.to_string())
+    }
+
+    /// Works like [`Self::change_registry`], with a refusal of the registry as the inner error.
+    pub(crate) async fn propose(
+        &self,
+        command: &RegistryCommand,
+    ) -> Result<Result<Outcome, RegistryError>, String> {
         let body = serde_json::to_vec(command).map_err(|error| error.to_string())?;
         let answer = self.retry(REGISTER, body).await?;
         match Reply::decode(&answer).map_err(|error| unreadable(&error))? {
-            Reply::Registry(Ok(done)) => Ok(done.outcome),
-            Reply::Registry(Err(refused)) => Err(refused.to_string()),
+            Reply::Registry(done) => Ok(done.map(|done| done.outcome)),
             other => Err(format!("unexpected reply of a member: {other:?}")),
         }
     }
 
     /// Sends a request to one member after the other until one replies.
-    async fn retry(&self, method: Method, body: Vec<u8>) -> Result<Vec<u8>, String> {
+    pub(crate) async fn retry(&self, method: Method, body: Vec<u8>) -> Result<Vec<u8>, String> {
         // True if an attempt without a reply may have been carried out.
         let mut may_be_done = false;
         let deadline = Instant::now() + Duration::from_secs(TIMEOUT_S);

@@ -14,6 +14,7 @@ pub mod import;
 pub mod init;
 mod limits;
 pub mod lost;
+mod member_api;
 pub mod mirror;
 pub mod named_operator;
 pub mod nodes;

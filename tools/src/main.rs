@@ -10,6 +10,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    // With --json, programs parse standard error as one object.
+    if !cli.json {
+        for warning in filegridctl::settings::mistyped_variables() {
+            eprintln!("filegridctl: {warning}");
+        }
+    }
     match cli.run() {
         Ok(report) => {
             if cli.json {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::time::SystemTime;
 
+use filegrid_meta::registry::RegistryCommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -21,6 +22,9 @@ struct NodeInfo {
     /// Time of its last contact with the metadata cluster, in Unix milliseconds.
     #[serde(rename(deserialize = "lastContactAt"))]
     heard_ms: Option<i64>,
+    /// Nodes of version 0.2.0 do not report it.
+    #[serde(default, rename(deserialize = "isDown"))]
+    down: bool,
 }
 
 impl AdminClient {
@@ -43,13 +47,19 @@ impl AdminClient {
     ///
     /// Message with the cause, which tells if the change may have been made.
     pub fn drain(&self, node: &str, drained: bool) -> Result<CommandOutput, String> {
-        self.update(&format!("/admin/nodes/{node}"), &json!({ "drained": drained }))?;
+        match self.members() {
+            Some(members) => members.change(&RegistryCommand::Drain {
+                node: parse_node(node)?,
+                drained,
+            })?,
+            None => drop(self.update(&format!("/admin/nodes/{node}"), &json!({ "drained": drained }))?),
+        }
         let word = if drained { "drained" } else { "not drained" };
         let json = json!({ "id": node, "drained": drained });
         Ok(CommandOutput::new(format!("node {node} is {word}\n"), json))
     }
 
-    /// Returns the requested node if it is known, else the undrained node with the fewest associations.
+    /// Returns the requested node if it is known, else the running, undrained node with the fewest associations.
     pub(crate) fn choose_home(&self, wanted: Option<&str>) -> Result<String, String> {
         let nodes = self.request_nodes()?;
         if let Some(wanted) = wanted {
@@ -67,15 +77,30 @@ impl AdminClient {
                 "cannot choose a home node: the cluster has not admitted a node yet; try again".to_owned(),
             );
         }
-        let open = nodes.into_iter().filter(|node| !node.drained);
+        if nodes.iter().all(|node| node.drained) {
+            return Err(
+                "cannot choose a home node: all nodes are drained; resume one with node undrain".to_owned(),
+            );
+        }
+        // The only node of a cluster is the right one at any time.
+        let is_alone = nodes.len() == 1;
+        let open = nodes
+            .into_iter()
+            .filter(|node| !node.drained && (is_alone || !node.down));
         let least = open.min_by(|one, other| {
             let number = one.associations.cmp(&other.associations);
             number.then_with(|| one.id.cmp(&other.id))
         });
         least.map(|node| node.id).ok_or_else(|| {
-            "cannot choose a home node: all nodes are drained; resume one with node undrain".to_owned()
+            "cannot choose a home node: all nodes are down or drained; start one, or name it with --home"
+                .to_owned()
         })
     }
+}
+
+/// Parses a node ID as a number, as in the registry.
+pub(crate) fn parse_node(id: &str) -> Result<u64, String> {
+    u64::from_str_radix(id, 16).map_err(|error| format!("{id} is not a node ID: {error}"))
 }
 
 /// Returns the time in Unix milliseconds.
@@ -100,10 +125,11 @@ fn show(nodes: &[NodeInfo], now_ms: i64) -> CommandOutput {
             |heard| format!("last contact {} s ago", (now_ms - heard).max(0) / 1000),
         );
         let drained = if node.drained { ", drained" } else { "" };
+        let down = if node.down { ", down" } else { "" };
         // Writing to a String cannot fail.
         let _ = writeln!(
             text,
-            "node {}: relay {}, clients {}, {} associations, {heard}{drained}",
+            "node {}: relay {}, clients {}, {} associations, {heard}{down}{drained}",
             node.id,
             or_none(&node.relay),
             or_none(&node.public_url),
@@ -136,7 +162,7 @@ mod tests {
             output.json["nodes"][0],
             json!({
                 "id": "00c0ffee00c0ffee", "relay": "", "public_url": "https://one.example.com", "drained": true,
-                "associations": 3, "heard_ms": 1000,
+                "associations": 3, "heard_ms": 1000, "down": false,
             })
         );
     }

@@ -17,9 +17,11 @@ pub(crate) const OPERATOR: &str = "operator";
 /// Keys for the operator's API. No node may get them in its configuration.
 pub(crate) const ADMIN_KEYS: [&str; 2] = ["admin", "operator_token"];
 
+/// Start of the names of environment variables.
+const VARIABLE_PREFIX: &str = "FILEGRIDCTL_";
 /// Advice if the token is missing.
-const SET_TOKEN: &str =
-    "set it or FILEGRIDCTL_OPERATOR_TOKEN to the OperatorToken that the first start has printed";
+const SET_TOKEN: &str = "set it or FILEGRIDCTL_OPERATOR_TOKEN to the OperatorToken that the first start has printed, \
+                         or create another one with filegrid operator-token";
 
 /// Configuration as read from the file and the environment.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -84,7 +86,7 @@ pub fn load_admin(
     file: Option<&Path>,
     variables: impl Iterator<Item = (String, String)>,
 ) -> Result<AdminSettings, String> {
-    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, "FILEGRIDCTL_")?;
+    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, VARIABLE_PREFIX)?;
     let (address, has_tls) = parse_address(&raw.admin);
     let (token, token_file) = match raw.operator_token {
         // Another machine must not receive the token of this one.
@@ -102,6 +104,21 @@ pub fn load_admin(
         token,
         token_file,
     })
+}
+
+/// Returns true if the configuration names a certificate or a secret for the members.
+pub(crate) fn has_credentials(
+    file: Option<&Path>,
+    variables: impl Iterator<Item = (String, String)>,
+) -> Result<bool, String> {
+    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, VARIABLE_PREFIX)?;
+    Ok(!raw.tls_certificate.is_empty() || !raw.secret_file.is_empty())
+}
+
+/// Returns a warning for each environment variable that nearly names a setting.
+#[must_use]
+pub fn mistyped_variables() -> Vec<String> {
+    config_loader::mistyped_variables::<Raw>(VARIABLE_PREFIX)
 }
 
 /// Returns the named configuration, or else that of the installed program.
@@ -168,7 +185,7 @@ pub fn load(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Result<Settings, String> {
     let file = config_file(file);
-    let raw: Raw = config_loader::read(file.as_deref(), variables, "FILEGRIDCTL_")?;
+    let raw: Raw = config_loader::read(file.as_deref(), variables, VARIABLE_PREFIX)?;
     let members = config::members(&raw.members)?;
     if members.is_empty() {
         return Err(

@@ -1,6 +1,7 @@
 //! Commands for the API users of an association.
 
-use filegrid_meta::registry::{Scopes, UserChange};
+use filegrid_meta::credentials;
+use filegrid_meta::registry::{RegistryCommand, Scopes, UserChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -30,6 +31,16 @@ struct UserKeys {
     secret_key: String,
 }
 
+impl From<credentials::UserKeys> for UserKeys {
+    fn from(keys: credentials::UserKeys) -> Self {
+        Self {
+            association_key: keys.association,
+            access_key: keys.access_key,
+            secret_key: keys.secret_key,
+        }
+    }
+}
+
 impl AdminClient {
     /// Creates an API user and returns its new keys. The secret is stored only as a hash.
     ///
@@ -43,8 +54,12 @@ impl AdminClient {
         root: &str,
         description: &str,
     ) -> Result<CommandOutput, String> {
+        if let Some(members) = self.members() {
+            let (command, keys) = credentials::new_user(association, scopes, root, description, None)?;
+            return members.change(&command).map(|()| keys_output(&keys.into()));
+        }
         let user = json!({ "scopes": scopes, "root": root, "description": description });
-        keys_output(&self.create(&users_of(association), &user)?)
+        Ok(keys_output(&read(&self.create(&users_of(association), &user)?)?))
     }
 
     /// Replaces the secret of an API user. The old one becomes invalid.
@@ -53,7 +68,12 @@ impl AdminClient {
     ///
     /// Message with the cause.
     pub fn rotate_user(&self, association: Uuid, access_key: &str) -> Result<CommandOutput, String> {
-        keys_output(&self.post(&format!("{}/rotate", path_of(association, access_key)?))?)
+        if let Some(members) = self.members() {
+            let (command, keys) = credentials::rotate(association, access_key)?;
+            return members.change(&command).map(|()| keys_output(&keys.into()));
+        }
+        let keys = self.post(&format!("{}/rotate", path_of(association, access_key)?))?;
+        Ok(keys_output(&read(&keys)?))
     }
 
     /// Changes an API user.
@@ -67,15 +87,23 @@ impl AdminClient {
         access_key: &str,
         change: UserChange,
     ) -> Result<CommandOutput, String> {
-        let change = changed_fields([
-            ("scopes", change.scopes.map(|scopes| scopes.to_string().into())),
-            ("root", change.root.map(Value::from)),
-            ("description", change.description.map(Value::from)),
-            ("enabled", change.enabled.map(Value::from)),
-            ("expiresAt", change.expires_at.map(Value::from)),
-        ]);
         let path = path_of(association, access_key)?;
-        self.update(&path, &change)?;
+        if let Some(members) = self.members() {
+            members.change(&RegistryCommand::UpdateUser {
+                association,
+                access_key: access_key.to_owned(),
+                change,
+            })?;
+        } else {
+            let change = changed_fields([
+                ("scopes", change.scopes.map(|scopes| scopes.to_string().into())),
+                ("root", change.root.map(Value::from)),
+                ("description", change.description.map(Value::from)),
+                ("enabled", change.enabled.map(Value::from)),
+                ("expiresAt", change.expires_at.map(Value::from)),
+            ]);
+            self.update(&path, &change)?;
+        }
         let user = self.get(&path)?;
         Ok(CommandOutput::new(user_line(&read(&user)?), user))
     }
@@ -86,7 +114,13 @@ impl AdminClient {
     ///
     /// Message with the cause.
     pub fn delete_user(&self, association: Uuid, access_key: &str) -> Result<CommandOutput, String> {
-        self.delete(&path_of(association, access_key)?)?;
+        match self.members() {
+            Some(members) => members.change(&RegistryCommand::DeleteUser {
+                association,
+                access_key: access_key.to_owned(),
+            })?,
+            None => self.delete(&path_of(association, access_key)?)?,
+        }
         Ok(CommandOutput::new(
             format!("API user {access_key} is deleted\n"),
             json!({ "accessKey": access_key, "deleted": true }),
@@ -129,15 +163,14 @@ fn path_of(association: Uuid, access_key: &str) -> Result<String, String> {
     Ok(format!("{}/{access_key}", users_of(association)))
 }
 
-fn keys_output(response: &Value) -> Result<CommandOutput, String> {
-    let keys: UserKeys = read(response)?;
-    Ok(CommandOutput::new(
+fn keys_output(keys: &UserKeys) -> CommandOutput {
+    CommandOutput::new(
         format!(
             "AssociationKey: {}\nAccessKey: {}\nSecretKey: {}\n",
             keys.association_key, keys.access_key, keys.secret_key
         ),
         json!(keys),
-    ))
+    )
 }
 
 fn state(enabled: bool) -> &'static str {

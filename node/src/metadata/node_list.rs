@@ -13,8 +13,13 @@ impl MetadataClient {
     /// Returns [`Error::Unavailable`] if no member can confirm that the list is current.
     pub async fn nodes(&self) -> Result<Vec<NodeStatus>, Error> {
         let asked = self.request(|reply| Request::Nodes { reply });
-        asked
+        let mut nodes = asked
             .await
-            .unwrap_or_else(|| Err(unavailable("this node is stopping")))
+            .ok_or_else(|| unavailable("this node is stopping"))??;
+        // An embedded member gets no heartbeats.
+        for status in &mut nodes {
+            status.is_down &= status.node.id != self.node;
+        }
+        Ok(nodes)
     }
 }

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::NodeService;
+use crate::clock;
+use crate::limits::NODE_DOWN_AFTER_MS;
 use crate::registry::Node;
 use crate::rpc::RpcError;
 
@@ -18,6 +20,9 @@ pub struct NodeStatus {
     pub associations: u64,
     /// Time of the node's last message by its own clock, in Unix milliseconds.
     pub heard_ms: Option<i64>,
+    /// True if it has sent nothing for [`NODE_DOWN_AFTER_MS`]. Members of version 0.2.0 do not report it.
+    #[serde(default)]
+    pub is_down: bool,
 }
 
 /// Decodes the reply to [`NODE_LIST`](super::NODE_LIST); `None` if it is malformed.
@@ -51,8 +56,18 @@ impl NodeService {
             status.node.id = home.node;
             status.associations += 1;
         }
+        let (logs, now_ms) = (self.store().producers(), clock::now_ms());
         for (id, status) in &mut nodes {
             status.heard_ms = self.store().latest_as_of_ms(*id);
+            let silent_ms = logs
+                .iter()
+                .filter(|log| log.node == *id)
+                .filter_map(|log| log.heard_ms);
+            // The clock of the node may be wrong, so it counts only until this member has received a message.
+            let silent_ms = silent_ms
+                .min()
+                .or(status.heard_ms.map(|heard_ms| now_ms.abs_diff(heard_ms)));
+            status.is_down = silent_ms.is_none_or(|silent_ms| silent_ms > NODE_DOWN_AFTER_MS);
         }
         Ok(nodes.into_values().collect())
     }

@@ -307,11 +307,10 @@ impl Service for NodeService {
         let (nodes, role) = (self.clone(), from.role);
         Box::pin(async move {
             match method {
-                // The registry contains the private signing keys.
-                REGISTRY if role != Role::Node => Err(RpcError::Forbidden(format!(
-                    "method {} is reserved for nodes",
-                    method.0
-                ))),
+                // The registry contains the private signing keys. So does a backup, which operators may request.
+                REGISTRY if !matches!(role, Role::Node | Role::Operator) => Err(RpcError::Forbidden(
+                    format!("method {} is reserved for nodes and operators", method.0),
+                )),
                 REGISTRY => {
                     let unreadable = || RpcError::BadRequest("malformed position of the registry".to_owned());
                     let position = read_position(body).ok_or_else(unreadable)?;

@@ -525,13 +525,13 @@ fn astray() -> registry::Registry {
 }
 
 #[tokio::test]
-async fn only_nodes_follow_the_registry() {
+async fn members_do_not_follow_the_registry() {
     let world = World::start().await;
     let address = format!("127.0.0.1:{}", world.serving.port().unwrap());
     let member = Destination { member: 1, address };
     let dialer = Dialer::new(
         &Config::embedded(world.directory.path().join("other")).cluster,
-        Identity::operator("me"),
+        Identity::member(2),
         Security::Plain,
     );
     let asked = dialer.watch(&member, REGISTRY, write_position(astray().position()));

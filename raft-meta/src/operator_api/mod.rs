@@ -1,7 +1,6 @@
-//! RPC methods of members for operators: comparisons, shipping status, rejected changes and backups.
+//! RPC methods of members for operators: changes of the registry, shipping status, rejected changes and backups.
 //!
 //! Members reply only to the certificate of an operator. Requests and replies are JSON unless stated otherwise.
-//! Associations, API users and nodes are managed through the operator's REST API of a node.
 
 mod backup;
 mod service;
@@ -15,9 +14,9 @@ pub use self::ship_status::Producers;
 
 use crate::rpc::Method;
 
-/// Changes the registry: a [`RegistryCommand::Compare`](crate::registry::RegistryCommand::Compare).
+/// Changes the registry: a [`RegistryCommand`](crate::registry::RegistryCommand).
 ///
-/// The reply is a [`Reply`](crate::store::Reply).
+/// It may concern associations, API users, draining and comparisons. The reply is a [`Reply`](crate::store::Reply).
 pub const REGISTER: Method = Method(Method::APPLICATION.0 + 16);
 /// Returns the shipping status of all logs: an empty request, replies with [`Producers`].
 pub const PRODUCERS: Method = Method(Method::APPLICATION.0 + 18);

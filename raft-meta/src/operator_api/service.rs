@@ -64,12 +64,11 @@ impl OperatorService {
         }
     }
 
-    /// Proposes a change of the registry to the cluster, which must be a request for a comparison.
+    /// Proposes a change of the registry to the cluster.
     async fn register(&self, command: RegistryCommand) -> Result<Bytes, RpcError> {
-        if !matches!(command, RegistryCommand::Compare { .. }) {
+        if !is_operator_command(&command) {
             return Err(RpcError::Forbidden(
-                "members only accept requests for comparisons; use the operator's API of a node for other changes"
-                    .to_owned(),
+                "members do not accept this change; use the operator's API of a node".to_owned(),
             ));
         }
         let command = store::StoreCommand::Registry(command).encode();
@@ -84,6 +83,22 @@ impl OperatorService {
             Err(_) => Err(RpcError::Unknown("the cluster did not reply in time".to_owned())),
         }
     }
+}
+
+/// Returns true for the commands that need neither the secrets key nor checks of a node.
+fn is_operator_command(command: &RegistryCommand) -> bool {
+    matches!(
+        command,
+        RegistryCommand::Compare { .. }
+            | RegistryCommand::Drain { .. }
+            | RegistryCommand::CreateAssociation { .. }
+            | RegistryCommand::ChangeAssociation { .. }
+            | RegistryCommand::RetireAssociation { .. }
+            | RegistryCommand::DeleteAssociation { .. }
+            | RegistryCommand::CreateUser { .. }
+            | RegistryCommand::UpdateUser { .. }
+            | RegistryCommand::DeleteUser { .. }
+    )
 }
 
 fn is_operator_method(method: Method) -> bool {

@@ -103,14 +103,8 @@ async fn nobody_else_is_answered_and_not_everything_may_be_asked_for() {
             );
         }
     }
-    let association = RegistryCommand::CreateAssociation {
-        key: TENANT,
-        name: "one".to_owned(),
-        node: Some(NODE),
-        created_at: None,
-        created_by: None,
-    };
-    let body = serde_json::to_vec(&association).unwrap();
+    let sha256 = "0".repeat(64);
+    let body = serde_json::to_vec(&RegistryCommand::SetOperator { sha256 }).unwrap();
     let refused = world.operator.call(REGISTER, body.into()).await;
     assert!(
         matches!(refused, Err(CallError::Refused(RpcError::Forbidden(_)))),

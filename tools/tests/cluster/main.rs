@@ -6,6 +6,7 @@ mod backup;
 mod certificates;
 mod init;
 mod members;
+mod without_node;
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

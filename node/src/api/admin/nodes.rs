@@ -23,6 +23,7 @@ struct UpdateRequest {
     public_url: IgnoredAny,
     associations: IgnoredAny,
     last_contact_at: IgnoredAny,
+    is_down: IgnoredAny,
 }
 
 #[derive(Serialize)]
@@ -38,6 +39,8 @@ struct NodeJson<'a> {
     associations: u64,
     /// Time of its last message to the metadata cluster, in Unix milliseconds.
     last_contact_at: Option<i64>,
+    /// True if it has no recent contact with the metadata cluster.
+    is_down: bool,
 }
 
 impl<'a> NodeJson<'a> {
@@ -46,6 +49,7 @@ impl<'a> NodeJson<'a> {
             node,
             associations,
             heard_ms,
+            is_down,
         } = status;
         Self {
             id: format!("{:016x}", node.id),
@@ -54,6 +58,7 @@ impl<'a> NodeJson<'a> {
             drained: node.drained,
             associations: *associations,
             last_contact_at: *heard_ms,
+            is_down: *is_down,
         }
     }
 }

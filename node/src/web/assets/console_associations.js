@@ -23,7 +23,8 @@ export function associationState(association) {
 
 async function create() {
   const { items } = await readPages("/admin/nodes");
-  const nodes = items.filter((node) => !node.drained).sort((one, other) => one.associations - other.associations);
+  const usable = items.filter((node) => !node.drained && !node.isDown);
+  const nodes = usable.sort((one, other) => one.associations - other.associations);
   const options = nodes.map(({ id, associations }) => [
     id,
     `${id} (${t("associationCount", { count: associations })})`,

@@ -64,8 +64,8 @@ function warningsOf({ associations, sessions, webhooks, mirrors, lost }) {
 export function overviewView(opener) {
   const [figures, warnings] = [tiles(), banners()];
   const lists = {};
-  const stateOf = ({ id, drained }) => {
-    if (lists.sessions?.unavailableNodes.includes(id)) return badge("bad", t("noReply"));
+  const stateOf = ({ id, drained, isDown }) => {
+    if (isDown || lists.sessions?.unavailableNodes.includes(id)) return badge("bad", t("noReply"));
     return drained ? badge("warn", t("drained")) : badge("good", t("inService"));
   };
   const drain = ({ id, drained }) => view.run(() => call("PATCH", `/admin/nodes/${id}`, { drained: !drained }));
