@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser as _;
-use filegrid::access_log::{self, Format};
+use filegrid::access_log;
 use filegrid::cli::{self, Cli, Command, Signals};
 use filegrid::config::Config;
 use filegrid::node::Node;
@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let cli = Cli::parse();
     let config = cli.config();
-    cli::start_log(config.as_ref().map_or(Format::Text, |config| config.log_format));
+    cli::start_log(config.as_ref().ok());
     let ended = config.and_then(|config| match &cli.command {
         Some(Command::Init(options)) => cli::init(&cli, options),
         Some(Command::AddUser(user)) => cli::add_user(&config, user),
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     });
     access_log::flush();
     if let Err(error) = ended {
-        tracing::error!("{error}");
+        cli::report_exit(&error);
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS

@@ -4,6 +4,7 @@ mod data_dir;
 mod ports;
 
 use std::fs::File;
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -71,7 +72,7 @@ impl Node {
     pub fn start(config: Config, show: impl FnOnce(&BootstrapCredentials)) -> Result<Self, String> {
         let config = Arc::new(config);
         // A node that cannot listen must not create `DATA`.
-        drop(ports::reserve(config.addresses)?);
+        ports::check(config.addresses)?;
         let lock = data_dir::open(&config.data)?;
         let disk = data_dir::reserve_space(&config)?;
         let state = data_dir::next_state(&config)?;
@@ -87,7 +88,8 @@ impl Node {
             .start_saving()
             .map_err(|error| format!("cannot save the registry: {error}"))?;
         let is_rebuilt = data_dir::begin_rebuild_from_logs(&config.data, state.logs)?;
-        let (context, parts, mut ssh) = create_context(Arc::clone(&config), disk, state, registry, secrets)?;
+        let (context, parts, ssh) = create_context(Arc::clone(&config), disk, state, registry, secrets)?;
+        data_dir::agree_on_secrets_key(&context)?;
         let context = Arc::new(context);
         let mut shards = match Shards::start(&context, parts) {
             Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&config.data, &cause)),
@@ -106,14 +108,11 @@ impl Node {
             context.webhooks.begin();
             context.storage.begin();
         }
-        let (addresses, reserved) = ports::reserve(config.addresses)?;
-        shards.listen(addresses)?;
-        let host_keys = ssh.ssh.as_ref().map(|ssh| Arc::clone(&ssh.keys));
-        if let (Some(ssh), Some(address)) = (&mut ssh.ssh, addresses.sftp) {
-            ssh.address = address;
-        }
-        let sftp = sftp::Server::start(ssh)?;
-        drop(reserved);
+        let (addresses, mut sockets) = ports::listen(config.addresses, config.shards)?;
+        let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
+        shards.serve(sockets)?;
+        let host_keys = ssh.host_keys.clone();
+        let sftp = sftp::Server::start(ssh, ssh_socket)?;
         context.cluster.announce(Announcement {
             relay: match (addresses.relay, &config.raw.relay_address) {
                 (Some(bound), address) if address.is_empty() => bound.to_string(),
@@ -255,8 +254,8 @@ impl Node {
 /// Shards that are starting.
 struct Shards {
     threads: Vec<ShardThread>,
-    /// Each shard waits for its addresses before it listens.
-    addresses: Vec<oneshot::Sender<Addresses>>,
+    /// Each shard waits for its listening sockets.
+    sockets: Vec<oneshot::Sender<Addresses<OwnedFd>>>,
     ready: mpsc::Receiver<Result<ShardReady, String>>,
 }
 
@@ -264,10 +263,10 @@ impl Shards {
     /// Starts the threads, and waits until all logs are recovered.
     fn start(context: &Arc<NodeContext>, parts: Vec<ShardParts>) -> Result<Self, String> {
         let (ready, all_ready) = mpsc::channel();
-        let (mut threads, mut addresses) = (Vec::new(), Vec::new());
+        let (mut threads, mut sockets) = (Vec::new(), Vec::new());
         for parts in parts {
             let (sender, started) = oneshot::channel();
-            addresses.push(sender);
+            sockets.push(sender);
             let (context, ready) = (Arc::clone(context), ready.clone());
             let thread = std::thread::Builder::new().name(format!("shard-{}", parts.number));
             let thread = thread.spawn(move || shard::run(&context, parts, &ready, started));
@@ -276,18 +275,18 @@ impl Shards {
         drop(ready);
         let shards = Self {
             threads,
-            addresses,
+            sockets,
             ready: all_ready,
         };
         shards.wait()?;
         Ok(shards)
     }
 
-    /// Lets all shards listen, and waits until they do.
-    fn listen(&mut self, addresses: Addresses) -> Result<(), String> {
-        for shard in self.addresses.drain(..) {
+    /// Gives each shard its listening sockets, and waits until all accept connections.
+    fn serve(&mut self, sockets: Vec<Addresses<OwnedFd>>) -> Result<(), String> {
+        for (shard, sockets) in self.sockets.drain(..).zip(sockets) {
             // A shard that is gone has reported its error.
-            let _ = shard.send(addresses);
+            let _ = shard.send(sockets);
         }
         self.wait()
     }
@@ -349,17 +348,12 @@ fn create_context(
     let tls = open_tls(&config)?;
     let ftp_public = PublicAddresses::start(config.ftp_public.clone())
         .map_err(|error| format!("cannot resolve ftp_public_addresses: {error}"))?;
-    let ssh = match config.addresses.sftp {
-        Some(address) => Some(sftp::Ssh {
-            address,
-            keys: Arc::new(HostKeys::open(&raw.sftp_host_keys, &config.data)?),
-        }),
-        None => None,
-    };
+    let open_host_keys = |_| HostKeys::open(&raw.sftp_host_keys, &config.data).map(Arc::new);
+    let host_keys = config.addresses.sftp.map(open_host_keys).transpose()?;
     let security = config.metadata.security(node)?;
     let node_tls = security.as_ref().and_then(NodeTls::of).map(Arc::new);
     let ssh = sftp::ServerParts {
-        ssh,
+        host_keys,
         settings: config.sftp.clone(),
         data: config.data.clone(),
         login: Arc::clone(&login),

@@ -1,6 +1,6 @@
 //! Shard: a thread with its core, its runtime, its logs and its connections.
 
-use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
@@ -60,7 +60,7 @@ pub(crate) struct ShardReady;
 
 /// Runs a shard until the node stops, and returns the ends of its logs.
 ///
-/// The shard reports to `ready`, and listens at the addresses that it gets from `started`.
+/// The shard reports to `ready`, and serves the sockets that it gets from `started`.
 ///
 /// # Errors
 ///
@@ -69,7 +69,7 @@ pub(crate) fn run(
     context: &NodeContext,
     parts: ShardParts,
     ready: &blocking::Sender<Result<ShardReady, String>>,
-    started: oneshot::Receiver<Addresses>,
+    started: oneshot::Receiver<Addresses<OwnedFd>>,
 ) -> Result<Vec<(u8, Position)>, String> {
     let number = usize::from(parts.number);
     let core = uring::cores().map(|cores| cores.get(number).copied());
@@ -86,7 +86,7 @@ async fn live(
     context: &NodeContext,
     parts: ShardParts,
     ready: &blocking::Sender<Result<ShardReady, String>>,
-    started: oneshot::Receiver<Addresses>,
+    started: oneshot::Receiver<Addresses<OwnedFd>>,
 ) -> Result<Vec<(u8, Position)>, String> {
     let ShardParts {
         number,
@@ -99,7 +99,7 @@ async fn live(
     let numbers = logs.iter().map(|(log, _)| *log);
     let committers = open_logs(context, number, numbers, &store, &disk).await?;
     let _ = ready.send(Ok(ShardReady));
-    let addresses = started.await.map_err(|_| "the node did not start".to_owned())?;
+    let sockets = started.await.map_err(|_| "the node did not start".to_owned())?;
     let drained = Drained(&context.drained);
     serve_logs(context, &committers, logs, &store).await?;
     let space = SpaceCheck {
@@ -111,7 +111,7 @@ async fn live(
     };
     space.measure().await;
     let services = Services::start(context, number, &store, ssh_sessions);
-    services.listen(context, addresses)?;
+    services.listen(context, sockets)?;
     let _ = ready.send(Ok(ShardReady));
     services.take_over(handoffs);
     spawn_jobs(context, number, &committers, &store, disk);
@@ -400,16 +400,16 @@ impl Services {
         }
     }
 
-    fn listen(&self, context: &NodeContext, addresses: Addresses) -> Result<(), String> {
-        self.listen_for_probes(context, addresses.metrics)?;
-        self.listen_for_operators(context, addresses.admin)?;
-        self.listen_for_nodes(context, addresses.relay)?;
-        self.listen_for_ftp(addresses)?;
-        self.listen_for_http(context, addresses)
+    fn listen(&self, context: &NodeContext, sockets: Addresses<OwnedFd>) -> Result<(), String> {
+        self.listen_for_probes(context, sockets.metrics)?;
+        self.listen_for_operators(context, sockets.admin)?;
+        self.listen_for_nodes(context, sockets.relay)?;
+        self.listen_for_ftp(sockets.ftp, sockets.ftps)?;
+        self.listen_for_http(context, [sockets.http, sockets.https])
     }
 
     /// Serves metrics and health checks, also while the shard drains.
-    fn listen_for_probes(&self, context: &NodeContext, address: Option<SocketAddr>) -> Result<(), String> {
+    fn listen_for_probes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
         let shard = Rc::new(exchange::Shard {
             number: self.http.number,
             sweeper: start_sweeper(context.config.timeouts()),
@@ -426,12 +426,12 @@ impl Services {
         let service = Rc::new(HealthService {
             health: Arc::clone(&context.health),
         });
-        listen(address, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
+        listen(fd, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
             serve_plain(Rc::clone(&shard), Rc::clone(&service), socket, permit)
         })
     }
 
-    fn listen_for_operators(&self, context: &NodeContext, address: Option<SocketAddr>) -> Result<(), String> {
+    fn listen_for_operators(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
         let acceptor = Rc::new(Acceptor {
             admission: Arc::clone(&context.operators),
             drain: Rc::clone(&self.http.drain),
@@ -439,12 +439,12 @@ impl Services {
         });
         let (shard, admin) = (Rc::clone(&self.http), Rc::clone(&self.api.admin));
         let tls = context.tls.clone();
-        listen(address, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
+        listen(fd, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
             serve_plain_or_tls(Rc::clone(&shard), Rc::clone(&admin), tls.clone(), socket, permit)
         })
     }
 
-    fn listen_for_nodes(&self, context: &NodeContext, address: Option<SocketAddr>) -> Result<(), String> {
+    fn listen_for_nodes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
         let acceptor = Rc::new(Acceptor {
             admission: Arc::clone(&context.nodes),
             drain: Rc::clone(&self.http.drain),
@@ -460,27 +460,28 @@ impl Services {
             tls: context.node_tls.clone(),
             clients: Arc::clone(&context.clients),
         });
-        listen(address, &acceptor, b"", move |socket, permit| {
+        listen(fd, &acceptor, b"", move |socket, permit| {
             Rc::clone(&relay).serve(socket, permit)
         })
     }
 
-    fn listen_for_ftp(&self, addresses: Addresses) -> Result<(), String> {
-        let explicit = (addresses.ftp, ClientProtocol::Ftp, ftp::TOO_MANY, false);
-        let implicit = (addresses.ftps, ClientProtocol::Ftps, &b""[..], true);
-        for (address, protocol, too_many, is_implicit) in [explicit, implicit] {
+    fn listen_for_ftp(&self, ftp: Option<OwnedFd>, ftps: Option<OwnedFd>) -> Result<(), String> {
+        let explicit = (ftp, ClientProtocol::Ftp, ftp::TOO_MANY, false);
+        let implicit = (ftps, ClientProtocol::Ftps, &b""[..], true);
+        for (fd, protocol, too_many, is_implicit) in [explicit, implicit] {
             let ftp = Rc::clone(&self.ftp);
-            listen(address, &self.clients, too_many, move |socket, permit| {
+            listen(fd, &self.clients, too_many, move |socket, permit| {
                 ftp::serve(Rc::clone(&ftp), socket, permit.counted(protocol), is_implicit)
             })?;
         }
         Ok(())
     }
 
-    fn listen_for_http(&self, context: &NodeContext, addresses: Addresses) -> Result<(), String> {
+    fn listen_for_http(&self, context: &NodeContext, fds: [Option<OwnedFd>; 2]) -> Result<(), String> {
+        let [http, https] = fds;
         let (shard, api) = (Rc::clone(&self.http), Rc::clone(&self.api));
         listen(
-            addresses.http,
+            http,
             &self.clients,
             TOO_MANY_CONNECTIONS,
             move |socket, permit| {
@@ -492,7 +493,7 @@ impl Services {
             return Ok(());
         };
         let (shard, api) = (Rc::clone(&self.http), Rc::clone(&self.api));
-        listen(addresses.https, &self.clients, b"", move |socket, permit| {
+        listen(https, &self.clients, b"", move |socket, permit| {
             let permit = permit.counted(ClientProtocol::Https);
             serve_tls(
                 Rc::clone(&shard),
@@ -552,17 +553,17 @@ fn start_sweeper(timeouts: Timeouts) -> Rc<TimeoutSweeper> {
     sweeper
 }
 
-/// Accepts connections at an address, if there is one, until `acceptor` drains.
+/// Accepts connections at a listening socket, if there is one, until `acceptor` drains.
 fn listen<F: Future<Output = ()> + 'static>(
-    address: Option<SocketAddr>,
+    fd: Option<OwnedFd>,
     acceptor: &Rc<Acceptor>,
     too_many: &'static [u8],
     serve: impl Fn(Socket, ConnectionPermit) -> F + 'static,
 ) -> Result<(), String> {
-    let Some(address) = address else {
+    let Some(fd) = fd else {
         return Ok(());
     };
-    let listener = Listener::bind(address).map_err(|error| format!("cannot listen on {address}: {error}"))?;
+    let listener = Listener::of(fd).map_err(|error| format!("cannot poll a listening socket: {error}"))?;
     let acceptor = Rc::clone(acceptor);
     uring::spawn(async move { acceptor.listen(listener, too_many, serve).await });
     Ok(())

@@ -7,6 +7,7 @@ mod away;
 mod built_programs;
 mod certificates;
 mod compare;
+mod down_node;
 mod example;
 mod example_cluster;
 #[allow(dead_code, reason = "other test programs use the rest")]
@@ -21,6 +22,7 @@ mod member;
 mod monitoring;
 mod nodes;
 mod operator;
+mod operator_certificate;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../rest/client.rs"]
 mod programs;
@@ -30,6 +32,7 @@ mod relay_ftp;
 mod relay_sftp;
 mod restore;
 mod saved_files;
+mod secrets_key;
 mod secure;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../sftp/client.rs"]

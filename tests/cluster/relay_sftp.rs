@@ -31,7 +31,7 @@ fn pair_with(rights: &str, settings: &[(&str, &str)]) -> (Pair, u64) {
 /// Returns a command for an OpenSSH client.
 ///
 /// It accepts every host key and reads the password from a script.
-fn client(server: &Server, program: &str) -> Command {
+pub(crate) fn client(server: &Server, program: &str) -> Command {
     let askpass = directory(server, "ask").join("tell");
     std::fs::write(&askpass, format!("#!/bin/sh\necho '{PASSWORD}'\n")).unwrap();
     std::fs::set_permissions(&askpass, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();

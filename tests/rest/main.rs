@@ -42,6 +42,7 @@ mod routes;
 mod scripts;
 mod scrub;
 mod sessions;
+mod settings;
 mod shares;
 mod status;
 #[allow(dead_code, reason = "other test programs use the rest")]

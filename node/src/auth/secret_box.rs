@@ -214,13 +214,20 @@ impl SecretBox {
         }
     }
 
+    /// Returns true if a secret is sealed with the key that this node seals with, or with its former one.
+    pub(super) fn has_key_of(&self, sealed: &str) -> bool {
+        let mut keys = std::iter::once(&self.current).chain(&self.former);
+        split(sealed).is_some_and(|(id, _)| keys.any(|key| key.id == id))
+    }
+
     /// Checks that a secret is sealed with the key that this node seals with.
     pub(super) fn check_key(&self, context: &str, sealed: &str) -> Result<(), String> {
         let (path, own) = (self.path.display(), &self.current.id);
         match split(sealed) {
             Some((id, _)) if id != own => Err(format!(
                 "cannot unseal {context}: it is sealed with the key {id}, and {path} has the key {own}; copy the file \
-                 secrets.key of another node to {path} (setting secrets_key)"
+                 secrets.key of a node with the key {id} to a new path, and set secrets_key to it; keep your own \
+                 file as DATA/secrets.key, so that its secrets stay readable"
             )),
             _ => Ok(()),
         }

@@ -14,6 +14,15 @@ pub(super) fn publish(
     secrets: &SecretBox,
     now_s: u64,
 ) -> Result<RegistryCommand, String> {
+    publish_from(registry.next_key_signs_from(now_s), secrets, now_s)
+}
+
+/// Returns a command that publishes a new key, which signs tokens from a given time on.
+pub(super) fn publish_from(
+    signs_from: u64,
+    secrets: &SecretBox,
+    now_s: u64,
+) -> Result<RegistryCommand, String> {
     let pair = Ed25519KeyPair::generate().map_err(|_| "cannot create a signing key".to_owned())?;
     let pkcs8 = pair
         .to_pkcs8v1()
@@ -24,7 +33,7 @@ pub(super) fn publish(
         pkcs8: sealed.map_err(|error| error.to_string())?,
         kid,
         public: URL_SAFE_NO_PAD.encode(pair.public_key().as_ref()),
-        signs_from: registry.next_key_signs_from(now_s),
+        signs_from,
     };
     Ok(RegistryCommand::PublishKey { key, now_s })
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Job;
-use crate::auth::RegistryWriter;
+use crate::auth::{self, RegistryWriter};
 use crate::clock;
 use crate::config::Config;
 use crate::error::Error;
+use crate::metadata::MetadataConfig;
 
 /// Short enough: a new key is published long before the old one is removed.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -28,6 +29,13 @@ impl Job for KeyRotation {
     async fn run(&mut self) -> Result<(), Error> {
         let age_s = self.config.raw.key_rotation_days * 86_400;
         let token_s = self.config.raw.token_lifetime_s;
-        self.registrar.rotate_keys(clock::now_s(), age_s, token_s).await
+        self.registrar.rotate_keys(clock::now_s(), age_s, token_s).await?;
+        if matches!(self.config.metadata, MetadataConfig::Members { .. }) {
+            // The node may have started without contact to the cluster.
+            auth::publish_check_value(&self.registrar, clock::now_s()).await?;
+            let registry = self.registrar.current();
+            auth::check_secrets_key(&registry, self.registrar.secrets()).map_err(Error::Internal)?;
+        }
+        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use filegrid_meta::config_loader::installed;
+use filegrid_meta::config_loader::{installed, variables};
 use filegrid_meta::credentials::new_user;
 use uuid::Uuid;
 
@@ -18,7 +18,9 @@ use crate::config::{self, Config, Overrides};
 use crate::node::Node;
 
 pub use self::init::{Init, init};
-pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
+pub use self::process::{
+    Signals, raise_open_files, report_exit, restart_after_damage, restart_or_fail, start_log,
+};
 pub use self::restore::{Restore, restore};
 pub use self::sftp_stdio::{SftpStdio, sftp_stdio};
 
@@ -122,7 +124,7 @@ impl Cli {
             .config
             .clone()
             .or_else(|| installed("filegrid").filter(|_| !self.passive));
-        config::load(file.as_deref(), std::env::vars(), options)
+        config::load(file.as_deref(), variables(), options)
     }
 }
 

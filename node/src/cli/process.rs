@@ -7,26 +7,41 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_meta::config_loader::mistyped_variables;
+use filegrid_meta::log_filter;
 use rustix::process::{Gid, Resource, Rlimit, Uid, geteuid, getrlimit, setrlimit};
 use rustix::thread::{set_thread_gid, set_thread_uid};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use crate::access_log::{self, Format};
-use crate::config::Config;
+use crate::config::{Config, RawConfig, VARIABLE_PREFIX};
 use crate::node::Node;
 use crate::store::kv::is_panic_of_damage;
 
-/// Starts to write the log to standard error.
-pub fn start_log(format: Format) {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("FILEGRID_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(filegrid_meta::LOG_FILTER));
+/// Starts to write the log to standard error, and logs the mistakes in the configuration that do not stop the program.
+pub fn start_log(config: Option<&Config>) {
+    let (filter, unknown_level) = log_filter::from_variable("FILEGRID_LOG");
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr);
-    match format {
+    match config.map_or(Format::Text, |config| config.log_format) {
         Format::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
         Format::Json => log.json().flatten_event(true).init(),
+    }
+    let mistyped = mistyped_variables::<RawConfig>(VARIABLE_PREFIX);
+    let of_values = config.iter().flat_map(|config| &config.warnings);
+    for warning in unknown_level.iter().chain(&mistyped).chain(of_values) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Reports the cause of an exit, whatever the filter of the log is.
+pub fn report_exit(cause: &str) {
+    if tracing::enabled!(target: "filegrid", tracing::Level::ERROR) {
+        tracing::error!(target: "filegrid", "{cause}");
+    } else {
+        log_filter::print_filtered("filegrid", cause);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Configuration: reads options, environment variables and the file, and checks the result once.
 
+mod cors_origins;
 mod passive;
 mod settings;
 
@@ -24,30 +25,48 @@ use crate::{ftp, limits, sftp, uring};
 
 pub use self::settings::{Overrides, RawConfig};
 
-/// Listening addresses; `None` if a service is off.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Addresses {
+/// Start of the names of environment variables.
+pub const VARIABLE_PREFIX: &str = "FILEGRID_";
+
+/// Listening addresses, or the sockets for them; `None` if a service is off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Addresses<T = SocketAddr> {
     /// REST API.
-    pub http: Option<SocketAddr>,
+    pub http: Option<T>,
     /// REST API over TLS.
-    pub https: Option<SocketAddr>,
+    pub https: Option<T>,
     /// Operator's API.
-    pub admin: Option<SocketAddr>,
+    pub admin: Option<T>,
     /// `/metrics`, `/livez` and `/readyz`.
-    pub metrics: Option<SocketAddr>,
+    pub metrics: Option<T>,
     /// FTP with explicit TLS.
-    pub ftp: Option<SocketAddr>,
+    pub ftp: Option<T>,
     /// FTP with implicit TLS.
-    pub ftps: Option<SocketAddr>,
+    pub ftps: Option<T>,
     /// SFTP and SCP.
-    pub sftp: Option<SocketAddr>,
+    pub sftp: Option<T>,
     /// Relay for other nodes.
-    pub relay: Option<SocketAddr>,
+    pub relay: Option<T>,
 }
 
-impl Addresses {
+impl<T> Default for Addresses<T> {
+    fn default() -> Self {
+        Self {
+            http: None,
+            https: None,
+            admin: None,
+            metrics: None,
+            ftp: None,
+            ftps: None,
+            sftp: None,
+            relay: None,
+        }
+    }
+}
+
+impl<T> Addresses<T> {
     /// Returns all addresses with their names in `DATA/ports.json`.
-    pub fn each(&mut self) -> [(&'static str, &mut Option<SocketAddr>); 8] {
+    pub fn each(&mut self) -> [(&'static str, &mut Option<T>); 8] {
         [
             ("http", &mut self.http),
             ("https", &mut self.https),
@@ -100,6 +119,8 @@ pub struct Config {
     pub log: LogOptions,
     /// Free disk space in bytes below which uploads are refused.
     pub low_water_bytes: u64,
+    /// Mistakes that do not stop the node, for the log.
+    pub warnings: Vec<String>,
     /// All values as they were read. Those that are used from here have been checked.
     pub raw: RawConfig,
 }
@@ -114,7 +135,7 @@ pub fn load(
     variables: impl Iterator<Item = (String, String)>,
     options: Overrides,
 ) -> Result<Config, String> {
-    let mut raw: RawConfig = filegrid_meta::config_loader::read(file, variables, "FILEGRID_")?;
+    let mut raw: RawConfig = filegrid_meta::config_loader::read(file, variables, VARIABLE_PREFIX)?;
     if options.is_passive {
         raw = passive::restrict(raw)?;
     }
@@ -135,7 +156,8 @@ pub fn load(
     Ok(config)
 }
 
-fn check(raw: RawConfig) -> Result<Config, String> {
+fn check(mut raw: RawConfig) -> Result<Config, String> {
+    let mut warnings = cors_origins::normalize(&mut raw.cors_origins);
     let addresses = Addresses {
         http: address("listen", &raw.listen)?,
         https: address("listen_tls", &raw.listen_tls)?,
@@ -155,7 +177,7 @@ fn check(raw: RawConfig) -> Result<Config, String> {
         key: key.clone(),
     });
     let certificates = certificates.collect();
-    let shards = shards(raw.shards)?;
+    let shards = shards(raw.shards, &mut warnings)?;
     let durability = match raw.durability.as_str() {
         "commit" => Durability::Commit,
         "relaxed" => Durability::Relaxed,
@@ -166,24 +188,7 @@ fn check(raw: RawConfig) -> Result<Config, String> {
         "json" => LogFormat::Json,
         other => return Err(format!("log_format: {other:?} is neither text nor json")),
     };
-    if !(8..=1024).contains(&raw.log_segment_mib) {
-        return Err("log_segment_mib: out of range; expected 8 to 1024".to_owned());
-    }
-    if !(1..=600).contains(&raw.metadata_cut_off_s) {
-        return Err("metadata_cut_off_s: out of range; expected 1 to 600".to_owned());
-    }
-    if !(1..=3650).contains(&raw.events_keep_days) {
-        return Err("events_keep_days: out of range; expected 1 to 3650".to_owned());
-    }
-    if !(1..=3600).contains(&raw.relay_answer_s) {
-        return Err("relay_answer_s: out of range; expected 1 to 3600".to_owned());
-    }
-    if raw.log_reserve_segments < 2 {
-        return Err("log_reserve_segments: expected at least 2, for deletes and compaction".to_owned());
-    }
-    if raw.log_ready_segments <= raw.log_reserve_segments {
-        return Err("log_ready_segments: expected more than log_reserve_segments".to_owned());
-    }
+    check_ranges(&raw)?;
     let log = LogOptions {
         segment_bytes: raw.log_segment_mib << 20,
         first_segment_bytes: limits::LOG_FIRST_SEGMENT_BYTES,
@@ -231,12 +236,35 @@ fn check(raw: RawConfig) -> Result<Config, String> {
         metadata,
         log,
         low_water_bytes,
+        warnings,
         raw,
     })
 }
 
-/// Returns the number of shards, which must not exceed the number of cores.
-fn shards(wanted: u32) -> Result<u8, String> {
+fn check_ranges(raw: &RawConfig) -> Result<(), String> {
+    if !(8..=1024).contains(&raw.log_segment_mib) {
+        return Err("log_segment_mib: out of range; expected 8 to 1024".to_owned());
+    }
+    if !(1..=600).contains(&raw.metadata_cut_off_s) {
+        return Err("metadata_cut_off_s: out of range; expected 1 to 600".to_owned());
+    }
+    if !(1..=3650).contains(&raw.events_keep_days) {
+        return Err("events_keep_days: out of range; expected 1 to 3650".to_owned());
+    }
+    if !(1..=3600).contains(&raw.relay_answer_s) {
+        return Err("relay_answer_s: out of range; expected 1 to 3600".to_owned());
+    }
+    if raw.log_reserve_segments < 2 {
+        return Err("log_reserve_segments: expected at least 2, for deletes and compaction".to_owned());
+    }
+    if raw.log_ready_segments <= raw.log_reserve_segments {
+        return Err("log_ready_segments: expected more than log_reserve_segments".to_owned());
+    }
+    Ok(())
+}
+
+/// Returns the number of shards, which is at most the number of cores.
+fn shards(wanted: u32, warnings: &mut Vec<String>) -> Result<u8, String> {
     let cores = uring::cores().map_err(|error| format!("shards: cannot count the cores: {error}"))?;
     let most = cores.len().min(127);
     let shards = match wanted {
@@ -246,10 +274,17 @@ fn shards(wanted: u32) -> Result<u8, String> {
             .min(most),
         wanted => wanted as usize,
     };
-    let checked = u8::try_from(shards).ok().filter(|_| shards <= most);
-    checked.ok_or_else(|| {
-        format!("shards: {wanted} is more than there are cores; expected at most {most}, or 0 for all")
-    })
+    if shards > 127 {
+        return Err(format!(
+            "shards: {wanted} is too many; expected at most 127, or 0 for one per core"
+        ));
+    }
+    if shards > most {
+        warnings.push(format!(
+            "shards: {wanted} is more than there are cores; using {most}"
+        ));
+    }
+    u8::try_from(shards.min(most)).map_err(|error| format!("shards: {error}"))
 }
 
 /// Checks the settings of the metadata cluster, including its certificates.

@@ -10,14 +10,15 @@ use std::time::Duration;
 use filegrid_meta::data_version::check_version;
 
 use crate::atomic_file::sync_parent;
-use crate::auth::SecretBox;
+use crate::auth::{self, SecretBox};
 use crate::config::Config;
+use crate::context::NodeContext;
 use crate::disk::{Ballast, Disk, RealDisk};
 use crate::limits::START_CLUSTER_TIMEOUT_MS;
 use crate::metadata::{MetadataClient, MetadataConfig};
 use crate::recovery;
 use crate::store::{NodeState, Shared, StoreError, log_directory};
-use crate::uring;
+use crate::{clock, uring};
 
 /// Creates `DATA` if it is missing, makes it private to the user of the node, and locks it.
 pub(super) fn open(data: &Path) -> Result<File, String> {
@@ -58,6 +59,23 @@ pub(super) fn open_secrets(config: &Config) -> Result<Arc<SecretBox>, String> {
         return SecretBox::open(&own);
     }
     SecretBox::open_with_former(configured, &own)
+}
+
+/// Checks that this node has the secrets key of its cluster. In a cluster without one, its key becomes that.
+pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> {
+    if context.cluster.is_embedded() {
+        return Ok(());
+    }
+    // Without contact to the cluster, or after a failure, the rotation of signing keys publishes it later.
+    let is_admitted = context.shared.chance.is_none();
+    let publish = auth::publish_check_value(&context.registrar, clock::now_s());
+    if is_admitted && let Err(error) = futures::executor::block_on(publish) {
+        tracing::debug!(%error, "cannot publish the check value of the secrets key");
+    }
+    if let Some(warning) = auth::check_secrets_key(&context.registry.current(), &context.secrets)? {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
 }
 
 /// Returns the state of this start, after saving it and creating the directories of the logs.

@@ -49,6 +49,6 @@ mod write_queue;
 pub use crate::ssh_packets::{field_reader, packet_reader};
 
 pub use self::host_keys::HostKeys;
-pub use self::server::{Server, ServerParts, SftpSettings, Ssh};
+pub use self::server::{Server, ServerParts, SftpSettings};
 pub use self::service::{SessionStart, SftpService};
 pub(crate) use self::unix_socket::{Hello, connect};

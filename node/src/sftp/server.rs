@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
 use russh::server::run_stream;
 use russh::{MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -62,8 +63,8 @@ pub struct SftpSettings {
 
 /// Everything that [`Server::start`] needs.
 pub struct ServerParts {
-    /// SSH listener; `None` serves only `filegrid sftp-stdio` and relayed sessions.
-    pub ssh: Option<Ssh>,
+    /// Host keys; `None` without an SSH listener.
+    pub host_keys: Option<Arc<HostKeys>>,
     /// Configuration of SSH connections.
     pub settings: SftpSettings,
     /// `DATA`, which holds the socket of `filegrid sftp-stdio`.
@@ -80,14 +81,6 @@ pub struct ServerParts {
     pub peers: Option<Arc<NodeDialer>>,
     /// Sessions relayed by other nodes.
     pub arriving: mpsc::UnboundedReceiver<RelayedSshSession>,
-}
-
-/// Address and host keys of the SSH listener.
-pub struct Ssh {
-    /// Address to listen on.
-    pub address: SocketAddr,
-    /// Host keys.
-    pub keys: Arc<HostKeys>,
 }
 
 /// State that all connections share.
@@ -160,12 +153,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// Opens the listeners and starts the threads.
+    /// Starts the threads. Without a listening `socket`, serves only `filegrid sftp-stdio` and relayed sessions.
     ///
     /// # Errors
     ///
     /// A message for the operator if a listener or a thread cannot start.
-    pub fn start(parts: ServerParts) -> Result<Self, String> {
+    pub fn start(parts: ServerParts, socket: Option<OwnedFd>) -> Result<Self, String> {
         let start =
             |name| RuntimeThread::start(name).map_err(|error| format!("cannot start a thread: {error}"));
         let acceptor = start("ssh".to_owned())?;
@@ -173,19 +166,19 @@ impl Server {
         let threads = threads.collect::<Result<Vec<_>, _>>()?;
         let (listener, local) = {
             let _entered = acceptor.runtime().enter();
-            let listener = parts.ssh.as_ref().map(|ssh| {
-                let address = ssh.address;
-                listen(address).map_err(|error| format!("cannot listen on {address}: {error}"))
-            });
+            let listener = socket
+                .map(|socket| TcpListener::from_std(socket.into()))
+                .transpose();
+            let listener = listener.map_err(|error| format!("cannot poll the socket of SFTP: {error}"))?;
             let local = unix_socket::listen(&parts.data);
             let local = local
                 .map_err(|error| format!("cannot create a socket in {}: {error}", parts.data.display()))?;
-            (listener.transpose()?, local)
+            (listener, local)
         };
         let keys = parts
-            .ssh
+            .host_keys
             .iter()
-            .flat_map(|ssh| ssh.keys.shown(parts.settings.old_clients));
+            .flat_map(|keys| keys.shown(parts.settings.old_clients));
         let shared = Arc::new(Shared {
             config: Arc::new(config(&parts.settings, keys.collect())),
             login: parts.login,
@@ -234,18 +227,6 @@ impl Drop for Server {
         self.acceptor.take();
         self.shared.connections.cut_all();
     }
-}
-
-fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
-    socket.set_reuseaddr(true)?;
-    socket.set_reuseport(true)?;
-    socket.bind(address)?;
-    socket.listen(1024)
 }
 
 async fn live(

@@ -28,12 +28,16 @@ impl Listener {
     /// Listens on `address`; port 0 chooses a free port.
     ///
     /// # Errors
-    /// Another user's process has the address, this machine does not have it, or descriptors ran out.
+    /// As for [`listen_first`].
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let fd = unbound(address)?;
-        sockopt::set_socket_reuseport(&fd, true)?;
-        bind(&fd, &address)?;
-        listen(&fd, BACKLOG)?;
+        Self::of(listen_first(address)?.1)
+    }
+
+    /// Lets the runtime of this thread poll a socket of [`listen_first`] or [`listen_beside`].
+    ///
+    /// # Errors
+    /// Descriptors or memory ran out.
+    pub fn of(fd: OwnedFd) -> io::Result<Self> {
         let local = rustix::net::getsockname(&fd)?.try_into()?;
         Ok(Self {
             poll: Pollable::new(fd)?,
@@ -98,23 +102,41 @@ impl Listener {
     }
 }
 
-/// Reserves an address for this process until every shard has its listener.
+/// Checks that this process can listen on an address. Accepts no connection, which it would have to reset.
 ///
-/// Returns the address, with the chosen port for port 0, and the socket that reserves it.
+/// # Errors
+/// As for [`listen_first`].
+pub fn check_free(address: SocketAddr) -> io::Result<()> {
+    Ok(bind(unbound(address)?, &address)?)
+}
+
+/// Creates the first listening socket of an address. Also returns the address, with the chosen port for port 0.
 ///
 /// Listeners of one user share their address, so a second node could share it silently. This socket does not share when
 /// it begins to listen, which the kernel allows for one socket only, and only if nobody listens yet. Afterwards it
-/// shares with the shards. A connection that arrives at this socket is reset when the socket is dropped.
+/// shares with those of [`listen_beside`].
 ///
 /// # Errors
-/// Another process listens there, or as for [`Listener::bind`].
-pub fn reserve(address: SocketAddr) -> io::Result<(SocketAddr, OwnedFd)> {
+/// Another process listens there, this machine does not have the address, or descriptors ran out.
+pub fn listen_first(address: SocketAddr) -> io::Result<(SocketAddr, OwnedFd)> {
     let fd = unbound(address)?;
     bind(&fd, &address)?;
-    listen(&fd, 0)?;
+    listen(&fd, BACKLOG)?;
     sockopt::set_socket_reuseport(&fd, true)?;
     let local = rustix::net::getsockname(&fd)?.try_into()?;
     Ok((local, fd))
+}
+
+/// Creates another listening socket for the address of [`listen_first`]. The kernel distributes the connections.
+///
+/// # Errors
+/// Descriptors ran out.
+pub fn listen_beside(address: SocketAddr) -> io::Result<OwnedFd> {
+    let fd = unbound(address)?;
+    sockopt::set_socket_reuseport(&fd, true)?;
+    bind(&fd, &address)?;
+    listen(&fd, BACKLOG)?;
+    Ok(fd)
 }
 
 /// Creates a socket that can bind although closed connections still occupy the address.

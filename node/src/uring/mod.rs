@@ -26,7 +26,7 @@ mod unlink;
 pub use aligned_buf::AlignedBuf;
 pub use driver::{Driver, driver};
 pub use file::File;
-pub use listener::{Listener, reserve};
+pub use listener::{Listener, check_free, listen_beside, listen_first};
 pub use page_cache::is_cached;
 pub use runtime::{cores, run, sleep, spawn, yield_now};
 #[cfg(test)]

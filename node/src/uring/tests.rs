@@ -191,12 +191,11 @@ fn a_full_socket_is_writable_again_after_the_peer_has_read() {
 #[test]
 fn an_address_is_taken_once_and_shared_from_then_on() {
     on_each_driver(|| async {
-        let (address, held) = reserve(loopback()).unwrap();
-        let taken = |address| reserve(address).unwrap_err().kind();
+        let (address, held) = listen_first(loopback()).unwrap();
+        let taken = |address| listen_first(address).unwrap_err().kind();
         assert_eq!(taken(address), std::io::ErrorKind::AddrInUse);
-        let first = Listener::bind(address).unwrap();
-        let second = Listener::bind(address).unwrap();
-        drop(held);
+        let first = Listener::of(held).unwrap();
+        let second = Listener::of(listen_beside(address).unwrap()).unwrap();
         assert_eq!(taken(address), std::io::ErrorKind::AddrInUse);
         // The wildcard address includes it.
         let everywhere = ([0, 0, 0, 0], address.port()).into();
@@ -215,7 +214,7 @@ fn an_address_is_taken_once_and_shared_from_then_on() {
         sleep(Duration::from_millis(5)).await;
         assert_eq!(client.read(&mut [0]).unwrap(), 0);
         drop(client);
-        reserve(address).unwrap();
+        listen_first(address).unwrap();
     });
 }
 
@@ -229,7 +228,7 @@ fn of_several_at_once_one_at_most_gets_an_address() {
         let got = std::thread::scope(|scope| {
             let take = || {
                 start.wait();
-                reserve(address)
+                listen_first(address)
             };
             let threads = [(); 4].map(|()| scope.spawn(take));
             // Successful reservations are held until the last thread has tried.

@@ -1,0 +1,161 @@
+//! Tests of nodes with different secrets keys in a cluster whose signing key is not sealed.
+
+use std::process::{Command, Stdio};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use filegrid::auth::{SecretBox, first_registry};
+use filegrid::clock;
+use filegrid_meta::registry::{RegistryCommand, Row};
+use filegrid_meta::store::StoreCommand;
+use serde_json::{Value, json};
+
+use crate::member::Member;
+use crate::support::{Server, poll, program};
+
+/// Starts a member with a registry of the first version. Also returns the keys of its API user.
+fn old_cluster() -> (Member, Vec<String>) {
+    let member = Member::started();
+    let secrets = SecretBox::open(member.secrets_key().as_ref()).unwrap();
+    let (registry, first) = first_registry(&secrets, clock::now_s()).unwrap();
+    let rows = registry.rows().map(|mut row| {
+        if let Row::Key(key) = &mut row {
+            let pair = secrets.unseal(&format!("signing-key/{}", key.kid), &key.pkcs8);
+            key.pkcs8 = STANDARD.encode(pair.unwrap());
+        }
+        row
+    });
+    member.propose(&StoreCommand::Registry(RegistryCommand::TakeOver {
+        node: 7,
+        rows: rows.collect(),
+        is_all: true,
+        if_empty: true,
+    }));
+    let keys = first.keys;
+    (
+        member,
+        vec![keys.association.to_string(), keys.access_key, keys.secret_key],
+    )
+}
+
+/// Starts a node without the setting `secrets_key`.
+fn start_node(member: &Member, keys: &[String]) -> Server {
+    let (members, secret) = (member.name(), member.secret());
+    let settings = [
+        ("metadata_members", members.as_str()),
+        ("metadata_secret_file", &secret),
+        ("relay", "127.0.0.1:0"),
+    ];
+    let mut node = Server::start_on(tempfile::tempdir().unwrap(), keys.to_vec(), "", &settings, |_| {});
+    restart_until(&mut node, |_| member.store().registry().keys().len() > 1);
+    node
+}
+
+/// Repeats a start, which waits only briefly for the cluster, until it has had an effect.
+fn restart_until(node: &mut Server, is_done: impl Fn(&Server) -> bool) {
+    for _ in 0..5 {
+        if is_done(node) {
+            return;
+        }
+        node.stop_and_restart();
+    }
+    panic!("no start has had the effect: {}", node.log());
+}
+
+/// Removes the sealed signing keys, as if no node had published a check value.
+fn remove_check_value(member: &Member) {
+    let registry = member.store().registry();
+    let mut key = (*registry.keys()[0]).clone();
+    (key.kid, key.signs_from) = ("later".to_owned(), registry.next_key_signs_from(0));
+    let now_s = key.signs_from + 86_400;
+    member.propose(&StoreCommand::Registry(RegistryCommand::PublishKey {
+        key,
+        now_s: 0,
+    }));
+    member.propose(&StoreCommand::Registry(RegistryCommand::ForgetKeys {
+        now_s,
+        token_s: 0,
+    }));
+    assert_eq!(member.store().registry().keys().len(), 1);
+}
+
+#[test]
+fn the_second_node_refuses_another_key_and_names_the_file() {
+    let (member, keys) = old_cluster();
+    let mut second = start_node(&member, &keys);
+    second.stop_in_order();
+    // The second node has a registry that lacks the check value of the first.
+    remove_check_value(&member);
+    let first = start_node(&member, &keys);
+    let registry = member.store().registry();
+    let now_s = clock::now_s();
+    assert!(
+        !registry
+            .signing_key(now_s + 86_000)
+            .unwrap()
+            .pkcs8
+            .starts_with("v1.")
+    );
+
+    let own = std::fs::read(second.data().join("secrets.key")).unwrap();
+    let mut command = Command::new(program());
+    command.arg("--data").arg(second.data());
+    for listener in [
+        "--listen",
+        "--listen-tls",
+        "--admin",
+        "--metrics",
+        "--ftp",
+        "--ftps",
+        "--sftp",
+    ] {
+        command.args([listener, "off"]);
+    }
+    command.env("FILEGRID_METADATA_MEMBERS", member.name());
+    command.env("FILEGRID_METADATA_SECRET_FILE", member.secret());
+    command.env("FILEGRID_LOW_WATER_MIB", "1");
+    let start = |_| {
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+        let mut checks = 0..400;
+        poll(|| child.try_wait().unwrap().is_some() || checks.next().is_none());
+        child.kill().unwrap();
+        child.wait_with_output().unwrap()
+    };
+    // A start that the cluster admits too late continues.
+    let output = (0..3)
+        .map(start)
+        .find(|output| output.status.code().is_some())
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("copy the file secrets.key"),
+        "{said}"
+    );
+    assert_eq!(std::fs::read(second.data().join("secrets.key")).unwrap(), own);
+
+    second.set("secrets_key", first.data().join("secrets.key").to_str().unwrap());
+    second.start_again();
+}
+
+#[test]
+fn a_node_with_secrets_of_its_own_key_runs_with_a_warning() {
+    let (member, keys) = old_cluster();
+    let mut node = start_node(&member, &keys);
+    let webhook = json!({"url": "http://127.0.0.1:9/", "types": ["file.created"]});
+    let created: Value = node.json(&node.token, "/webhooks", &webhook).json();
+    assert!(created["id"].is_string(), "{created}");
+    node.stop_in_order();
+    remove_check_value(&member);
+    let registry = member.store().registry();
+    let mut key = (*registry.keys()[0]).clone();
+    let other = SecretBox::open(member.secrets_key().as_ref()).unwrap();
+    key.pkcs8 = other.seal("signing-key/other", b"pair").unwrap();
+    (key.kid, key.signs_from) = ("other".to_owned(), registry.next_key_signs_from(0));
+    member.propose(&StoreCommand::Registry(RegistryCommand::PublishKey {
+        key,
+        now_s: 0,
+    }));
+    node.start_again();
+    node.expect_log("copy the file secrets.key");
+    restart_until(&mut node, |node| node.log().contains("copy the file secrets.key"));
+}
