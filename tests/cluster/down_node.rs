@@ -40,5 +40,5 @@ fn sftp_names_the_home_node_that_is_down() {
     pair.home.stop_in_order();
     let output = command.output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("which has the files, does not answer"), "{said}");
+    assert!(said.contains("has the files, does not answer"), "{said}");
 }

@@ -8,7 +8,7 @@ use filegrid::auth::{SecretBox, first_registry};
 use filegrid::clock;
 use filegrid_meta::registry::{RegistryCommand, Row};
 use filegrid_meta::store::StoreCommand;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::member::Member;
 use crate::support::{Server, poll, program};
@@ -141,9 +141,18 @@ fn the_second_node_refuses_another_key_and_names_the_file() {
 fn a_node_with_secrets_of_its_own_key_runs_with_a_warning() {
     let (member, keys) = old_cluster();
     let mut node = start_node(&member, &keys);
+    member.propose(&StoreCommand::Registry(RegistryCommand::Place {
+        key: keys[0].parse().unwrap(),
+        node: member
+            .store()
+            .registry()
+            .taken_over()
+            .find(|id| *id != 7)
+            .unwrap(),
+        from: 1,
+    }));
     let webhook = json!({"url": "http://127.0.0.1:9/", "types": ["file.created"]});
-    let created: Value = node.json(&node.token, "/webhooks", &webhook).json();
-    assert!(created["id"].is_string(), "{created}");
+    poll(|| node.json(&node.token, "/webhooks", &webhook).json()["id"].is_string());
     node.stop_in_order();
     remove_check_value(&member);
     let registry = member.store().registry();

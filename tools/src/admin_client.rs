@@ -83,7 +83,7 @@ impl AdminClient {
         settings::load_admin(config, variables()).map(Self::new)
     }
 
-    /// Works like [`Self::of_node`], but uses the operator's certificate if the token or the node is missing.
+    /// Works like [`Self::of_node`], but uses the operator's certificate without a token or a node.
     pub(crate) fn of_node_or_members(config: Option<&Path>) -> Result<Self, String> {
         if !settings::has_credentials(config, variables())? {
             return Self::of_node(config);

@@ -76,7 +76,7 @@ impl MemberApi {
         self.change(&RegistryCommand::RetireAssociation { key })
     }
 
-    /// Returns the JSON at a path of the operator's API, lists as one page. `Ok(Err)` names a missing object.
+    /// Returns the JSON at a path of the operator's API, in one page. `Ok(Err)` names a missing object.
     pub(crate) fn get(&self, target: &str) -> Result<Result<Value, String>, String> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let parts: Vec<&str> = path.split('/').skip(2).collect();

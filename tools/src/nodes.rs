@@ -59,7 +59,7 @@ impl AdminClient {
         Ok(CommandOutput::new(format!("node {node} is {word}\n"), json))
     }
 
-    /// Returns the requested node if it is known, else the running, undrained node with the fewest associations.
+    /// Returns the requested node if it is known, else the usable node with the fewest associations.
     pub(crate) fn choose_home(&self, wanted: Option<&str>) -> Result<String, String> {
         let nodes = self.request_nodes()?;
         if let Some(wanted) = wanted {

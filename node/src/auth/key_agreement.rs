@@ -15,7 +15,7 @@ use crate::error::Error;
 /// time, so the registry accepts only one of their keys.
 const SIGNING_DELAY_S: u64 = 86_400;
 
-/// Publishes a sealed signing key if the registry has none, unless another secrets key has sealed its secrets.
+/// Publishes a sealed signing key if the registry has none and accepts the secrets key of this node.
 ///
 /// # Errors
 ///
@@ -36,7 +36,7 @@ pub(crate) async fn publish_check_value(registrar: &RegistryWriter, now_s: u64) 
     }
 }
 
-/// Checks the secrets key of a node against the registry. Returns a warning if other nodes have another one.
+/// Checks the secrets key of a node against the registry. Warns if other nodes have another one.
 ///
 /// A node that can unseal any secret may run, because it may be the only one that can.
 ///

@@ -19,7 +19,7 @@ use crate::config::{Config, RawConfig, VARIABLE_PREFIX};
 use crate::node::Node;
 use crate::store::kv::is_panic_of_damage;
 
-/// Starts to write the log to standard error, and logs the mistakes in the configuration that do not stop the program.
+/// Starts to write the log to standard error, and logs the warnings about the configuration.
 pub fn start_log(config: Option<&Config>) {
     let (filter, unknown_level) = log_filter::from_variable("FILEGRID_LOG");
     let log = tracing_subscriber::fmt()

@@ -61,7 +61,7 @@ pub(super) fn open_secrets(config: &Config) -> Result<Arc<SecretBox>, String> {
     SecretBox::open_with_former(configured, &own)
 }
 
-/// Checks that this node has the secrets key of its cluster. In a cluster without one, its key becomes that.
+/// Checks that this node has the secrets key of its cluster, which the first node determines.
 pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> {
     if context.cluster.is_embedded() {
         return Ok(());

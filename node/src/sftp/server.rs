@@ -153,7 +153,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the threads. Without a listening `socket`, serves only `filegrid sftp-stdio` and relayed sessions.
+    /// Starts the threads. Without `socket`, serves only `filegrid sftp-stdio` and relayed sessions.
     ///
     /// # Errors
     ///

@@ -102,7 +102,7 @@ impl Listener {
     }
 }
 
-/// Checks that this process can listen on an address. Accepts no connection, which it would have to reset.
+/// Checks that this process can listen on an address, without accepting a connection.
 ///
 /// # Errors
 /// As for [`listen_first`].
@@ -110,7 +110,7 @@ pub fn check_free(address: SocketAddr) -> io::Result<()> {
     Ok(bind(unbound(address)?, &address)?)
 }
 
-/// Creates the first listening socket of an address. Also returns the address, with the chosen port for port 0.
+/// Creates the first listening socket of an address. Also returns the address with its port.
 ///
 /// Listeners of one user share their address, so a second node could share it silently. This socket does not share when
 /// it begins to listen, which the kernel allows for one socket only, and only if nobody listens yet. Afterwards it
@@ -127,7 +127,7 @@ pub fn listen_first(address: SocketAddr) -> io::Result<(SocketAddr, OwnedFd)> {
     Ok((local, fd))
 }
 
-/// Creates another listening socket for the address of [`listen_first`]. The kernel distributes the connections.
+/// Creates another listening socket for the address of [`listen_first`].
 ///
 /// # Errors
 /// Descriptors ran out.

@@ -1,4 +1,4 @@
-//! RPC methods of members for operators: changes of the registry, shipping status, rejected changes and backups.
+//! RPC methods of members for operators: registry, shipping status, rejected changes and backups.
 //!
 //! Members reply only to the certificate of an operator. Requests and replies are JSON unless stated otherwise.
 

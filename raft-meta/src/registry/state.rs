@@ -198,7 +198,7 @@ impl Registry {
         self.owner_of_all_bare_names().or_else(|| self.oldest_undecided())
     }
 
-    /// Returns the association that the operator has chosen, or the only one that is older than this choice.
+    /// Returns the association that the operator has chosen, or the only one older than this choice.
     pub(super) fn owner_of_all_bare_names(&self) -> Option<Uuid> {
         let only = || self.undecided.first().filter(|_| self.undecided.len() == 1);
         self.bare_names_of.or_else(|| only().copied())

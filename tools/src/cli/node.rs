@@ -8,7 +8,7 @@ use crate::output::CommandOutput;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Node {
-    /// List the nodes with their addresses, number of associations and last contact, and show which are down.
+    /// List the nodes with their addresses, number of associations, last contact and state.
     List,
     /// Stop new clients and associations of a node.
     ///

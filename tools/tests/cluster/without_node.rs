@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use crate::{TestCluster, call, refusal};
 
-/// Runs a command with the operator's configuration, no token, and the certificate in a directory of the cluster.
+/// Runs a command without a token, and with the certificate in a directory of the cluster.
 fn run_as(world: &TestCluster, directory: &str, words: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_filegridctl"));
     command
