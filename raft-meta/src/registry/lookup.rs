@@ -45,10 +45,8 @@ impl Registry {
                 (key.or_else(|| self.handle(association)), username)
             }
             None => {
-                let owner = self
-                    .owner_of_all_bare_names()
-                    .or_else(|| self.old_bare_name(login));
-                (owner.or_else(|| self.bare_name_association()), login)
+                let owner = self.bare_name_association().or_else(|| self.old_bare_name(login));
+                (owner.or_else(|| self.oldest_undecided()), login)
             }
         }
     }

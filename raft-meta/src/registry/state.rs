@@ -191,15 +191,10 @@ impl Registry {
 
     /// Returns the association whose accounts log in by `Username` alone.
     ///
-    /// That is the association that the operator has chosen, initially the first one. Among associations that are
-    /// older than this choice, it is the oldest, but the others keep the names that they have.
+    /// That is the association that the operator has chosen, initially the first one. If only one association
+    /// is older than this choice, it is that one.
     #[must_use]
     pub fn bare_name_association(&self) -> Option<Uuid> {
-        self.owner_of_all_bare_names().or_else(|| self.oldest_undecided())
-    }
-
-    /// Returns the association that the operator has chosen, or the only one older than this choice.
-    pub(super) fn owner_of_all_bare_names(&self) -> Option<Uuid> {
         let only = || self.undecided.first().filter(|_| self.undecided.len() == 1);
         self.bare_names_of.or_else(|| only().copied())
     }
@@ -207,7 +202,7 @@ impl Registry {
     /// Returns the association of the first start, if it is older than [`Association::bare_names`].
     ///
     /// Such rows have no time, so its first API user or its name identifies it. `None` unless exactly one matches.
-    fn oldest_undecided(&self) -> Option<Uuid> {
+    pub(super) fn oldest_undecided(&self) -> Option<Uuid> {
         let only = |is_first: fn(&AssociationState) -> bool| {
             let undecided = self
                 .undecided

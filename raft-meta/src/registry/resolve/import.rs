@@ -79,8 +79,7 @@ impl Registry {
         let are_undecided = self
             .associations()
             .any(|tenant| is_undecided(tenant.association()));
-        if association.bare_names == Some(true) && (are_undecided || !is_free(self.owner_of_all_bare_names()))
-        {
+        if association.bare_names == Some(true) && (are_undecided || !is_free(self.bare_name_association())) {
             association.bare_names = Some(false);
         }
         association.handle = association.handle.filter(|handle| is_free(self.handle(handle)));

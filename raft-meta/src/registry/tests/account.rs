@@ -191,7 +191,7 @@ fn the_oldest_association_from_before_the_grant_gets_the_free_names() {
             registry.apply(&create(association, account(name))).unwrap();
         }
     }
-    assert_eq!(registry.bare_name_association(), Some(key(2)));
+    assert_eq!(registry.bare_name_association(), None);
     assert_eq!(found(&registry, "new"), Some((2, 2)));
     assert_eq!(found(&registry, "jim"), Some((3, 1)));
     assert_eq!(registry.login_of(key(2), "jim"), format!("jim@{}", key(2)));
