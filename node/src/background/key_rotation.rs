@@ -29,13 +29,13 @@ impl Job for KeyRotation {
     async fn run(&mut self) -> Result<(), Error> {
         let age_s = self.config.raw.key_rotation_days * 86_400;
         let token_s = self.config.raw.token_lifetime_s;
-        self.registrar.rotate_keys(clock::now_s(), age_s, token_s).await?;
         if matches!(self.config.metadata, MetadataConfig::Members { .. }) {
             // The node may have started without contact to the cluster.
             auth::publish_check_value(&self.registrar, clock::now_s()).await?;
+            // A node with another secrets key must not rotate: its own signing key would hide the difference.
             let registry = self.registrar.current();
             auth::check_secrets_key(&registry, self.registrar.secrets()).map_err(Error::Internal)?;
         }
-        Ok(())
+        self.registrar.rotate_keys(clock::now_s(), age_s, token_s).await
     }
 }
