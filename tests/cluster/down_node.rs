@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::relay::Pair;
-use crate::relay_sftp::{NAME, PASSWORD, client};
+use crate::relay_sftp::client;
+use crate::sftp::{NAME, PASSWORD};
 use crate::support::poll;
 
 #[test]

@@ -88,9 +88,13 @@ impl AdminClient {
         if !settings::has_credentials(config, variables())? {
             return Self::of_node(config);
         }
+        // A node that only a variable names may belong to another cluster than the members in the file.
+        let is_set = |name| std::env::var_os(name).is_some();
+        let is_other = is_set("FILEGRIDCTL_ADMIN") && !is_set("FILEGRIDCTL_MEMBERS");
         let cause = match settings::load_admin(config, variables()) {
-            Ok(node) if is_listening(&node.address) => return Ok(Self::new(node)),
+            Ok(node) if is_other || is_listening(&node.address) => return Ok(Self::new(node)),
             Ok(node) => unreachable_message(&node.address, &"it accepts no connection"),
+            Err(cause) if is_other && !is_local_node_named() => return Err(cause),
             Err(cause) => cause,
         };
         let members = settings::load(config, variables());
@@ -254,6 +258,13 @@ impl NodeApi {
             _ => Ok((response.status(), text)),
         }
     }
+}
+
+/// Returns true if `FILEGRIDCTL_ADMIN` names a running node of this machine.
+fn is_local_node_named() -> bool {
+    let admin = std::env::var("FILEGRIDCTL_ADMIN").unwrap_or_default();
+    let (address, _) = settings::parse_address(&admin);
+    settings::is_loopback(address) && is_listening(address)
 }
 
 /// Returns true if an address accepts connections.

@@ -127,7 +127,7 @@ fn config_file(named: Option<&Path>) -> Option<PathBuf> {
 }
 
 /// Returns host and port of `admin`, and true for TLS. Without a scheme, only loopback has none.
-fn parse_address(admin: &str) -> (&str, bool) {
+pub(crate) fn parse_address(admin: &str) -> (&str, bool) {
     match admin.trim_end_matches('/').split_once("://") {
         Some((scheme, address)) => (address, scheme != "http"),
         None => (admin, !is_loopback(admin)),
@@ -135,7 +135,7 @@ fn parse_address(admin: &str) -> (&str, bool) {
 }
 
 /// Returns true if an address such as `localhost:8081` belongs to this machine alone.
-fn is_loopback(address: &str) -> bool {
+pub(crate) fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())

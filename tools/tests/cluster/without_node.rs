@@ -15,8 +15,6 @@ fn run_as(world: &TestCluster, directory: &str, words: &str) -> Output {
             world.of(directory).join("certificate.pem"),
         )
         .env("FILEGRIDCTL_TLS_KEY", world.of(directory).join("key.pem"))
-        // For an address of another machine the program reads no token of this one, and so never connects.
-        .env("FILEGRIDCTL_ADMIN", "node.invalid:1")
         .env("FILEGRIDCTL_CLUSTRE", "mistyped")
         .env("FULL_NAME", OsStr::from_bytes(b"M\xfcller"));
     command.arg("--config").arg(world.of("operator/filegridctl.toml"));
@@ -29,7 +27,12 @@ fn only_the_certificate_of_the_operator_manages_associations() {
     world.admit_node(7);
     let config = world.of("operator/filegridctl.toml");
     let text = std::fs::read_to_string(&config).unwrap();
-    std::fs::write(&config, format!("plain_text = false\n{text}")).unwrap();
+    let closed = &world.addresses[3];
+    std::fs::write(
+        &config,
+        format!("plain_text = false\nadmin = \"{closed}\"\n{text}"),
+    )
+    .unwrap();
     let created = run_as(&world, "operator", "association create Acme --wait 0");
     assert!(created.status.success(), "{created:?}");
     assert!(String::from_utf8_lossy(&created.stderr).contains("did you mean FILEGRIDCTL_CLUSTER?"));
@@ -62,5 +65,22 @@ fn only_the_certificate_of_the_operator_manages_associations() {
         String::from_utf8_lossy(&listed.stdout).ends_with(": Acme\n"),
         "{listed:?}"
     );
+    world.stop();
+}
+
+#[test]
+fn the_members_do_not_replace_a_node_that_a_variable_names() {
+    let world = TestCluster::start();
+    for token in ["", "op_other"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_filegridctl"));
+        command.env("FILEGRIDCTL_ADMIN", &world.addresses[3]);
+        command.env("FILEGRIDCTL_OPERATOR_TOKEN", token);
+        command.arg("--config").arg(world.of("operator/filegridctl.toml"));
+        let said = refusal(&command.args(["--json", "association", "list"]).output().unwrap());
+        assert!(
+            said.contains("operator_token") || said.contains("cannot reach"),
+            "{said}"
+        );
+    }
     world.stop();
 }
