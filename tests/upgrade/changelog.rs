@@ -1,27 +1,30 @@
-//! Released versions, which `CHANGELOG.md` lists with their commits.
+//! Releases and upgrade notes, as `CHANGELOG.md` lists them.
 
-/// Released version.
-pub(crate) struct Release {
-    /// Version, such as `0.1.0`.
-    pub(crate) version: &'static str,
-    /// Hash of its commit.
-    pub(crate) commit: &'static str,
-}
-
-/// Returns all released versions, the last one first.
-pub(crate) fn releases() -> Vec<Release> {
-    let mut releases = Vec::new();
-    let mut version = "";
-    for line in include_str!("../../CHANGELOG.md").lines() {
-        if let Some(heading) = line.strip_prefix("## ") {
-            version = heading;
-        } else if let Some((commit, _)) = line
-            .strip_prefix("Commit `")
-            .and_then(|line| line.split_once('`'))
-        {
-            releases.push(Release { version, commit });
+/// Returns the commits of all releases, the last one first.
+///
+/// Each section but the first, which may be that of the next version, must name one.
+pub(crate) fn releases() -> Vec<String> {
+    let mut commits = Vec::new();
+    for (index, section) in read().split("\n## ").skip(1).enumerate() {
+        let named = section.split_once("\nReleased as commit `");
+        match named.and_then(|(_, rest)| rest.split_once('`')) {
+            Some((commit, _)) => commits.push(commit.to_owned()),
+            None => assert_eq!(index, 0, "expected \"Released as commit `…`\" in {section}"),
         }
     }
-    assert!(!releases.is_empty(), "CHANGELOG.md names no commit");
-    releases
+    assert!(!commits.is_empty(), "CHANGELOG.md names no commit");
+    commits
+}
+
+/// Returns true if a section *Upgrade* contains these words.
+pub(crate) fn has_upgrade_note(words: &str) -> bool {
+    read().split("\n### Upgrade\n").skip(1).any(|rest| {
+        let section = rest.split("\n#").next().unwrap();
+        let one_line = section.split_whitespace().collect::<Vec<_>>().join(" ");
+        one_line.contains(words)
+    })
+}
+
+fn read() -> String {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../CHANGELOG.md")).unwrap()
 }

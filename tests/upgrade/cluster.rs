@@ -13,7 +13,7 @@ use crate::example_cluster::{Example, curl, free_ports, tokens};
 use crate::ftp::PASSWORD;
 use crate::support::poll;
 use crate::support::signal::{self, Signal};
-use crate::{built_programs, last_version};
+use crate::{built_programs, release_programs};
 
 /// Processes of the example cluster, by their directories.
 struct Cluster {
@@ -163,7 +163,7 @@ fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
 #[test]
 #[ignore = "takes minutes; needs history, curl"]
 fn a_cluster_is_upgraded_while_clients_use_it() {
-    let old = last_version::programs();
+    let old = release_programs::last();
     let new = built_programs::directory();
     let directory = tempfile::tempdir().unwrap();
     let port = free_ports();

@@ -12,25 +12,24 @@ mod data;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../cluster/example_cluster.rs"]
 mod example_cluster;
+mod facts;
+mod fixture;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../ftp/client.rs"]
 mod ftp;
-mod last_version;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../rest/client.rs"]
 mod programs;
+mod promises;
+mod protocols;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../events/receiver.rs"]
 mod receiver;
-#[allow(dead_code, reason = "other test programs use the rest")]
-#[path = "../sftp/client.rs"]
-mod sftp;
+mod release_programs;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../rest/support.rs"]
 mod support;
-#[allow(dead_code, reason = "other test programs use the rest")]
-#[path = "../tus/client.rs"]
-mod tus;
+mod tour;
 #[path = "../rest/wire.rs"]
 mod wire;
 

@@ -1,36 +1,32 @@
-//! Programs of the last version, built from the history of the repository.
+//! Programs of a release, built from the history of the repository.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::changelog::releases;
 
-/// Returns the directory with the programs of the last version.
-///
-/// `FILEGRID_LAST_VERSION` can name it. Otherwise the programs are built from the commit that `CHANGELOG.md` names.
-/// Panics if the repository lacks that commit, as a shallow clone does.
-pub(crate) fn programs() -> PathBuf {
-    if let Some(directory) = std::env::var_os("FILEGRID_LAST_VERSION") {
+/// Returns the directory with the programs of the last release. `FILEGRID_LAST_VERSION` can name it.
+pub(crate) fn last() -> PathBuf {
+    build(&releases()[0], "FILEGRID_LAST_VERSION")
+}
+
+/// Builds the programs of a commit and returns their directory, unless a variable names one.
+pub(crate) fn build(commit: &str, variable: &str) -> PathBuf {
+    if let Some(directory) = std::env::var_os(variable) {
         return std::fs::canonicalize(directory).unwrap();
     }
-    let release = releases().remove(0);
     let profile = Path::new(env!("CARGO_BIN_EXE_filegrid")).parent().unwrap();
     let target = profile.parent().unwrap();
     let home = target.join("last-version");
-    let source = home.join(release.commit);
+    let source = home.join(commit);
     std::fs::create_dir_all(&source).unwrap();
     let archive = home.join("source.tar");
     let mut export = Command::new("git");
     export.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
-    export
-        .args(["archive", "--output"])
-        .arg(&archive)
-        .arg(release.commit);
+    export.args(["archive", "--output"]).arg(&archive).arg(commit);
     assert!(
         export.status().is_ok_and(|status| status.success()),
-        "git cannot export commit {} of version {}; fetch the history, or set FILEGRID_LAST_VERSION",
-        release.commit,
-        release.version
+        "cannot export commit {commit}; fetch the history, or set {variable} to the directory of its programs"
     );
     let mut unpack = Command::new("tar");
     unpack.arg("-xf").arg(&archive).arg("-C").arg(&source);
