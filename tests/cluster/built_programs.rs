@@ -5,14 +5,13 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Programs and the packages of the same name.
-const PROGRAMS: [&str; 2] = ["filegrid-meta", "filegridctl"];
-/// Code of the programs, relative to the package of the node.
-const SOURCES: [&str; 4] = [
+/// Programs, whose packages have the same names, with their own code relative to the package of the node.
+const PROGRAMS: [(&str, &[&str]); 2] = [("filegrid-meta", &[]), ("filegridctl", &["../tools/src"])];
+/// Code that both programs contain.
+const SHARED_SOURCES: [&str; 3] = [
     "../raft-meta/src",
     "../raft-meta/journal/src",
     "../raft-meta/tree/src",
-    "../tools/src",
 ];
 
 /// Returns the directory of all programs. Builds those that are missing or older than their code.
@@ -24,10 +23,11 @@ pub(crate) fn directory() -> &'static Path {
     DIRECTORY.get_or_init(|| {
         let directory = Path::new(env!("CARGO_BIN_EXE_filegrid")).parent().unwrap();
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let changed = SOURCES.map(|source| last_change(&package.join(source)));
-        let is_current = |program: &str| {
+        let is_current = |(program, own): (&str, &[&str])| {
             let program = directory.join(program);
-            program.exists() && changed.iter().all(|changed| *changed <= last_change(&program))
+            let mut sources = SHARED_SOURCES.iter().chain(own);
+            program.exists()
+                && sources.all(|source| last_change(&package.join(source)) <= last_change(&program))
         };
         if !PROGRAMS.into_iter().all(is_current) {
             build(directory);
@@ -45,7 +45,7 @@ fn build(directory: &Path) {
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--profile", profile, "--target-dir"]);
     build.arg(directory.parent().unwrap());
-    for program in PROGRAMS {
+    for (program, _) in PROGRAMS {
         build.args(["--package", program]);
     }
     assert!(build.status().unwrap().success());

@@ -3,7 +3,6 @@
 //! Each page runs against a new server, after the blocks of `README.md`, which log in.
 
 use std::net::TcpListener;
-use std::path::Path;
 use std::process::Command;
 
 use filegrid::{http::problem, limits};
