@@ -34,7 +34,7 @@ fn options(text: &str) -> Vec<&str> {
 #[test]
 fn manual_and_help_name_the_same_options() {
     let manual = include_str!("../../docs/operations/commands.md");
-    let listed = manual.split("Options: ").nth(1).unwrap();
+    let listed = manual.split("Options of a node: ").nth(1).unwrap();
     let listed = listed.split(';').next().unwrap();
     let help = help();
     assert_eq!(options(listed), options(&help));
