@@ -57,8 +57,7 @@ class Runner(unittest.TestCase):
         self.assertEqual(self.results("bad"), (1, ["FAILED bad", "0 passed, 1 failed, 0 skipped"]))
 
     def test_a_crash_is_a_failure(self):
-        lines = ["FAILED 1 tests without a result", "0 passed, 1 failed, 0 skipped"]
-        self.assertEqual(self.results("crashes"), (1, lines))
+        self.assertEqual(self.results("crashes"), (1, ["FAILED crashes", "0 passed, 1 failed, 0 skipped"]))
 
     def test_a_run_without_tests_fails(self):
         self.assertEqual(self.results("nothing"), (1, ["0 passed, 0 failed, 0 skipped"]))

@@ -129,6 +129,7 @@ fn the_functions_for_browsers_transfer_files() {
     server.add_account("anna", "secret", "/", "RW");
     let import = format!("import {{ download, list, logIn, upload }} from '{EXAMPLES}/browser.mjs';");
     let script = r#"
+        const { File } = await import("node:buffer");
         const call = await logIn(process.env.FILEGRID_URL, "anna", "secret");
         await upload(call, "/in", [new File(["one"], "a b.txt"), new File(["three"], "c.txt")]);
         for (const file of await list(call, "/in")) console.log(file.name, file.size);

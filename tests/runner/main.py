@@ -17,9 +17,9 @@ LONG_SIZES = {"FILEGRID_CRASH_ROUNDS": "100", "FILEGRID_HANDSHAKES": "5000"}
 
 def main() -> int:
     """Returns the exit status."""
-    parser = argparse.ArgumentParser(prog="tests/run", description=__doc__)
-    parser.add_argument("--long", action="store_true", help="also run the tests that take minutes each")
-    parser.add_argument("pattern", nargs="?", default="", help="run only the tests whose names contain this text")
+    parser = argparse.ArgumentParser(prog="tests/run")
+    parser.add_argument("--long", action="store_true")
+    parser.add_argument("pattern", nargs="?", default="")
     options = parser.parse_args()
     for name, size in (SIZES | LONG_SIZES if options.long else SIZES).items():
         os.environ.setdefault(name, size)

@@ -3,6 +3,7 @@
 A test names its needs in one text: `needs curl, python:paramiko`, `takes minutes`, or `takes minutes; needs root`.
 """
 
+import ctypes
 import functools
 import os
 import shutil
@@ -61,6 +62,15 @@ def can_open(path: str) -> bool:
     return True
 
 
+def has_io_uring() -> bool:
+    """Returns true if the kernel lets this process create a ring."""
+    # The number of io_uring_setup, and the size of its parameters, on all architectures.
+    ring: int = ctypes.CDLL(None).syscall(425, 1, ctypes.create_string_buffer(120))
+    if ring >= 0:
+        os.close(ring)
+    return ring >= 0
+
+
 @functools.cache
 def is_met(need: str) -> bool:
     """Returns true if this machine meets a need. docs/testing.md lists the kinds."""
@@ -75,6 +85,8 @@ def is_met(need: str) -> bool:
             return is_met("root") and output_of("unshare", "--net", "--mount", "ip", "link") is not None
         case ["fuse"]:
             return can_open("/dev/fuse")
+        case ["io_uring"]:
+            return has_io_uring()
         case ["history"]:
             return output_of("git", "rev-parse", "--is-shallow-repository") == "false\n"
         case _:

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 import unittest
 from collections.abc import Iterator
 
@@ -23,7 +22,7 @@ def run(tally: Tally) -> None:
         # Not target/dist, where Cargo builds the profile of that name.
         os.environ["FILEGRID_DIST"] = str(TARGET / "packed")
         os.environ["FILEGRID_DIST_IS_DEBUG"] = "1"
-    selected = unittest.TestSuite()
+    selected = []
     for test in flatten(unittest.TestLoader().discover(str(ROOT / "tests/packages"))):
         if tally.pattern not in test.id():
             continue
@@ -32,18 +31,31 @@ def run(tally: Tally) -> None:
         if obstacle := tally.obstacle(needs):
             tally.leave_out(test.id(), obstacle)
             continue
-        selected.addTest(test)
+        selected.append(test)
         # Only tests of built packages name this program.
         if "dpkg-deb" in needs.names and not is_built:
             is_built = True
             build = ["packaging/build", "--output", os.environ["FILEGRID_DIST"], "--binaries", "target/debug"]
             if subprocess.run(build, cwd=ROOT, check=False).returncode:
-                tally.fail("packaging/build")
-    if not selected.countTestCases():
-        return
-    result = unittest.TextTestRunner(stream=sys.stdout, verbosity=2).run(selected)
-    # A test that skips itself has hidden a need.
-    faults = {test.id().split()[0] for test, _ in result.errors + result.failures + result.skipped}
-    for name in sorted(faults):
-        tally.fail(name)
-    tally.passed += max(result.testsRun - len(faults), 0)
+                tally.fail(["packaging/build"], 1)
+    if selected:
+        execute(selected, tally)
+
+
+def execute(tests: list[unittest.TestCase], tally: Tally) -> None:
+    """Runs tests. One that skips itself has hidden a need, so only a success counts as passed."""
+    passed = set()
+
+    class Result(unittest.TestResult):
+        def addSuccess(self, test: unittest.TestCase) -> None:
+            passed.add(test.id())
+            print(f"test {test.id()} ... ok", flush=True)
+
+    print(f"\nrunning {len(tests)} tests of packages", flush=True)
+    result = Result()
+    unittest.TestSuite(tests).run(result)
+    for test, cause in result.errors + result.failures + result.skipped:
+        print(f"\ntest {test.id()} ... FAILED\n{cause}")
+    failed = [test.id() for test in tests if test.id() not in passed]
+    tally.passed += len(passed)
+    tally.fail(failed, len(failed))

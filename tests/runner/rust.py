@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 from needs import Needs
@@ -46,26 +47,25 @@ def run(workspace: Path, tally: Tally) -> None:
         return
     # Cargo repeats the command line after a failure, so it has the shorter list.
     choice = selected if tally.pattern else [f"--skip={name}" for name in left_out]
-    execute(workspace, tally, len(selected), "--tests", "--", "--include-ignored", "--exact", *choice)
+    execute(workspace, tally, selected, "--tests", "--", "--include-ignored", "--exact", *choice)
     if not tally.pattern:
-        execute(workspace, tally, 0, "--doc")
+        execute(workspace, tally, [], "--doc")
 
 
-def execute(workspace: Path, tally: Tally, expected: int, *options: str) -> None:
-    """Runs Cargo and counts its results. Expected tests without a result have failed: their program has crashed."""
+def execute(workspace: Path, tally: Tally, expected: list[str], *options: str) -> None:
+    """Runs Cargo and counts its results. A test of a program that has crashed counts as failed."""
     passed = failed = 0
+    unconfirmed = Counter(expected)
     command = [*CARGO, *options]
     with subprocess.Popen(command, cwd=workspace, stdout=subprocess.PIPE, text=True, errors="replace") as cargo:
         for line in cargo.stdout or ():
             print(line, end="", flush=True)
-            if counts := re.search(r"test result: \w+\. (\d+) passed; (\d+) failed", line):
+            # The output of clients can split the line of a test, so these lines only supply the names.
+            if result := re.search(r"test (\S+)(?: - should panic)? \.\.\. ok", line):
+                unconfirmed[result[1]] -= 1
+            elif counts := re.search(r"test result: \w+\. (\d+) passed; (\d+) failed", line):
                 passed += int(counts[1])
                 failed += int(counts[2])
-            elif failure := re.match(r"---- (.+) stdout ----", line):
-                tally.fail(failure[1], count=0)
     tally.passed += passed
-    tally.failed += failed
-    if (silent := expected - passed - failed) > 0:
-        tally.fail(f"{silent} tests without a result", silent)
-    elif cargo.returncode and not failed:
-        tally.fail(f"cargo test, with status {cargo.returncode}")
+    if failures := max(failed, len(expected) - passed, int(cargo.returncode != 0)):
+        tally.fail(sorted(unconfirmed.elements()) or [f"cargo test {options[0]}"], failures)

@@ -32,15 +32,15 @@ class Tally:
     def leave_out(self, name: str, obstacle: str) -> None:
         """Counts a test that does not run."""
         if self.is_strict and obstacle != LEFT_FOR_LONG:
-            self.fail(f"{name}: {obstacle}")
+            self.fail([f"{name}: {obstacle}"], 1)
         else:
             self.skipped += 1
             self.lines.append(f"skipped {name}: {obstacle}")
 
-    def fail(self, what: str, count: int = 1) -> None:
+    def fail(self, names: list[str], count: int) -> None:
         """Counts failed tests."""
         self.failed += count
-        self.lines.append(f"FAILED {what}")
+        self.lines += [f"FAILED {name}" for name in names]
 
     def is_success(self) -> bool:
         """Returns true if no test has failed, and at least one has run."""

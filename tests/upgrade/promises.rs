@@ -147,8 +147,15 @@ fn replay(fixture: &Fixture) -> Vec<(String, Vec<String>, String)> {
             text: error.to_string(),
             ..Observed::default()
         });
-        let mut missing: Vec<_> = facts.difference(&observed.shape).cloned().collect();
-        if missing.is_empty() && !observed.is_success {
+        let missing = facts.difference(&observed.shape);
+        // Where a list has become a page, its items keep their fields.
+        let is_in_page = |fact: &String| observed.shape.contains(&fact.replacen("$[]", "$.items[]", 1));
+        let is_paged = step.starts_with("GET /admin/");
+        let mut missing: Vec<_> = missing
+            .filter(|fact| !(is_paged && is_in_page(fact)))
+            .cloned()
+            .collect();
+        if !observed.is_success {
             missing.push("success".to_owned());
         }
         results.push((step.clone(), missing, observed.text));

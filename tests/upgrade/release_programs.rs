@@ -29,8 +29,20 @@ pub(crate) fn build(commit: &str, variable: &str) -> PathBuf {
         "cannot export commit {commit}; fetch the history, or set {variable} to the directory of its programs"
     );
     let mut unpack = Command::new("tar");
-    unpack.arg("-xf").arg(&archive).arg("-C").arg(&source);
+    // With the present time, Cargo also tells two releases with one number apart.
+    unpack
+        .args(["--touch", "-xf"])
+        .arg(&archive)
+        .arg("-C")
+        .arg(&source);
     assert!(unpack.status().unwrap().success());
+    // Cargo would mistake the results of this version for those of a release with the same number.
+    let version = format!("\nversion = \"{}\"\n", env!("CARGO_PKG_VERSION"));
+    let manifest = std::fs::read_to_string(source.join("Cargo.toml")).unwrap();
+    assert!(
+        !manifest.contains(&version),
+        "raise the version before you build {commit}"
+    );
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--locked", "--target-dir"]).arg(&home);
     for program in ["filegrid", "filegrid-meta", "filegridctl"] {

@@ -23,6 +23,13 @@ fn drivers() -> Vec<Driver> {
     }
 }
 
+/// Without io_uring, the other tests check only epoll.
+#[test]
+#[ignore = "needs io_uring"]
+fn io_uring_is_used_where_the_kernel_allows_it() {
+    assert_eq!(driver(), Driver::IoUring);
+}
+
 fn on_each_driver<F: Future<Output = ()>>(test: impl Fn() -> F) {
     for driver in drivers() {
         run_on(driver, None, &test).unwrap();
