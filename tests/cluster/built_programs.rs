@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Programs, whose packages have the same names, with their own code relative to the package of the node.
+/// Programs with their own code, relative to the node. Their packages have the same names.
 const PROGRAMS: [(&str, &[&str]); 2] = [("filegrid-meta", &[]), ("filegridctl", &["../tools/src"])];
 /// Code that both programs contain.
 const SHARED_SOURCES: [&str; 3] = [
