@@ -19,6 +19,7 @@ use bytes::Bytes;
 use filegrid_meta::backup::{applied_entries, write_store};
 use filegrid_meta::registry::{Registry, RegistryPosition, ResourceKind};
 use filegrid_meta::store::MetadataStore;
+use filegrid_meta::{key_file, text_file};
 use futures::TryStreamExt as _;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
@@ -351,9 +352,11 @@ fn read_keys(data: &Path) -> BTreeMap<String, String> {
             let is_small = entry
                 .metadata()
                 .is_ok_and(|file| file.is_file() && file.len() <= KEY_FILE_MAX_BYTES);
+            // An operator may have put a key in binary form here.
+            let read = |path: &Path| text_file::read(path).or_else(|_| key_file::ssh_private_key(path));
             if is_small
                 && let Some(name) = entry.file_name().to_str()
-                && let Ok(text) = filegrid_meta::text_file::read(&entry.path())
+                && let Ok(text) = read(&entry.path())
             {
                 files.insert(format!("{directory}/{name}"), text);
             }
@@ -365,6 +368,14 @@ fn read_keys(data: &Path) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_key_in_der_is_saved_as_pem() {
+        let (data, key) = (tempfile::tempdir().unwrap(), rcgen::KeyPair::generate().unwrap());
+        std::fs::create_dir(data.path().join("ssh")).unwrap();
+        std::fs::write(data.path().join("ssh/key"), key.serialize_der()).unwrap();
+        assert_eq!(read_keys(data.path())["ssh/key"], key.serialize_pem());
+    }
 
     #[test]
     fn large_backups_are_less_frequent() {
