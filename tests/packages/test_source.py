@@ -40,7 +40,7 @@ class CargoInstall(unittest.TestCase):
         command = [self.install(directory), *(f"--{listener}=127.0.0.1:0" for listener in LISTENERS)]
         output = directory / "output"
         with output.open("w") as file:
-            node = self.enterContext(subprocess.Popen(command, cwd=directory, stdout=file))
+            node = self.enterContext(subprocess.Popen(command, cwd=directory, stdout=file, stderr=file))
         self.addCleanup(node.kill)
         # The first start prints these commands.
         poll(lambda: "/api/download/single" in output.read_text())
