@@ -12,7 +12,7 @@ MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 
 
 class Archives(unittest.TestCase):
-    NEEDS = "needs curl, dpkg-deb, file, history, netns"
+    NEEDS = "needs checkout, curl, dpkg-deb, file, netns"
 
     def test_programs_take_a_file_and_return_it(self):
         archives = sorted(DIST.glob("*-linux-*.tar.gz"))

@@ -99,7 +99,7 @@ class Machine:
 
 
 class DebianPackage(unittest.TestCase):
-    NEEDS = "needs curl, dpkg-deb, history, mmdebstrap, netns, openssl, pebble, pgrep, systemd-nspawn"
+    NEEDS = "needs checkout, curl, dpkg-deb, mmdebstrap, netns, openssl, pebble, pgrep, systemd-nspawn"
 
     def setUp(self):
         directory = WORK / "debian"

@@ -12,7 +12,7 @@ ARCH = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 
 
 class ContainerImage(unittest.TestCase):
-    NEEDS = "needs curl, dpkg-deb, history, netns, runc, skopeo, umoci"
+    NEEDS = "needs checkout, curl, dpkg-deb, netns, runc, skopeo, umoci"
 
     def setUp(self):
         self.directory = WORK / "image"

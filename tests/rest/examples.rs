@@ -12,12 +12,21 @@ use crate::support::Server;
 
 /// Runs the examples of the overview and of a page, and compares their output.
 fn run(name: &str) {
-    let server = Server::start_with(&[("cors_origins", "")]);
+    let server = start_with_unreachable_targets(&[("cors_origins", "")]);
     let mut all = examples("README.md");
     if name != "README.md" {
         all.extend(examples(name));
     }
     run_on(&server, &all, &[]);
+}
+
+/// Starts a server for examples whose storage targets it may not reach.
+///
+/// A slow run lasts until the first backup.
+fn start_with_unreachable_targets(settings: &[(&str, &str)]) -> Server {
+    let mut server = Server::start_with(settings);
+    server.allow_log("cannot write a cluster backup to a storage target");
+    server
 }
 
 /// Defines a test for each page.
@@ -117,7 +126,11 @@ fn the_guide_to_uploads_receives_a_picture() {
 #[test]
 #[ignore = "needs curl"]
 fn the_guide_to_free_disks_creates_rules() {
-    run_on(&Server::start(), &examples("../guides/keep-disks-free.md"), &[]);
+    run_on(
+        &start_with_unreachable_targets(&[]),
+        &examples("../guides/keep-disks-free.md"),
+        &[],
+    );
 }
 
 #[test]

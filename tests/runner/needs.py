@@ -87,6 +87,8 @@ def is_met(need: str) -> bool:
             return can_open("/dev/fuse")
         case ["io_uring"]:
             return has_io_uring()
+        case ["checkout"]:
+            return output_of("git", "rev-parse", "HEAD") is not None
         case ["history"]:
             return output_of("git", "rev-parse", "--is-shallow-repository") == "false\n"
         case _:
