@@ -4,6 +4,11 @@
 
 use std::time::Duration;
 
+use filegrid_meta::registry::RegistryError;
+use filegrid_tree::TreeError;
+
+use crate::limits;
+
 /// Error of a request.
 ///
 /// Clients see the texts of most variants, so these name what a client can change, and no internals.
@@ -145,5 +150,38 @@ impl Error {
                 | Self::Timeout(_)
                 | Self::Disconnected
         )
+    }
+}
+
+impl From<TreeError> for Error {
+    fn from(error: TreeError) -> Self {
+        let text = error.to_string();
+        match error {
+            TreeError::NotFound(_) => Self::NotFound(text),
+            TreeError::Exists(_)
+            | TreeError::IsDirectory(_)
+            | TreeError::NotDirectory(_)
+            | TreeError::NotEmpty(_)
+            | TreeError::IntoItself(_) => Self::Conflict(text),
+            TreeError::Stale(_) => Self::PreconditionFailed,
+            TreeError::TooLarge | TreeError::TooManyProperties(_) => Self::TooLarge(text),
+            TreeError::NoIds => Self::Unavailable {
+                detail: text,
+                retry_after: Duration::from_secs(limits::IDS_RETRY_S),
+            },
+            TreeError::Damaged(_) | TreeError::WrongContent(_) => Self::Damaged(text),
+            TreeError::View(_) => Self::Disk(text),
+        }
+    }
+}
+
+impl From<RegistryError> for Error {
+    fn from(refusal: RegistryError) -> Self {
+        let text = refusal.to_string();
+        match refusal {
+            RegistryError::Invalid { .. } => Self::BadRequest(text),
+            RegistryError::NotFound(_) => Self::NotFound(text),
+            RegistryError::Conflict(_) => Self::Conflict(text),
+        }
     }
 }

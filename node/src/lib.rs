@@ -32,6 +32,7 @@ pub mod metrics;
 pub mod mirrors;
 pub mod multipart;
 pub mod net;
+pub mod network;
 pub mod node;
 pub mod open_sessions;
 pub mod outbound;

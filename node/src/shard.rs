@@ -10,7 +10,7 @@ use futures::channel::{mpsc, oneshot};
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
-use crate::api::{Admin, Api, HealthService};
+use crate::api::{Admin, Api, ApiSettings, HealthService};
 use crate::auth::Authenticator;
 use crate::background::{
     self, AssociationSync, BinExpiry, ChecksumJob, Committers, EventExpiry, GarbageCollector, Heartbeat,
@@ -345,7 +345,12 @@ impl Services {
             limits: Rc::clone(&limits),
             cluster: Arc::clone(&context.cluster),
             links: Rc::clone(&links),
-            config: Arc::clone(config),
+            settings: ApiSettings {
+                external_url: config.external_url.clone(),
+                cors_origins: config.raw.cors_origins.clone(),
+                redirects: config.raw.redirect,
+                is_passive: config.is_passive,
+            },
             events: context.shared.event_log(),
             event_streams: Rc::default(),
             webhooks: Arc::clone(&context.webhooks),

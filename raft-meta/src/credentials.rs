@@ -193,6 +193,23 @@ pub fn rotate(association: Uuid, access_key: &str) -> Result<(RegistryCommand, U
     Ok((command, keys))
 }
 
+/// Outcome of a login at a node.
+///
+/// # Layout
+///
+/// Little endian: address (16), key (8), age (4), 1 on success (1).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoginReport {
+    /// Address of the client, as an IPv6 address.
+    pub address: [u8; 16],
+    /// First bytes of a hash of the login, which all nodes compute in the same way.
+    pub key: u64,
+    /// Age in seconds.
+    pub age_s: u32,
+    /// True if the login succeeded, which clears the failures before it.
+    pub is_success: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@
 
 pub mod atomic_file;
 pub mod backup;
+pub mod chunk;
 pub mod cli;
 mod clock;
 pub mod config;
@@ -16,6 +17,7 @@ pub mod credentials;
 pub mod data_dir;
 pub mod data_version;
 pub mod expiry;
+pub mod fjall_journal;
 pub mod health_server;
 pub mod imported_hash;
 pub mod key_file;
@@ -33,9 +35,3 @@ pub mod service_manager;
 pub mod state_machine;
 pub mod store;
 pub mod text_file;
-
-/// Default log filter of programs that run a member.
-///
-/// openraft logs an error whenever a member is unreachable, which is normal in a cluster. This crate logs the
-/// events that matter. object_store reports each request that it repeats.
-pub const LOG_FILTER: &str = "info,openraft=off,object_store=warn";

@@ -5,8 +5,11 @@ use std::io::Write as _;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
-use crate::LOG_FILTER;
-
+/// Default log filter of programs that run a member.
+///
+/// openraft logs an error whenever a member is unreachable, which is normal in a cluster. This crate logs the
+/// events that matter. object_store reports each request that it repeats.
+pub const LOG_FILTER: &str = "info,openraft=off,object_store=warn";
 /// Starts of the targets that filegrid logs to.
 const OWN_TARGETS: [&str; 3] = ["filegrid", "access", "transfer"];
 /// Advice for a filter with a mistake.

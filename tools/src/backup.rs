@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_meta::backup::{self, BackupError, BackupReader, BackupWriter, Header};
-use filegrid_meta::config;
 use filegrid_meta::operator_api::{BACKUP_BEGIN, BACKUP_ROWS, BackupChunkRequest, StartedBackup};
 use filegrid_meta::rpc::{Destination, Method};
-use filegrid_meta::state_machine::chunk;
+use filegrid_meta::{chunk, config};
 use serde_json::json;
 
 use crate::client::{OperatorClient, unreadable};

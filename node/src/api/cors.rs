@@ -20,7 +20,7 @@ impl Api {
         if is_secret_url(exchange.head()) {
             return Some(origin.to_owned());
         }
-        let configured = &self.config.raw.cors_origins;
+        let configured = &self.settings.cors_origins;
         let is_configured = configured.iter().any(|known| known == "*" || known == origin);
         let is_of_association = || {
             let registry = self.registrar.current();
@@ -37,7 +37,7 @@ impl Api {
     /// Adds the fields without which a page of another origin cannot read the response.
     pub(super) fn with_cors(&self, exchange: &Exchange, head: ResponseHead) -> ResponseHead {
         let has_origins = || {
-            let is_configured = !self.config.raw.cors_origins.is_empty();
+            let is_configured = !self.settings.cors_origins.is_empty();
             is_configured || self.registrar.current().has_cors_origins()
         };
         if !is_secret_url(exchange.head()) && !has_origins() {

@@ -39,7 +39,7 @@ impl Api {
         let url = registry.node(node).map(|node| node.public_url.as_str());
         // Clients of tus do not follow redirects, and pages use signed links from other origins.
         let head = exchange.head();
-        let redirects = self.config.raw.redirect && !is_tus(head) && !is_secret_url(head);
+        let redirects = self.settings.redirects && !is_tus(head) && !is_secret_url(head);
         match url.filter(|url| redirects && !url.is_empty()) {
             Some(url) => {
                 let target = format!("{url}{}", exchange.head().target());

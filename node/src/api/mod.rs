@@ -62,7 +62,6 @@ use crate::access_log::report_error;
 use crate::auth::{Authenticator, Login, Principal, RegistryWriter, SecretBox};
 use crate::budget::Budget;
 use crate::client_limits::{ClientLimits, Direction};
-use crate::config::Config;
 use crate::dav::{DavService, is_dav_request};
 use crate::error::Error;
 use crate::fair_queue::{self, Party};
@@ -72,7 +71,7 @@ use crate::http::problem;
 use crate::limits::PATH_MAX_BYTES;
 use crate::metadata::MetadataClient;
 use crate::metrics;
-use crate::net::network;
+use crate::network::network;
 use crate::relay::NodeConnectionPool;
 use crate::storage::StorageService;
 use crate::store::{ChangeId, EventLog, Store};
@@ -88,6 +87,19 @@ pub use self::shares::{ShareVisits, forget_visits};
 
 /// Response body of a request that succeeded and returns no data.
 const OK: &[u8] = br#"{"rslt":"OK"}"#;
+
+/// Settings of the REST API. `node/filegrid.toml` documents them.
+#[derive(Debug, Clone)]
+pub struct ApiSettings {
+    /// URL under which clients reach the node.
+    pub external_url: Option<String>,
+    /// Origins of pages that may call the API.
+    pub cors_origins: Vec<String>,
+    /// True if clients are redirected to the home node, and not relayed.
+    pub redirects: bool,
+    /// True if the node runs no jobs.
+    pub is_passive: bool,
+}
 
 /// REST API of a shard.
 pub struct Api {
@@ -111,8 +123,8 @@ pub struct Api {
     pub cluster: Arc<MetadataClient>,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
-    /// Configuration of the node.
-    pub config: Arc<Config>,
+    /// Settings from the configuration of the node.
+    pub settings: ApiSettings,
     /// Events of the associations.
     pub events: EventLog,
     /// Open requests for events.
@@ -208,7 +220,7 @@ impl Api {
             scopes.iter().try_for_each(|scope| principal.require(*scope))?;
         }
         let is_job = matches!(route.operation, "webhooks" | "mirrors" | "retention");
-        if self.config.is_passive && is_job && exchange.head().method() != "GET" {
+        if self.settings.is_passive && is_job && exchange.head().method() != "GET" {
             let detail =
                 "this node was started with --passive, and runs no webhooks, mirrors or retention rules";
             return Err(Error::Conflict(detail.to_owned()));

@@ -51,7 +51,7 @@ impl Api {
                 .and_then(|value| std::str::from_utf8(value).ok())
         };
         let origin = text("origin").unwrap_or_default();
-        if self.config.external_url.as_deref() == Some(origin) {
+        if self.settings.external_url.as_deref() == Some(origin) {
             return true;
         }
         let Some((scheme, host)) = origin.split_once("://") else {

@@ -13,7 +13,7 @@ use super::own_uploads::OwnUploads;
 use crate::error::Error;
 use crate::fair_queue::Party;
 use crate::limits::{PASSWORD_MAX_BYTES, PATH_MAX_BYTES};
-use crate::net::network;
+use crate::network::network;
 
 /// Account that is logged in, as it was when its session began.
 #[derive(Debug, Clone)]

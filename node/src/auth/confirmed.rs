@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use aws_lc_rs::hmac;
 
 use crate::clock;
-use crate::net::network;
+use crate::network::network;
 
 /// Minimum lifetime of an entry; the maximum is twice as long.
 const KEPT: Duration = Duration::from_secs(300);

@@ -21,7 +21,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::fair_queue::Party;
 use crate::limits::PASSWORD_MAX_BYTES;
-use crate::net::network;
+use crate::network::network;
 
 /// Keys with which an API user logs in.
 #[derive(Deserialize)]

@@ -8,14 +8,14 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::digest;
-use filegrid_meta::node_api;
+use filegrid_meta::credentials::LoginReport;
 use futures::channel::oneshot;
 
 use super::backoff::FailedLogins;
 use crate::clock;
 use crate::error::Error;
 use crate::limits::LOGIN_ATTEMPTS_UNSENT_MAX_COUNT;
-use crate::net::network;
+use crate::network::network;
 
 /// Network of a client, and the hash of the login name that it tries.
 type At = (IpAddr, u64);
@@ -92,9 +92,9 @@ impl LoginThrottle {
     }
 
     /// Takes the results since the last call, to be sent to other nodes.
-    pub(crate) fn take_results(&self) -> Vec<node_api::LoginReport> {
+    pub(crate) fn take_results(&self) -> Vec<LoginReport> {
         let now_s = clock::now_s();
-        let told = |((address, key), at_s, right): (At, u64, bool)| node_api::LoginReport {
+        let told = |((address, key), at_s, right): (At, u64, bool)| LoginReport {
             address: match address {
                 IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
                 IpAddr::V6(address) => address.octets(),
@@ -109,7 +109,7 @@ impl LoginThrottle {
     }
 
     /// Counts a result that another node has reported.
-    pub(crate) fn count_remote_result(&self, guess: &node_api::LoginReport) {
+    pub(crate) fn count_remote_result(&self, guess: &LoginReport) {
         let at = (network(Ipv6Addr::from(guess.address).into()), guess.key);
         let at_s = clock::now_s().saturating_sub(guess.age_s.into());
         let mut inner = self.inner();
@@ -210,7 +210,7 @@ mod tests {
         assert!(ready(&guesses, "2001:db8::ffff", "key").is_err());
         assert!(ready(&guesses, "2001:db8::ffff", "other").is_ok());
         assert!(ready(&guesses, "2001:db8:0:1::1", "key").is_ok());
-        let told = node_api::LoginReport {
+        let told = LoginReport {
             address: "2001:db8::9".parse::<Ipv6Addr>().unwrap().octets(),
             key: hash("key"),
             age_s: 0,

@@ -159,14 +159,3 @@ impl RegistryWriter {
         Ok(())
     }
 }
-
-impl From<RegistryError> for Error {
-    fn from(refusal: RegistryError) -> Self {
-        let text = refusal.to_string();
-        match refusal {
-            RegistryError::Invalid { .. } => Self::BadRequest(text),
-            RegistryError::NotFound(_) => Self::NotFound(text),
-            RegistryError::Conflict(_) => Self::Conflict(text),
-        }
-    }
-}

@@ -52,8 +52,6 @@ pub(crate) use self::bin_expiry::BinExpiry;
 pub(crate) use self::checksums::ChecksumJob;
 pub(crate) use self::event_expiry::EventExpiry;
 pub(crate) use self::gc::GarbageCollector;
-#[cfg(test)]
-pub(crate) use self::gc::collect_garbage;
 pub(crate) use self::heartbeat::Heartbeat;
 pub(crate) use self::ids::IdSupply;
 pub(crate) use self::imported_passwords::ImportedPasswords;

@@ -22,16 +22,16 @@ use super::server::{FtpService, SessionHandle};
 use super::session_state::{CommandOutcome, Context, SessionState};
 use crate::access_log::{RequestId, report_error};
 use crate::auth::AccountPrincipal;
-use crate::clock;
 use crate::error::Error;
 use crate::fair_queue::{self, Party};
 use crate::files::{UserFiles, hide_root};
 use crate::limits::{FTP_CLIENT_DEATH_MAX, LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
-use crate::metrics;
-use crate::net::{ConnectionPermit, ConnectionTimer, HandshakeError, Phase, Stream, accept_tls, network};
+use crate::net::{ConnectionPermit, ConnectionTimer, HandshakeError, Phase, Stream, accept_tls};
+use crate::network::network;
 use crate::session_log::{Operation, SessionLog};
 use crate::tls::FtpTlsConfigs;
 use crate::uring::{self, Socket};
+use crate::{clock, metrics};
 
 /// Reply to a client that exceeds the limit of connections.
 pub const TOO_MANY: &[u8] = b"421 Too many connections\r\n";

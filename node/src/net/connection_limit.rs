@@ -1,10 +1,11 @@
 //! Connection limits, in total and per client network.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::metrics::{ClientProtocol, Open};
+use crate::network::network;
 
 /// Counter of open connections, shared by all shards. Only opening and closing a connection lock it.
 pub struct ConnectionLimiter {
@@ -82,17 +83,5 @@ impl Drop for ConnectionPermit {
                 open.by_network.remove(&self.network);
             }
         }
-    }
-}
-
-/// Returns the part of an address that a client cannot choose.
-///
-/// This is an IPv4 address, or the first half of an IPv6 address.
-#[must_use]
-pub fn network(address: IpAddr) -> IpAddr {
-    // A dual-stack listener reports IPv4 clients as IPv6 addresses; they must count as the same network.
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
     }
 }

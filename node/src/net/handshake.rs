@@ -9,9 +9,9 @@ use std::sync::Arc;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ServerConfig;
 
-use super::connection_limit::network;
 use super::timeouts::{ConnectionTimer, Phase};
 use crate::metrics;
+use crate::network::network;
 use crate::tls::{FIRST_BYTE, Handshake, Session, TlsError, TlsRole};
 use crate::uring::Socket;
 

@@ -14,7 +14,7 @@ mod timeouts;
 mod writer;
 
 pub use accept::{Acceptor, Handoff, ShardSenders};
-pub use connection_limit::{ConnectionLimiter, ConnectionPermit, network};
+pub use connection_limit::{ConnectionLimiter, ConnectionPermit};
 pub use drain::Drain;
 pub use handshake::{HandshakeError, HandshakeLimiter, accept_tls, connect_tls};
 pub(crate) use proxies::{Parsed, parse as parse_proxy_header, parse_networks};

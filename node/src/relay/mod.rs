@@ -18,6 +18,7 @@ mod http;
 mod node_dialer;
 mod query;
 mod server;
+mod sessions;
 mod tokio_bridge;
 
 use crate::auth::RegistryCache;
@@ -26,7 +27,8 @@ pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
 pub use self::http::{relay_request, remote_home};
 pub use self::node_dialer::NodeDialer;
 pub use self::query::{NodeQuery, NodeResponse};
-pub use self::server::{RelayHandlers, RelayServer, RelayedFtpSession, RelayedSshSession};
+pub use self::server::{RelayHandlers, RelayServer};
+pub use self::sessions::{RelayedFtpSession, RelayedSshSession};
 
 /// Returns the address of a node's relay, as host and port.
 fn relay_address(registry: &RegistryCache, node: u64) -> Result<String, &'static str> {

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
 
+use super::sessions::{RelayedFtpSession, RelayedSshSession};
 use super::tokio_bridge::copy_both_ways;
 use crate::http::exchange::{self, Service, next_relay_header, serve_relayed};
 use crate::limits::RELAY_PIPE_BYTES;
@@ -17,31 +17,6 @@ use crate::net::{
 use crate::session_log::SessionLog;
 use crate::tls::{NodeTls, Session, is_node};
 use crate::uring::Socket;
-
-/// FTP session that another node relays.
-#[derive(Debug, Clone, Copy)]
-pub struct RelayedFtpSession {
-    /// Account that has logged in on the other node.
-    pub account: AccountRef,
-    /// Session ID and address of the client.
-    pub log: SessionLog,
-    /// True if the client's control connection uses TLS.
-    pub is_secure: bool,
-}
-
-/// SFTP or SCP session that another node relays.
-pub struct RelayedSshSession {
-    /// Account that has logged in on the other node.
-    pub account: AccountRef,
-    /// Session ID and address of the client.
-    pub log: SessionLog,
-    /// Command line of SCP; `None` for SFTP.
-    pub scp: Option<String>,
-    /// Byte stream to the client's node.
-    pub stream: DuplexStream,
-    /// Receives the exit status.
-    pub ended: oneshot::Sender<u8>,
-}
 
 /// Handlers of relayed sessions.
 ///

@@ -19,11 +19,10 @@ use super::connection::{Connection, ConnectionError};
 use super::flow_control::Flow;
 use super::host_keys::HostKeys;
 use super::open_connections::{Connections, OpenConnection};
-use super::relay;
 use super::runtime_thread::RuntimeThread;
 use super::service::SessionStart;
 use super::throttled_stream::ThrottledStream;
-use super::unix_socket;
+use super::{relay, unix_socket};
 use crate::auth::Login;
 use crate::limits::{
     ACCEPT_RETRY_MS, LOGIN_FAILURE_DELAY_MS, PROXY_HEADER_TIMEOUT, SFTP_AUTH_TRIES_MAX_COUNT,
@@ -33,7 +32,8 @@ use crate::limits::{
 };
 use crate::mailbox::Sender;
 use crate::metrics::ClientProtocol;
-use crate::net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, network, parse_proxy_header};
+use crate::net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, parse_proxy_header};
+use crate::network::network;
 use crate::relay::{NodeDialer, RelayedSshSession};
 use crate::store::log_of;
 

@@ -136,25 +136,3 @@ impl From<StoreError> for Error {
         }
     }
 }
-
-impl From<TreeError> for Error {
-    fn from(error: TreeError) -> Self {
-        let text = error.to_string();
-        match error {
-            TreeError::NotFound(_) => Self::NotFound(text),
-            TreeError::Exists(_)
-            | TreeError::IsDirectory(_)
-            | TreeError::NotDirectory(_)
-            | TreeError::NotEmpty(_)
-            | TreeError::IntoItself(_) => Self::Conflict(text),
-            TreeError::Stale(_) => Self::PreconditionFailed,
-            TreeError::TooLarge | TreeError::TooManyProperties(_) => Self::TooLarge(text),
-            TreeError::NoIds => Self::Unavailable {
-                detail: text,
-                retry_after: Duration::from_secs(limits::IDS_RETRY_S),
-            },
-            TreeError::Damaged(_) | TreeError::WrongContent(_) => Self::Damaged(text),
-            TreeError::View(_) => Self::Disk(text),
-        }
-    }
-}

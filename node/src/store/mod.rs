@@ -18,6 +18,7 @@ mod error;
 mod event_log;
 mod file_reader;
 mod file_stream;
+mod garbage;
 mod hot_files;
 pub mod kv;
 pub mod log;
@@ -76,6 +77,7 @@ pub use self::event_log::{
 };
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
+pub use self::garbage::collect_garbage;
 pub use self::node_state::{FORMAT, NodeState};
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};

@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read};
 use crc32fast::Hasher;
 
 use super::{BackupError, FORMAT, Header, MAGIC};
+use crate::chunk::{self, Chunk};
 use crate::limits::{BACKUP_HEADER_MAX_BYTES, FRAME_MAX_BYTES};
-use crate::state_machine::{Chunk, chunk};
 
 /// Reads a backup frame by frame. The rows are only verified once the end is reached.
 pub struct BackupReader<R> {

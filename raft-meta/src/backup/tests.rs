@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::chunk::Chunk;
 use crate::config::{Config, Listen};
 use crate::registry;
 use crate::rpc::Security;
 use crate::server::MemberServer;
-use crate::state_machine::Chunk;
 use crate::store::{Reply, Start, StoreCommand};
 
 fn header() -> Header {

@@ -6,10 +6,11 @@ use bytes::{BufMut, BytesMut};
 use crc32fast::Hasher;
 
 use super::{BackupError, FORMAT, Header, MAGIC};
+use crate::chunk::{self, Chunk};
 use crate::clock;
 use crate::limits::SNAPSHOT_CHUNK_MAX_BYTES;
 use crate::raft::applied_of;
-use crate::state_machine::{Chunk, StateMachine as _, chunk};
+use crate::state_machine::StateMachine as _;
 use crate::store::MetadataStore;
 
 /// Returns the number of entries that a member has applied. It rises with each change.

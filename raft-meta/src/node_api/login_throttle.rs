@@ -10,27 +10,11 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::time::Instant;
 
+use crate::credentials::LoginReport;
 use crate::limits::{LOGIN_REPORTS_KEPT_MAX_COUNT, LOGIN_REPORTS_KEPT_S, LOGIN_REPORTS_SENT_MAX_COUNT};
 
 /// Encoded size of a [`LoginReport`].
 const GUESS_BYTES: usize = 29;
-
-/// Outcome of a login at a node.
-///
-/// # Layout
-///
-/// Little endian: address (16), key (8), age (4), 1 on success (1).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LoginReport {
-    /// Address of the client, as an IPv6 address.
-    pub address: [u8; 16],
-    /// First bytes of a hash of the login, which all nodes compute in the same way.
-    pub key: u64,
-    /// Age in seconds.
-    pub age_s: u32,
-    /// True if the login succeeded, which clears the failures before it.
-    pub is_success: bool,
-}
 
 /// Login outcomes: in a request those of the node, in the reply those of other nodes.
 ///

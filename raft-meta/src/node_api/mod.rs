@@ -17,7 +17,7 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
-pub use self::login_throttle::{LoginReport, LoginReports};
+pub use self::login_throttle::LoginReports;
 pub use self::node_list::{NodeStatus, read_node_list};
 use self::registry::read_position;
 pub use self::registry::{RegistryFollower, RegistryItem, RegistryUpdate, write_position};

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::backup::Header;
+use crate::chunk::{self, Chunk};
 use crate::clock;
 use crate::limits::{BACKUP_IDLE_TIMEOUT_S, BACKUPS_MAX_COUNT, SNAPSHOT_CHUNK_MAX_BYTES};
 use crate::node_api::NodeService;
 use crate::raft::applied_of;
 use crate::rpc::{RpcError, blocking};
-use crate::state_machine::{Chunk, MachineSnapshot, StateMachine as _, chunk};
+use crate::state_machine::{MachineSnapshot, StateMachine as _};
 
 /// Reply to [`BACKUP_BEGIN`](super::BACKUP_BEGIN).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +30,7 @@ pub struct StartedBackup {
 /// # Layout
 ///
 /// Number of the backup (8), number of the chunk, from 0 (4), little endian. The reply contains rows in the
-/// format of [`state_machine::chunk`](crate::state_machine::chunk), and none at the end.
+/// format of [`state_machine::chunk`](crate::chunk), and none at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupChunkRequest {
     /// Number of the backup.

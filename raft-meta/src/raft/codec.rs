@@ -12,7 +12,7 @@
 //! | append request | vote, ID of the previous entry, committed ID, number of entries (4), each: length (4), entry |
 //! | append reply | 0 all appended; 1 appended up to: ID; 2 the previous entry is missing; 3 a higher vote: vote |
 //! | snapshot begin | vote, mark |
-//! | snapshot rows | number of the snapshot (8), number of this chunk (4), rows as in [`crate::state_machine::chunk`] |
+//! | snapshot rows | number of the snapshot (8), number of this chunk (4), rows as in [`crate::chunk`] |
 //! | snapshot end | number of the snapshot (8), number of chunks (4) |
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -20,8 +20,8 @@ use openraft::Vote;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
 use super::type_config::{Id, Mark, Types, entry_id, entry_of_record, entry_to_record, log_id};
+use crate::chunk::{self, Chunk};
 use crate::log::record::{ENTRY_HEAD_BYTES, Entry, get_id, put_id};
-use crate::state_machine::{Chunk, chunk};
 
 fn put_log_id(to: &mut impl BufMut, id: Option<&Id>) {
     put_id(to, id.map(entry_id));
@@ -208,10 +208,10 @@ pub(super) fn read_vote(mut from: Bytes) -> Option<Vote<u64>> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use openraft::{Entry, EntryPayload};
     use proptest::prelude::*;
 
+    use super::*;
     use crate::log::record::EntryId;
     use crate::raft::type_config::Commands;
 

@@ -18,9 +18,10 @@ use tokio::sync::watch;
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, MemberAddress, Types};
+use crate::chunk::Chunk;
 use crate::limits::{SNAPSHOT_CHUNK_MAX_BYTES, SNAPSHOT_STEP_TIMEOUT_S};
 use crate::rpc::{CallError, Destination, Method, RpcError, Transport};
-use crate::state_machine::{Chunk, MachineError, MachineSnapshot};
+use crate::state_machine::{MachineError, MachineSnapshot};
 
 type Failed = RPCError<u64, MemberAddress, RaftError<u64>>;
 

@@ -9,8 +9,9 @@ use openraft::{Snapshot, SnapshotMeta, Vote};
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, Raft};
+use crate::chunk::Chunk;
 use crate::rpc::{Method, RpcError, blocking};
-use crate::state_machine::{Chunk, MachineInstall};
+use crate::state_machine::MachineInstall;
 
 /// Handler of Raft requests.
 pub(super) struct RaftHandler {

@@ -3,10 +3,10 @@
 //! Commands, replies and marks are bytes: Raft does not know the meaning of commands, and the state machine
 //! does not know terms and members. A *mark* is the position of the last applied entry, stored with the rows.
 
-pub mod chunk;
 mod error;
 
 pub use self::error::MachineError;
+use crate::chunk::Chunk;
 
 /// A replicated state machine.
 ///
@@ -61,9 +61,6 @@ pub trait StateMachine: Send + Sync + 'static {
     /// If the directory cannot be created.
     fn install(&self) -> Result<Box<dyn MachineInstall>, MachineError>;
 }
-
-/// Rows of a snapshot, in the order of their keys.
-pub type Chunk = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A consistent view of the rows, read from the smallest key to the largest.
 pub trait MachineSnapshot: Send {

@@ -6,7 +6,8 @@ use filegrid_tree::View as _;
 
 use super::database::TreeView;
 use super::keys::MARK;
-use crate::state_machine::{Chunk, MachineError, MachineSnapshot};
+use crate::chunk::Chunk;
+use crate::state_machine::{MachineError, MachineSnapshot};
 
 /// A view that is read from the smallest key to the largest.
 pub(super) struct StoreSnapshot {

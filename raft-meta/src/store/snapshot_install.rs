@@ -6,7 +6,8 @@ use super::apply::Shared;
 use super::current_dir;
 use super::database::Live;
 use super::keys::MARK;
-use crate::state_machine::{Chunk, MachineError, MachineInstall};
+use crate::chunk::Chunk;
+use crate::state_machine::{MachineError, MachineInstall};
 
 /// Received rows in a directory beside the live one. A drop before the end removes the directory.
 pub(super) struct StoreInstall {

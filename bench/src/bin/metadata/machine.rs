@@ -4,7 +4,8 @@
 
 use std::path::Path;
 
-use filegrid_meta::state_machine::{Chunk, MachineError, MachineInstall, MachineSnapshot, StateMachine};
+use filegrid_meta::chunk::Chunk;
+use filegrid_meta::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 
 /// Key of the applied position. Keys of clients have 16 bytes.

@@ -203,7 +203,7 @@ impl Api {
 
     /// Returns the URL at which the client of a request reaches the cluster, without a slash at its end.
     pub(super) fn base_url(&self, exchange: &Exchange) -> Result<String, Error> {
-        if let Some(url) = &self.config.external_url {
+        if let Some(url) = &self.settings.external_url {
             return Ok(url.clone());
         }
         let host = exchange.head().header("host").unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::http::conditional::file_etag;
 use crate::http::exchange::Exchange;
-use crate::net::network;
+use crate::network::network;
 use crate::store::DownloadCount;
 
 /// Counted download that a request makes.

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use filegrid_meta::state_machine::{Chunk, StateMachine as _};
+use filegrid_meta::chunk::Chunk;
+use filegrid_meta::state_machine::StateMachine as _;
 use filegrid_meta::store::MetadataStore;
 use tempfile::TempDir;
 

@@ -5,7 +5,7 @@
 //! # Layout
 //!
 //! `FGCHECK1`, then frames, little endian: length of the rows (4), their CRC32 (4), rows as in
-//! [`filegrid_meta::state_machine::chunk`], in the order of their keys. The first frame has the positions of
+//! [`filegrid_meta::chunk`], in the order of their keys. The first frame has the positions of
 //! the logs, possibly none. A frame without rows is the end.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use bytes::BytesMut;
-use filegrid_meta::state_machine::{Chunk, chunk};
+use filegrid_meta::chunk::{self, Chunk};
 use filegrid_tree::{View, ViewError, keys};
 
 use crate::atomic_file::sync_parent;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_meta::store::sync_journal;
+use filegrid_meta::fjall_journal::sync_journal;
 use filegrid_tree::{View, ViewError, Visit};
 use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot};
 use futures::channel::oneshot;

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use super::life::{LOGS, association};
-use crate::background::collect_garbage;
 use crate::disk::sim::{Faults, Random, SimDisk, turns};
+use crate::store::collect_garbage;
 use crate::store::kv::{KvStore as _, MemoryStore};
 use crate::store::scrub::{Scrub, ScrubStep};
 use crate::store::{ChecksumCursor, Committer, Store, StoreError};

@@ -11,12 +11,12 @@ use filegrid_tree::{
 use super::audit::audit_usage;
 use super::life::{Life, association};
 use super::reader::piece;
-use crate::background::collect_garbage;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::error::Error;
 use crate::files::{ReceivedFile, Source, receive};
 use crate::limits::RESUMABLE_ACCOUNT_MAX_COUNT;
 use crate::store::blob_index::{BlobLocation, BlobRow};
+use crate::store::collect_garbage;
 use crate::store::kv::MemoryStore;
 use crate::store::log::record_bytes;
 use crate::store::resumable::ResumableUpload;

@@ -8,10 +8,10 @@ use filegrid_tree::{Id, Protocol, Row, TreePath, lookup};
 
 use super::life::{self, Life, association};
 use super::resumable::{Bytes, audit, read};
-use crate::background::collect_garbage;
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::error::Error;
 use crate::files::{ActiveUpload, end_upload};
+use crate::store::collect_garbage;
 use crate::store::kv::MemoryStore;
 use crate::store::log::LogOptions;
 use crate::store::{ChangeSource, Store, UploadInfo, UploadState, sweep};

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tempfile::TempDir;
 
+use crate::chunk::Chunk;
 use crate::node_api::NodeService;
 use crate::raft::Member;
 use crate::raft::tests::hosts::SimMachine;
 use crate::rpc::Service;
-use crate::state_machine::{Chunk, MachineError, MachineInstall, MachineSnapshot, StateMachine};
+use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 use crate::store::MetadataStore;
 
 /// All rows, with the applied position that belongs to them.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::state_machine::{Chunk, MachineError, MachineInstall, MachineSnapshot, StateMachine};
+use crate::chunk::Chunk;
+use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 
 #[derive(Debug, Clone, Default)]
 struct State {

@@ -6,7 +6,8 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::Chunk;
+/// Rows of a snapshot, in the order of their keys.
+pub type Chunk = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Returns the encoded length of rows.
 #[must_use]
