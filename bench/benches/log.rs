@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
-use filegrid::disk::sim::{Faults, SimDisk};
-use filegrid::disk::{Disk, RealDisk};
-use filegrid::limits::BATCH_TARGET_BYTES;
-use filegrid::store::log::{
+use filegrid_base::uring;
+use filegrid_store::disk::sim::{Faults, SimDisk};
+use filegrid_store::disk::{Disk, RealDisk};
+use filegrid_store::limits::BATCH_TARGET_BYTES;
+use filegrid_store::log::{
     Durability, Log, LogError, LogOptions, NewRecord, RecordKind, Recovered, WritePriority,
 };
-use filegrid::uring;
 use futures::executor::LocalPool;
 use futures::future::{Either, join, select};
 

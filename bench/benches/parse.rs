@@ -5,10 +5,10 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput, criterion_group};
-use filegrid::disk::sim::Random;
-use filegrid::http::exchange::parse_head;
-use filegrid::limits::TRANSFER_BUFFER_MAX_BYTES;
-use filegrid::multipart::{MultipartParser, ParserEvent};
+use filegrid_base::limits::TRANSFER_BUFFER_MAX_BYTES;
+use filegrid_http::exchange::parse_head;
+use filegrid_http::multipart::{MultipartParser, ParserEvent};
+use filegrid_store::disk::sim::Random;
 
 const PAYLOAD_BYTES: usize = 64 << 20;
 const BOUNDARY: &str = "------------------------d74496d66958873e";

@@ -1,9 +1,10 @@
 //! Benchmarks of token authentication, with and without the cache.
 
-use criterion::{BatchSize, Criterion, criterion_group};
-use filegrid::auth::{Authenticator, Credentials, Login, SecretBox, open_registry};
-use futures::executor::block_on;
 use std::sync::Arc;
+
+use criterion::{BatchSize, Criterion, criterion_group};
+use filegrid_auth::{Authenticator, Credentials, Login, SecretBox, open_registry};
+use futures::executor::block_on;
 
 criterion_group!(benches, token);
 

@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
-use filegrid::api::write_entry;
-use filegrid::limits::LISTING_PIECE_BYTES;
-use filegrid::store::kv::{FjallStore, KvBatch, KvStore};
+use filegrid_api::write_entry;
+use filegrid_files::limits::LISTING_PIECE_BYTES;
+use filegrid_store::kv::{FjallStore, KvBatch, KvStore};
 use filegrid_tree::{
     BinPolicy, BlobId, Command, DirId, Extent, FileContent, IdGenerator, NewFile, Origin, Precondition,
     Protocol, Sink, Stamp, TreePath, apply, resolve, walk,

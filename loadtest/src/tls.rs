@@ -72,7 +72,7 @@ fn bundle() -> Result<std::path::PathBuf, String> {
 
 fn roots(path: &Path) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for certificate in filegrid_meta::key_file::certificates(path)? {
+    for certificate in filegrid_common::key_file::certificates(path)? {
         let added = roots.add(certificate);
         added.map_err(|error| format!("cannot load {}: {error}", path.display()))?;
     }

@@ -3,27 +3,27 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use filegrid_api::{PreparedDownloads, ShareVisits};
+use filegrid_auth::client_limits::ClientUsage;
+use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
+use filegrid_base::budget::Budget;
+use filegrid_base::mailbox::Sender;
+use filegrid_base::metrics::Health;
+use filegrid_cluster::metadata::MetadataClient;
+use filegrid_cluster::relay::RelayedSshSession;
+use filegrid_dav::LockTable;
+use filegrid_ftp::PublicAddresses;
+use filegrid_lifecycle::StorageService;
+use filegrid_net::tls::{NodeTls, Tls};
+use filegrid_net::{ConnectionLimiter, Handoff};
+use filegrid_store::Shared;
+use filegrid_store::disk::RealDisk;
+use filegrid_store::log::Position;
+use filegrid_targets::Targets;
+use filegrid_webhooks::WebhookService;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::api::{PreparedDownloads, ShareVisits};
-use crate::auth::{Login, RegistryCache, RegistryWriter, SecretBox};
-use crate::budget::Budget;
-use crate::client_limits::ClientUsage;
 use crate::config::Config;
-use crate::dav::LockTable;
-use crate::disk::RealDisk;
-use crate::ftp::PublicAddresses;
-use crate::mailbox::Sender;
-use crate::metadata::MetadataClient;
-use crate::metrics::Health;
-use crate::net::{ConnectionLimiter, Handoff};
-use crate::relay::RelayedSshSession;
-use crate::storage::StorageService;
-use crate::store::Shared;
-use crate::store::log::Position;
-use crate::targets::Targets;
-use crate::tls::{NodeTls, Tls};
-use crate::webhooks::WebhookService;
 
 /// State of a running node. `node.rs` creates it once, and every shard has a reference to it.
 pub(crate) struct NodeContext {

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser as _;
-use filegrid::access_log;
 use filegrid::cli::{self, Cli, Command, Signals};
 use filegrid::config::Config;
 use filegrid::node::Node;
-use filegrid_meta::service_manager::ServiceManager;
+use filegrid_base::access_log;
+use filegrid_common::service_manager::ServiceManager;
 use rustix::fs::Mode;
 
 #[global_allocator]

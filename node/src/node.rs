@@ -10,39 +10,39 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use filegrid_meta::credentials::random_node;
+use filegrid_auth::{self as auth, BootstrapCredentials, Login, RegistryCache, RegistryWriter, SecretBox};
+use filegrid_base::budget::Budget;
+use filegrid_base::mailbox::{Mailbox, mailbox};
+use filegrid_base::metrics::{Health, NO_RELAY};
+use filegrid_base::{clock, uring};
+use filegrid_cluster::metadata::{self, Announcement, MetadataClient, MetadataConfig, SessionContext};
+use filegrid_cluster::relay::NodeDialer;
+use filegrid_common::credentials::random_node;
+use filegrid_dav::LockTable;
+use filegrid_ftp::PublicAddresses;
+use filegrid_ftp::session_state::TlsPolicy;
+use filegrid_lifecycle::StorageService;
 use filegrid_meta::store::Start;
+use filegrid_net::tls::{NodeTls, Tls};
+use filegrid_net::{ConnectionLimiter, Handoff};
+use filegrid_outbound::acme::CertificateRenewal;
+use filegrid_outbound::{AllowedNetworks, Connector};
+use filegrid_sftp::{self as sftp, HostKeys, SessionStart};
+use filegrid_store::disk::RealDisk;
+use filegrid_store::kv::FjallStore;
+use filegrid_store::log::Position;
+use filegrid_store::{
+    AllPins, CommitterRequest, CommitterSender, NodeState, Shared, StartNumbers, UploadLocks,
+};
+use filegrid_targets::{TargetOptions, Targets};
+use filegrid_webhooks::{WebhookOptions, WebhookService};
 use futures::channel::{mpsc as asynchronous, oneshot};
 use futures::executor::block_on;
 
-use crate::acme::CertificateRenewal;
-use crate::auth::{self, BootstrapCredentials, Login, RegistryCache, RegistryWriter, SecretBox};
-use crate::budget::Budget;
 use crate::config::{Addresses, Config};
 use crate::context::NodeContext;
-use crate::dav::LockTable;
-use crate::disk::RealDisk;
-use crate::ftp::PublicAddresses;
-use crate::ftp::session_state::TlsPolicy;
 use crate::limits::{OPERATORS_MAX_COUNT, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES};
-use crate::mailbox::{Mailbox, mailbox};
-use crate::metadata::{self, Announcement, MetadataClient, MetadataConfig, SessionContext};
-use crate::metrics::{Health, NO_RELAY};
-use crate::net::{ConnectionLimiter, Handoff};
-use crate::outbound::{AllowedNetworks, Connector};
-use crate::relay::NodeDialer;
-use crate::sftp::{self, HostKeys, SessionStart};
 use crate::shard::{self, ShardParts, ShardReady};
-use crate::storage::StorageService;
-use crate::store::kv::FjallStore;
-use crate::store::log::Position;
-use crate::store::{
-    AllPins, CommitterRequest, CommitterSender, NodeState, Shared, StartNumbers, UploadLocks,
-};
-use crate::targets::{TargetOptions, Targets};
-use crate::tls::{NodeTls, Tls};
-use crate::webhooks::{WebhookOptions, WebhookService};
-use crate::{clock, uring};
 
 /// Thread of a shard. Returns the ends of its logs.
 type ShardThread = JoinHandle<Result<Vec<(u8, Position)>, String>>;
@@ -121,7 +121,7 @@ impl Node {
             },
             public_url: config.raw.public_url.trim_end_matches('/').to_owned(),
         });
-        crate::auth::warn_of_missing_file_scopes(&context.registry.current());
+        filegrid_auth::warn_of_missing_file_scopes(&context.registry.current());
         ports::write(&config.data, addresses)?;
         let renewal = start_renewal(&config, context.tls.as_ref())?;
         Ok(Self {

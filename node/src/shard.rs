@@ -6,39 +6,42 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
+use filegrid_api::{Admin, Api, ApiSettings, HealthService};
+use filegrid_auth::Authenticator;
+use filegrid_auth::client_limits::ClientLimits;
+use filegrid_base::error::Error;
+use filegrid_base::mailbox::Mailbox;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_base::uring::{self, Listener, Socket};
+use filegrid_cluster::metadata::MetadataClient;
+use filegrid_cluster::relay::{NodeConnectionPool, RelayedFtpSession, RelayedSshSession};
+use filegrid_cluster::shipping::LogShipper;
+use filegrid_dav::DavService;
+use filegrid_ftp::{self as ftp, FtpService, Sessions};
+use filegrid_http::exchange::{
+    self, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_tls,
+};
+use filegrid_http::relay::{RelayHandlers, RelayServer};
+use filegrid_lifecycle::recovery;
+use filegrid_net::{
+    Acceptor, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeLimiter, Stream, StreamReader,
+    TimeoutSweeper, Timeouts,
+};
+use filegrid_sftp::{self as sftp, SftpService};
+use filegrid_store::disk::Disk;
+use filegrid_store::log::Position;
+use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
 use futures::channel::{mpsc, oneshot};
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
-use crate::api::{Admin, Api, ApiSettings, HealthService};
-use crate::auth::Authenticator;
 use crate::background::{
     self, AssociationSync, BinExpiry, ChecksumJob, Committers, EventExpiry, GarbageCollector, Heartbeat,
     IdSupply, ImportedPasswords, KeyRotation, OrphanCollector, PreparedExpiry, QuotaEvents, RecheckJob,
     ResumableExpiry, ScrubJob, SpaceCheck, UploadExpiry,
 };
-use crate::client_limits::ClientLimits;
 use crate::config::Addresses;
 use crate::context::NodeContext;
-use crate::dav::DavService;
-use crate::disk::Disk;
-use crate::error::Error;
-use crate::ftp::{self, FtpService, Sessions};
-use crate::http::exchange::{self, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_tls};
-use crate::mailbox::Mailbox;
-use crate::metadata::MetadataClient;
-use crate::metrics::ClientProtocol;
-use crate::net::{
-    Acceptor, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeLimiter, Stream, StreamReader,
-    TimeoutSweeper, Timeouts,
-};
-use crate::recovery;
-use crate::relay::{NodeConnectionPool, RelayHandlers, RelayServer, RelayedFtpSession, RelayedSshSession};
-use crate::sftp::{self, SftpService};
-use crate::shipping::LogShipper;
-use crate::store::log::Position;
-use crate::store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
-use crate::uring::{self, Listener, Socket};
 
 /// Interval at which a drained shard checks if the others are drained too.
 const DRAINED_CHECK_INTERVAL: Duration = Duration::from_millis(5);

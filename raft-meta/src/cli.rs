@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use filegrid_common::config_loader;
 
 use crate::config::{self, Config, Overrides};
-use crate::config_loader;
 
 /// Runs a member of the metadata cluster of filegrid.
 #[derive(Debug, Parser)]

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use filegrid_common::rpc::{Credentials, Destination, Identity, Security, TlsFiles};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::CLUSTER_NAME_MAX_BYTES;
 use crate::raft::{Retention, Timing};
-use crate::rpc::{Credentials, Destination, Identity, Security, TlsFiles};
 
 /// Start of the names of environment variables.
 pub const VARIABLE_PREFIX: &str = "FILEGRID_META_";
@@ -178,7 +178,7 @@ pub fn load(
     variables: impl Iterator<Item = (String, String)>,
     options: Overrides,
 ) -> Result<Config, String> {
-    let mut raw: Raw = crate::config_loader::read(file, variables, VARIABLE_PREFIX)?;
+    let mut raw: Raw = filegrid_common::config_loader::read(file, variables, VARIABLE_PREFIX)?;
     raw.data = options.data.unwrap_or(raw.data);
     raw.id = options.id.unwrap_or(raw.id);
     raw.listen = options.listen.unwrap_or(raw.listen);

@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use filegrid_common::{clock, expiry};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
@@ -19,7 +20,6 @@ use crate::limits::{PROBE_HEAD_MAX_BYTES, PROBE_TIMEOUT_S, PROBES_MAX_COUNT};
 use crate::node_api::NodeService;
 use crate::raft::Status;
 use crate::store::ProducerInfo;
-use crate::{clock, expiry};
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

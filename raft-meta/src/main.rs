@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use filegrid_common::data_dir::write_ports;
+use filegrid_common::log_filter;
+use filegrid_common::service_manager::ServiceManager;
 use filegrid_meta::cli::Cli;
-use filegrid_meta::data_dir::write_ports;
 use filegrid_meta::health_server::HealthServer;
-use filegrid_meta::log_filter;
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::service_manager::ServiceManager;
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::signal::unix::{SignalKind, signal};

@@ -4,18 +4,18 @@ use std::fs::File;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use filegrid_common::data_dir::{open_data_dir, write_ports};
+use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, Listener, Method, Service, Transport};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use crate::config::Config;
-use crate::data_dir::{open_data_dir, write_ports};
 use crate::limits::{LOG_BATCH_MAX_BYTES, LOG_CACHE_MAX_BYTES, LOG_SEGMENT_BYTES};
 use crate::log::disk::RealDisk;
 use crate::log::{Log, LogOptions};
 use crate::node_api::NodeService;
 use crate::operator_api::OperatorService;
 use crate::raft::{Member, MemberOptions, MemberService};
-use crate::rpc::{CallError, Destination, Dialer, Identity, Listener, Method, Service, Transport};
 use crate::state_machine::StateMachine;
 use crate::store::MetadataStore;
 
@@ -180,11 +180,12 @@ fn address(config: &Config, listener: Option<&Listener>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use filegrid_common::rpc::Security;
+
     use super::*;
     use crate::config::Listen;
     use crate::raft::tests::Nothing;
     use crate::raft::tests::machine::MemoryMachine;
-    use crate::rpc::Security;
 
     async fn start(config: &Config, machine: &MemoryMachine) -> Result<MemberServer<Nothing>, String> {
         let lock = open_data_dir(&config.data)?;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
+use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity};
 use filegrid_meta::raft::Client;
-use filegrid_meta::rpc::{Credentials, Destination, Dialer, Identity};
 use filegrid_meta::store;
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -8,8 +8,9 @@ use std::time::SystemTime;
 /// Programs with their own code, relative to the node. Their packages have the same names.
 const PROGRAMS: [(&str, &[&str]); 2] = [("filegrid-meta", &[]), ("filegridctl", &["../tools/src"])];
 /// Code that both programs contain.
-const SHARED_SOURCES: [&str; 3] = [
+const SHARED_SOURCES: &[&str] = &[
     "../raft-meta/src",
+    "../raft-meta/common/src",
     "../raft-meta/journal/src",
     "../raft-meta/tree/src",
 ];

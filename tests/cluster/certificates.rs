@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use filegrid_common::rpc::{Identity, Security};
 use filegrid_meta::config::{Config, Listen, credentials};
-use filegrid_meta::rpc::{Identity, Security};
 use filegrid_meta::server::MemberServer;
 use filegridctl::ca::AuthorityDirectory;
 

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_common::rpc::{Credentials, Identity};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::health_server::HealthServer;
 use filegrid_meta::node_api::ChangeId;
-use filegrid_meta::rpc::{Credentials, Identity};
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Tests of operator commands that nodes carry out.
 
-use filegrid_meta::registry::AssociationChange;
+use filegrid_common::registry::AssociationChange;
 use filegridctl::client::OperatorClient;
 use filegridctl::settings;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ fn an_association_of_the_command_line_is_used_and_deleted_with_its_files() {
     assert_ne!(made["home"], format!("{home:016x}"));
     assert_eq!(made["ready"], true);
     let key: uuid::Uuid = made["associationKey"].as_str().unwrap().parse().unwrap();
-    let scopes = filegrid_meta::registry::Scopes::all();
+    let scopes = filegrid_common::registry::Scopes::all();
     let keys = operator.create_user(key, scopes, "/", "").unwrap().json;
     let user = token(&second, &keys);
     event_of(&second.upload_as(&user, &[("f", "a", b"1")], None));

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use filegrid::limits::LOGIN_THROTTLE_SYNC_INTERVAL_MS;
-use filegrid_meta::registry::Registry;
+use filegrid_cluster::limits::LOGIN_THROTTLE_SYNC_INTERVAL_MS;
+use filegrid_common::registry::Registry;
 use serde_json::{Value, json};
 
 use crate::ftp::{self, Ftp};
@@ -281,7 +281,7 @@ fn what_a_node_had_of_its_own_is_taken_over_once() {
     poll(|| member.store().registry().is_taken_over(event.node));
     let rows = own["rows"].as_array().unwrap().iter();
     let own: Registry = rows
-        .map(|row| serde_json::from_value::<filegrid_meta::registry::Row>(row.clone()).unwrap())
+        .map(|row| serde_json::from_value::<filegrid_common::registry::Row>(row.clone()).unwrap())
         .collect();
     let association = server.association().parse().unwrap();
     let known = member.store().registry();
@@ -323,8 +323,8 @@ fn a_node_that_lost_its_copy_has_the_registry_from_its_own_member() {
 
 #[test]
 fn of_two_first_starts_at_once_one_makes_the_first_association() {
-    use filegrid::auth::{SecretBox, first_registry};
-    use filegrid::metadata::{MetadataConfig, join};
+    use filegrid_auth::{SecretBox, first_registry};
+    use filegrid_cluster::metadata::{MetadataConfig, join};
 
     let member = Member::started();
     let place = MetadataConfig::Members {

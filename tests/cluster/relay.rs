@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use filegrid_meta::rpc::Identity;
+use filegrid_common::rpc::Identity;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 

@@ -111,7 +111,7 @@ fn nodes_tell_a_restored_cluster_what_it_lacks() {
 
 /// Creates an API user, waits until a node knows it, and returns a token.
 fn user(server: &Server, key: uuid::Uuid) -> String {
-    let scopes = filegrid_meta::registry::Scopes::all();
+    let scopes = filegrid_common::registry::Scopes::all();
     let operator = server.operator_client();
     let made = operator.create_user(key, scopes, "/", "").unwrap().json;
     let keys: Vec<String> = ["associationKey", "accessKey", "secretKey"]

@@ -4,9 +4,9 @@ use std::process::{Command, Stdio};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use filegrid::auth::{SecretBox, first_registry};
-use filegrid::clock;
-use filegrid_meta::registry::{RegistryCommand, Row};
+use filegrid_auth::{SecretBox, first_registry};
+use filegrid_base::clock;
+use filegrid_common::registry::{RegistryCommand, Row};
 use filegrid_meta::store::StoreCommand;
 use serde_json::json;
 

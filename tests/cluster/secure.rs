@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use filegrid_meta::rpc::Identity;
+use filegrid_common::rpc::Identity;
 use filegridctl::ca::AuthorityDirectory;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::TcpListener;
 use std::process::Command;
 
-use filegrid::sftp::field_reader::{put_string, put_u32};
+use filegrid_sftp::field_reader::{put_string, put_u32};
 use serde_json::json;
 
 use crate::ftp::{Ftp, NAME, PASSWORD};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
-use filegrid::sftp::field_reader::{FieldReader, put_string, put_u32};
+use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Tests of webhooks: test messages, the list of deliveries, retries, replays, and changed settings.
 
-use filegrid::events::EventCursor;
+use filegrid_files::events::EventCursor;
 use serde_json::{Value, json};
 
 use crate::feed::read_all;

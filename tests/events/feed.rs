@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use filegrid::events::EventCursor;
+use filegrid_files::events::EventCursor;
 use serde_json::{Value, json};
 
 use crate::hook::summary;

@@ -101,7 +101,7 @@ fn downloads_by_different_protocols_share_the_rate_of_the_association() {
         &json!({"downloadBytesPerSecond": BYTES_PER_SECOND}),
     );
     let (received, is_over) = ([AtomicU64::new(0), AtomicU64::new(0)], AtomicBool::new(false));
-    let start = filegrid::clock::monotonic();
+    let start = filegrid_base::clock::monotonic();
     std::thread::scope(|scope| {
         let ([by_ftp, by_http], is_over, server) = (&received, &is_over, &server);
         scope.spawn(move || {
@@ -121,7 +121,7 @@ fn downloads_by_different_protocols_share_the_rate_of_the_association() {
     let all: u64 = all.sum();
     // Each transfer may begin with some bytes at once.
     let at_least_ms = u128::from((all - 400_000) * 1000 / BYTES_PER_SECOND);
-    let elapsed = (filegrid::clock::monotonic() - start).as_millis();
+    let elapsed = (filegrid_base::clock::monotonic() - start).as_millis();
     assert!(elapsed >= at_least_ms, "{all} bytes in {elapsed} ms");
 }
 

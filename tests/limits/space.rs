@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use filegrid::sftp::field_reader::{FieldReader, put_string};
+use filegrid_sftp::field_reader::{FieldReader, put_string};
 use serde_json::json;
 
 use crate::ftp::Ftp;

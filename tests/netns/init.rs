@@ -6,10 +6,9 @@ use std::process::{Child, Command, Output, Stdio};
 
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::built_programs;
 use crate::net::{HUB, Net};
 use crate::support::poll;
-use crate::wire;
+use crate::{built_programs, wire};
 
 /// Address of the server.
 const HOST: &str = "10.0.0.1";
@@ -98,7 +97,7 @@ fn operators_on_other_machines_need_tls() {
     let net = Net::new(1);
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
-    let (certificate, key) = filegrid::tls::create_self_signed(vec![HOST.to_owned()]).unwrap();
+    let (certificate, key) = filegrid_net::tls::create_self_signed(vec![HOST.to_owned()]).unwrap();
     std::fs::write(file("chain.pem"), certificate).unwrap();
     std::fs::write(file("key.pem"), key).unwrap();
     let address = format!("{HOST}:8081");

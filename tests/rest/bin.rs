@@ -87,7 +87,7 @@ fn deleted_files_and_directories_come_back() {
     assert_eq!(deleted(&server, &server.token), both);
     let directory = &bin(&server, &server.token)[0];
     assert_eq!(directory["deletedBy"], server.keys()[1]);
-    assert!((filegrid::clock::now_ms() - directory["deletedAt"].as_i64().unwrap()).abs() < 60_000);
+    assert!((filegrid_base::clock::now_ms() - directory["deletedAt"].as_i64().unwrap()).abs() < 60_000);
     assert_eq!(restored(&server, &newest(&server), &json!({})), "/d");
     assert_eq!(restored(&server, &newest(&server), &json!({"to": null})), "/f");
     assert_eq!(server.tree(), tree);

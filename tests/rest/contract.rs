@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::connection::Response;
 
-const DOCUMENT: &str = include_str!("../../node/src/api/openapi/openapi.json");
-const OPERATOR_DOCUMENT: &str = include_str!("../../node/src/api/openapi/operator.json");
+const DOCUMENT: &str = include_str!("../../node/api/src/openapi/openapi.json");
+const OPERATOR_DOCUMENT: &str = include_str!("../../node/api/src/openapi/operator.json");
 /// URI under which the schemas refer to each other. Nothing requests it.
 const URI: &str = "https://filegrid.example/openapi.json";
 /// Longer bodies are lists with the same entries as shorter ones, and would slow down the tests.

@@ -5,7 +5,20 @@
 use std::net::TcpListener;
 use std::process::Command;
 
-use filegrid::{http::problem, limits};
+use filegrid_api::limits::{
+    CHANGE_MAX_BYTES, FIELD_NAME_MAX_BYTES, LOGIN_BODY_MAX_BYTES, META_MAX_BYTES, PARTS_MAX_COUNT,
+    PREPARED_ASSOCIATION_MAX_BYTES, PREPARED_FILES_MAX_COUNT, UPLOAD_METADATA_MAX_BYTES,
+};
+use filegrid_auth::limits::{LINK_MAX_BYTES, TOKEN_MAX_BYTES};
+use filegrid_base::limits::PATH_MAX_BYTES;
+use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_files::limits::NAME_MAX_BYTES;
+use filegrid_http::limits::{
+    FORM_AROUND_MAX_BYTES, HEAD_MAX_BYTES, HEADER_MAX_COUNT, PART_HEAD_MAX_BYTES, RANGES_MAX_COUNT,
+    TARGET_MAX_BYTES,
+};
+use filegrid_http::problem;
+use filegrid_store::limits::UPLOAD_RESOURCES_MAX_COUNT;
 
 use crate::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
 use crate::support::Server;
@@ -151,26 +164,26 @@ fn the_errors_page_has_every_status() {
 fn the_overview_tells_the_limits_of_the_code() {
     let page = page("README.md");
     for limit in [
-        limits::HEAD_MAX_BYTES,
-        limits::HEADER_MAX_COUNT,
-        limits::TARGET_MAX_BYTES,
-        limits::REQUEST_BODY_MAX_BYTES,
-        limits::PARTS_MAX_COUNT,
-        limits::PART_HEAD_MAX_BYTES,
-        limits::META_MAX_BYTES,
-        limits::CHANGE_MAX_BYTES,
-        limits::PATH_MAX_BYTES,
-        limits::NAME_MAX_BYTES,
-        limits::PREPARED_FILES_MAX_COUNT,
-        limits::PREPARED_ASSOCIATION_MAX_BYTES,
-        limits::LOGIN_BODY_MAX_BYTES,
-        limits::FIELD_NAME_MAX_BYTES,
-        limits::FORM_AROUND_MAX_BYTES,
-        limits::RANGES_MAX_COUNT,
-        limits::UPLOAD_METADATA_MAX_BYTES,
-        limits::UPLOAD_RESOURCES_MAX_COUNT,
-        limits::TOKEN_MAX_BYTES,
-        limits::LINK_MAX_BYTES,
+        HEAD_MAX_BYTES,
+        HEADER_MAX_COUNT,
+        TARGET_MAX_BYTES,
+        REQUEST_BODY_MAX_BYTES,
+        PARTS_MAX_COUNT,
+        PART_HEAD_MAX_BYTES,
+        META_MAX_BYTES,
+        CHANGE_MAX_BYTES,
+        PATH_MAX_BYTES,
+        NAME_MAX_BYTES,
+        PREPARED_FILES_MAX_COUNT,
+        PREPARED_ASSOCIATION_MAX_BYTES,
+        LOGIN_BODY_MAX_BYTES,
+        FIELD_NAME_MAX_BYTES,
+        FORM_AROUND_MAX_BYTES,
+        RANGES_MAX_COUNT,
+        UPLOAD_METADATA_MAX_BYTES,
+        UPLOAD_RESOURCES_MAX_COUNT,
+        TOKEN_MAX_BYTES,
+        LINK_MAX_BYTES,
     ] {
         let digits = limit.to_string();
         let groups: Vec<_> = digits

@@ -146,14 +146,14 @@ fn uploads_share_the_rate_of_the_association() {
     let server = Server::start();
     set_limits(&server, None, &json!({"uploadBytesPerSecond": BYTES_PER_SECOND}));
     let bytes = random_bytes(750_000, 1);
-    let start = filegrid::clock::monotonic();
+    let start = filegrid_base::clock::monotonic();
     std::thread::scope(|scope| {
         for path in ["/a", "/b"] {
             let (server, bytes) = (&server, &bytes);
             scope.spawn(move || server.put(path, bytes));
         }
     });
-    let elapsed = (filegrid::clock::monotonic() - start).as_millis();
+    let elapsed = (filegrid_base::clock::monotonic() - start).as_millis();
     assert!(elapsed >= 2500, "1.5 MB in {elapsed} ms");
     for path in ["/a", "/b"] {
         assert_eq!(server.get(path).body, bytes);

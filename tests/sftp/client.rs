@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid::sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
+use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 use russh::client::{self, Handle};
 use russh::keys::PublicKeyOrCertificate;
 use russh::{Channel, ChannelMsg};
@@ -314,7 +314,7 @@ impl Sftp {
             for _ in 0..count {
                 names.push(String::from_utf8(fields.string().unwrap().to_vec()).unwrap());
                 fields.string().unwrap();
-                filegrid::sftp::attributes::AttrChanges::read(&mut fields).unwrap();
+                filegrid_sftp::attributes::AttrChanges::read(&mut fields).unwrap();
             }
             assert!(fields.is_empty());
         }
@@ -354,6 +354,6 @@ fn told(kind: u8, reply: &[u8]) -> Result<(u64, u32), u32> {
         return Err(fields.u32().unwrap());
     }
     assert_eq!(kind, 105);
-    let wanted = filegrid::sftp::attributes::AttrChanges::read(&mut fields).unwrap();
+    let wanted = filegrid_sftp::attributes::AttrChanges::read(&mut fields).unwrap();
     Ok((wanted.size.unwrap(), wanted.mtime.unwrap()))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use filegrid::sftp::field_reader::{put_string, put_u32};
+use filegrid_sftp::field_reader::{put_string, put_u32};
 
 use crate::client::{FAILURE, NAME, OK, PUT, READ, Sftp, read_fields, server, server_with, write_fields};
 use crate::support::{blobs, random_bytes};

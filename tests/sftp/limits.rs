@@ -100,9 +100,9 @@ fn uploads_take_the_time_that_the_rate_allows() {
     let id = account(&server, "joe", "/", "RW");
     set_limits(&server, Some(id), &json!({"uploadBytesPerSecond": 500_000}));
     let bytes = random_bytes(1_000_000, 1);
-    let start = filegrid::clock::monotonic();
+    let start = filegrid_base::clock::monotonic();
     Sftp::start_as(&server, "joe").put("/f", &bytes);
-    let elapsed = (filegrid::clock::monotonic() - start).as_millis();
+    let elapsed = (filegrid_base::clock::monotonic() - start).as_millis();
     assert!(elapsed >= 1700, "1 MB in {elapsed} ms");
     assert_eq!(server.get("/f").body, bytes);
 }

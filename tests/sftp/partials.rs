@@ -1,9 +1,9 @@
 //! Tests of resumable uploads over SFTP.
 
+use filegrid_sftp::field_reader::put_string;
+
 use crate::client::{CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, until};
 use crate::support::random_bytes;
-
-use filegrid::sftp::field_reader::put_string;
 
 #[test]
 fn what_arrived_of_an_upload_that_broke_is_gone_on_with() {

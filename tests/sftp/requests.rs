@@ -1,6 +1,6 @@
 //! Tests of the SFTP requests.
 
-use filegrid::sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
+use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 
 use crate::client::{
     APPEND, BAD_MESSAGE, CREATE, DENIED, EOF, EXCLUSIVE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp,

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use filegrid_meta::rpc::Identity;
+use filegrid_common::rpc::Identity;
 use filegridctl::ca::AuthorityDirectory;
 use serde_json::{Value, json};
 

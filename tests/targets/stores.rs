@@ -2,8 +2,8 @@
 
 use std::path::{Path as FilePath, PathBuf};
 
-use filegrid::outbound::{AllowedNetworks, Connector};
-use filegrid::targets::{OpenTarget, PartSize, TargetError, Targets};
+use filegrid_outbound::{AllowedNetworks, Connector};
+use filegrid_targets::{OpenTarget, PartSize, TargetError, Targets};
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use object_store::path::Path;

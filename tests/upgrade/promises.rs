@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use filegrid_meta::registry::Row;
+use filegrid_common::registry::Row;
 use serde::{Deserialize, Serialize};
 
 use crate::changelog::{has_upgrade_note, releases};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use filegrid::sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
+use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 use russh::client;
 use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate, ssh_key};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

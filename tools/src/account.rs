@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use filegrid_meta::registry::{Access, LimitsChange};
-use filegrid_meta::{credentials, public_keys, text_file};
+use filegrid_common::registry::{Access, LimitsChange};
+use filegrid_common::{credentials, public_keys, text_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -223,7 +223,7 @@ fn account_line(account: &AccountInfo) -> String {
 
 #[cfg(test)]
 mod tests {
-    use filegrid_meta::registry::Edit;
+    use filegrid_common::registry::Edit;
 
     use super::*;
 

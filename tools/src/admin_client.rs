@@ -5,7 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
-use filegrid_meta::config_loader::variables;
+use filegrid_common::config_loader::variables;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use filegrid_meta::registry::{AssociationChange, RegistryCommand};
+use filegrid_common::registry::{AssociationChange, RegistryCommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;

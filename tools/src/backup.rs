@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::chunk;
+use filegrid_common::rpc::{Destination, Method};
 use filegrid_meta::backup::{self, BackupError, BackupReader, BackupWriter, Header};
+use filegrid_meta::config;
 use filegrid_meta::operator_api::{BACKUP_BEGIN, BACKUP_ROWS, BackupChunkRequest, StartedBackup};
-use filegrid_meta::rpc::{Destination, Method};
-use filegrid_meta::{chunk, config};
 use serde_json::json;
 
 use crate::client::{OperatorClient, unreadable};

@@ -15,8 +15,8 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use filegrid_meta::rpc::{CertificateAuthority, Identity};
-use filegrid_meta::{credentials, text_file};
+use filegrid_common::rpc::{CertificateAuthority, Identity};
+use filegrid_common::{credentials, text_file};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
 
 const CERTIFICATE: &str = "authority.pem";

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use filegrid_meta::config_loader::variables;
-use filegrid_meta::credentials;
-use filegrid_meta::registry::{AssociationChange, Edit, Scopes, UserChange};
+use filegrid_common::config_loader::variables;
+use filegrid_common::credentials;
+use filegrid_common::registry::{AssociationChange, Edit, Scopes, UserChange};
 use uuid::Uuid;
 
 use self::account::Account;
@@ -26,10 +26,9 @@ use self::node::Node;
 use crate::admin_client::AdminClient;
 use crate::ca::AuthorityDirectory;
 use crate::client::OperatorClient;
-use crate::init;
 use crate::nodes::parse_node;
 use crate::output::CommandOutput;
-use crate::{backup, settings, user};
+use crate::{backup, init, settings, user};
 
 /// Manages a filegrid node or cluster.
 ///

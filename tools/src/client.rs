@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError};
+use filegrid_common::rpc::{CallError, Dialer, Identity, Method, RpcError};
 use filegrid_meta::operator_api::REGISTER;
 use filegrid_meta::raft::Client;
-use filegrid_meta::registry::{Outcome, RegistryCommand, RegistryError};
-use filegrid_meta::rpc::{CallError, Dialer, Identity, Method, RpcError};
 use filegrid_meta::store::Reply;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

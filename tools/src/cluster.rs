@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use filegrid_common::rpc::Destination;
 use filegrid_meta::operator_api::{PRODUCERS, Producers, REJECTED};
 use filegrid_meta::raft::{MembersError, Status};
-use filegrid_meta::rpc::Destination;
 use filegrid_meta::store::{RejectedChange, RejectedPage};
 use futures::future::join_all;
 use serde_json::{Value, json};

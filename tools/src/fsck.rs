@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use filegrid_common::registry::{Outcome, RegistryCommand};
 use filegrid_meta::operator_api::{PRODUCERS, Producers};
-use filegrid_meta::registry::{Outcome, RegistryCommand};
 use filegrid_meta::store::ProducerInfo;
 use serde_json::{Value, json};
 use tokio::time::Instant;

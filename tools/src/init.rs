@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use filegrid_common::rpc::{Destination, Identity};
 use filegrid_meta::config;
-use filegrid_meta::rpc::{Destination, Identity};
 use serde_json::json;
 
 use crate::ca::{AuthorityDirectory, SECRETS_KEY, write_new};
@@ -103,7 +103,7 @@ pub fn member(
 /// Reads the operator's configuration, if it exists.
 fn operator_config(directory: &Path) -> Result<Option<toml::Table>, String> {
     let operator = directory.join(OPERATOR).join("filegridctl.toml");
-    let known = match filegrid_meta::text_file::read(&operator) {
+    let known = match filegrid_common::text_file::read(&operator) {
         Ok(text) => Some(text.parse::<toml::Table>()),
         Err(_) => None,
     };

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use filegrid_meta::registry::{Edit, Limits, LimitsChange};
+use filegrid_common::registry::{Edit, Limits, LimitsChange};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 

@@ -6,15 +6,15 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use filegrid_meta::limits::BIN_DAYS_DEFAULT;
+use filegrid_common::limits::BIN_DAYS_DEFAULT;
+use filegrid_common::registry::{
+    Account, ApiUser, AssociationState, FIRST_OPERATOR, Registry, RegistryCommand,
+};
+use filegrid_common::rpc::{CallError, RpcError};
 use filegrid_meta::node_api::{
     LIST, LOST, ListRequest, NODE_LIST, NodeStatus, REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate,
     TreePage, write_position,
 };
-use filegrid_meta::registry::{
-    Account, ApiUser, AssociationState, FIRST_OPERATOR, Registry, RegistryCommand,
-};
-use filegrid_meta::rpc::{CallError, RpcError};
 use filegrid_meta::store::LostPage;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::SystemTime;
 
-use filegrid_meta::registry::RegistryCommand;
+use filegrid_common::registry::RegistryCommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

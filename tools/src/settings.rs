@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use filegrid_common::config_loader::{self, installed};
+use filegrid_common::rpc::{Destination, Identity, Security};
 use filegrid_meta::config;
-use filegrid_meta::config_loader::{self, installed};
-use filegrid_meta::rpc::{Destination, Identity, Security};
 use serde::{Deserialize, Serialize};
 use ureq::tls::TlsConfig;
 
@@ -146,7 +146,7 @@ pub(crate) fn is_loopback(address: &str) -> bool {
 /// The first is the default of a node that was started in the current directory, the last that of the package.
 fn data_directories() -> Vec<PathBuf> {
     let configured = || {
-        let text = filegrid_meta::text_file::read(&installed("filegrid")?).ok()?;
+        let text = filegrid_common::text_file::read(&installed("filegrid")?).ok()?;
         let settings: toml::Table = text.parse().ok()?;
         settings.get("data")?.as_str().map(PathBuf::from)
     };
@@ -161,7 +161,7 @@ fn find_token(directories: &[PathBuf]) -> Result<(String, PathBuf), String> {
     let mut unreadable = None;
     for directory in directories {
         let file = directory.join("operator.token");
-        match filegrid_meta::text_file::read(&file) {
+        match filegrid_common::text_file::read(&file) {
             Ok(token) => return Ok((token.trim().to_owned(), file)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => unreadable = Some(format!("cannot read {}: {error}", file.display())),

@@ -13,7 +13,7 @@ pub(crate) fn config_for(url: &str) -> Result<TlsConfig, String> {
     let mut found = rustls_native_certs::load_native_certs();
     // The library reads only strict PEM, and does not say why a file is of no use.
     if let Some(file) = std::env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()) {
-        match filegrid_meta::key_file::certificates(file.as_ref()) {
+        match filegrid_common::key_file::certificates(file.as_ref()) {
             Ok(certificates) => found.certs.extend(certificates),
             Err(cause) if found.certs.is_empty() => return Err(format!("SSL_CERT_FILE: {cause}")),
             Err(_) => {}

@@ -1,7 +1,7 @@
 //! Commands for the API users of an association.
 
-use filegrid_meta::credentials;
-use filegrid_meta::registry::{RegistryCommand, Scopes, UserChange};
+use filegrid_common::credentials;
+use filegrid_common::registry::{RegistryCommand, Scopes, UserChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;

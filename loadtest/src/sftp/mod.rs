@@ -44,7 +44,7 @@ impl Login {
     /// If it cannot be read.
     pub fn read(access: &SftpAccess) -> Result<Self, String> {
         let key = access.key.as_ref().map(|path| {
-            let text = filegrid_meta::key_file::ssh_private_key(path)?;
+            let text = filegrid_common::key_file::ssh_private_key(path)?;
             let key = decode_secret_key(&text, access.password.as_deref());
             key.map(Arc::new)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, Once};
 use std::time::Duration;
 
-use filegrid::auth::UserKeys;
 use filegrid::config::{self, Overrides};
 use filegrid::node;
+use filegrid_auth::UserKeys;
 use serde_json::{Value, json};
 
 /// Warnings and errors that nodes have logged.

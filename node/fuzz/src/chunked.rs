@@ -1,4 +1,4 @@
-use filegrid::http::exchange::{ChunkStep, Chunks};
+use filegrid_http::exchange::{ChunkStep, Chunks};
 
 use super::{STRIDES, arrivals};
 

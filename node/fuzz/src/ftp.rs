@@ -1,11 +1,12 @@
 use std::net::SocketAddr;
 
-use filegrid::files::{CurrentDir, Pattern, time};
-use filegrid::ftp::address::{parse_eprt, parse_port, six_numbers};
-use filegrid::ftp::command::FtpCommand;
-use filegrid::ftp::line_reader::{LineEvent, LineParser};
-use filegrid::ftp::session_state::{CommandOutcome, Policy, SessionState, TlsPolicy};
-use filegrid::limits::FTP_LINE_MAX_BYTES;
+use filegrid_base::calendar as time;
+use filegrid_files::{CurrentDir, Pattern};
+use filegrid_ftp::address::{parse_eprt, parse_port, six_numbers};
+use filegrid_ftp::command::FtpCommand;
+use filegrid_ftp::limits::FTP_LINE_MAX_BYTES;
+use filegrid_ftp::line_reader::{LineEvent, LineParser};
+use filegrid_ftp::session_state::{CommandOutcome, Policy, SessionState, TlsPolicy};
 
 use super::{STRIDES, first_line};
 

@@ -1,5 +1,5 @@
-use filegrid::http::exchange::{Framing, RequestHead, parse_head};
-use filegrid::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT, TARGET_MAX_BYTES};
+use filegrid_http::exchange::{Framing, RequestHead, parse_head};
+use filegrid_http::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT, TARGET_MAX_BYTES};
 
 /// Maximum number of prefixes tried for one input: many inputs find more than many prefixes.
 const PREFIXES_MAX: usize = 64;

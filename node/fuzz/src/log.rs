@@ -1,8 +1,8 @@
-use filegrid::store::log::RecordKind;
 use filegrid_journal::codec::{
     BATCH_HEADER_BYTES, BatchHeader, Damage, RECORD_HEADER_BYTES, RecordLocation, read_record, record_bytes,
     record_header, records, verify_record,
 };
+use filegrid_store::log::RecordKind;
 use filegrid_tree::{Change, Row};
 
 const KINDS: [RecordKind; 4] = [

@@ -1,5 +1,5 @@
-use filegrid::limits::{BOUNDARY_MAX_BYTES, PART_HEAD_MAX_BYTES, PART_PADDING_MAX_BYTES};
-use filegrid::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead, boundary_of};
+use filegrid_http::limits::{BOUNDARY_MAX_BYTES, PART_HEAD_MAX_BYTES, PART_PADDING_MAX_BYTES};
+use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead, boundary_of};
 
 use super::{STRIDES, arrivals, find, first_line};
 

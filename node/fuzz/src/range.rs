@@ -1,7 +1,7 @@
 use std::ops::Range;
 
-use filegrid::http::range::{Ranges, byte_ranges, parse};
-use filegrid::limits::RANGES_MAX_COUNT;
+use filegrid_http::limits::RANGES_MAX_COUNT;
+use filegrid_http::range::{Ranges, byte_ranges, parse};
 
 use super::{find, first_line};
 

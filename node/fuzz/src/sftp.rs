@@ -1,9 +1,9 @@
-use filegrid::limits::SFTP_PACKET_MAX_BYTES;
-use filegrid::sftp::extent_map::{ByteSource, ExtentMap};
-use filegrid::sftp::field_reader::{put_string, put_u32, put_u64};
-use filegrid::sftp::packet::{Packet, PacketError, Request};
-use filegrid::sftp::packet_reader::PacketReader;
-use filegrid::sftp::scp::command::{Line, Scp};
+use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
+use filegrid_sftp::extent_map::{ByteSource, ExtentMap};
+use filegrid_sftp::field_reader::{put_string, put_u32, put_u64};
+use filegrid_sftp::packet::{Packet, PacketError, Request};
+use filegrid_sftp::packet_reader::PacketReader;
+use filegrid_sftp::scp::command::{Line, Scp};
 
 use super::{Input, STRIDES, first_line};
 

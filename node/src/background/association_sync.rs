@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_meta::registry::{Registry, RegistryCommand, RegistryPosition};
+use filegrid_auth::RegistryWriter;
+use filegrid_base::error::Error;
+use filegrid_cluster::metadata::MetadataClient;
+use filegrid_common::registry::{Registry, RegistryCommand, RegistryPosition};
+use filegrid_store::{Committer, PinSet};
 use filegrid_tree::{Command, Protocol, TreePath};
 use uuid::Uuid;
 
 use super::{Committers, Job};
-use crate::auth::RegistryWriter;
-use crate::error::Error;
 use crate::limits::ASSOCIATION_SYNC_INTERVAL_MS;
-use crate::metadata::MetadataClient;
-use crate::store::{Committer, PinSet};
 
 /// Creates and deletes the associations of a shard's logs.
 pub(crate) struct AssociationSync {

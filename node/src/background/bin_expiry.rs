@@ -5,14 +5,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_store::Store;
 use filegrid_tree::{Command, Protocol};
 
 use super::{Committers, Job};
-use crate::auth::RegistryCache;
-use crate::clock;
-use crate::error::Error;
-use crate::fair_queue::{Party, Slice};
-use crate::store::Store;
 
 const PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which old entries are searched.

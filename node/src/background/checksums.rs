@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+use filegrid_base::{metrics, uring};
+use filegrid_store::{ChecksumCursor, Store};
+
 use super::{Job, SHORT_PAUSE};
-use crate::error::Error;
-use crate::metrics;
-use crate::store::{ChecksumCursor, Store};
-use crate::uring;
 
 /// Changes between two checks above which the job yields to clients.
 ///

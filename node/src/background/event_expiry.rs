@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+
 use super::{Committers, Job};
-use crate::clock;
 use crate::config::RawConfig;
-use crate::error::Error;
-use crate::fair_queue::{Party, Slice};
 
 const PAUSE: Duration = Duration::from_secs(60);
 const DAY_MS: i64 = 86_400_000;

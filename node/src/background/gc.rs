@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+use filegrid_store::collect_garbage;
+
 use super::{Committers, Job, SHORT_PAUSE};
-use crate::error::Error;
-use crate::store::collect_garbage;
 
 /// Collects the garbage of a shard's logs.
 pub(crate) struct GarbageCollector {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+
 use super::Job;
-use crate::error::Error;
 
 const PAUSE: Duration = Duration::from_secs(1);
 

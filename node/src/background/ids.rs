@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+use filegrid_store::Store;
+
 use super::Job;
-use crate::error::Error;
-use crate::store::Store;
 
 /// Short enough: the remaining IDs last for hours.
 const PAUSE: Duration = Duration::from_secs(60);

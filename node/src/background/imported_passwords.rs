@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::{Login, RegistryWriter};
+use filegrid_base::error::Error;
+
 use super::Job;
-use crate::auth::{Login, RegistryWriter};
-use crate::error::Error;
 
 const PAUSE: Duration = Duration::from_secs(1);
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::{self as auth, RegistryWriter};
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_cluster::metadata::MetadataConfig;
+
 use super::Job;
-use crate::auth::{self, RegistryWriter};
-use crate::clock;
 use crate::config::Config;
-use crate::error::Error;
-use crate::metadata::MetadataConfig;
 
 /// Short enough: a new key is published long before the old one is removed.
 const PAUSE: Duration = Duration::from_secs(60);

@@ -43,9 +43,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::error::Error;
-use crate::store::Committer;
-use crate::uring;
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_store::Committer;
 
 pub(crate) use self::association_sync::AssociationSync;
 pub(crate) use self::bin_expiry::BinExpiry;

@@ -3,12 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_store::disk::Disk;
+use filegrid_store::limits::QUARANTINE_S;
+use filegrid_store::{self as store, Shared};
+
 use super::Job;
-use crate::clock;
-use crate::disk::Disk;
-use crate::error::Error;
-use crate::limits::{QUARANTINE_LOOK_S, QUARANTINE_S};
-use crate::store::{self, Shared};
+use crate::limits::QUARANTINE_LOOK_S;
 
 /// Collects the orphans of a shard's logs. Must begin after all logs of the node are replayed.
 pub(crate) struct OrphanCollector {

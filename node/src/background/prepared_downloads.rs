@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_api::PreparedDownloads;
+use filegrid_base::error::Error;
+
 use super::Job;
-use crate::api::PreparedDownloads;
-use crate::error::Error;
 
 const PAUSE: Duration = Duration::from_secs(60);
 

@@ -14,19 +14,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_meta::registry::{AssociationState, Limits};
+use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::metrics::{Health, UsageHealth};
+use filegrid_common::registry::{AssociationState, Limits};
+use filegrid_files::events::QUOTA_REACHED;
+use filegrid_store::{CONSUMER, EventLog, Notice, Quota, Store, StoreError};
 use filegrid_tree::TreePath;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{Committers, Job};
-use crate::auth::RegistryCache;
-use crate::clock;
-use crate::error::Error;
-use crate::events::QUOTA_REACHED;
-use crate::fair_queue::{Party, Slice};
-use crate::metrics::{Health, UsageHealth};
-use crate::store::{CONSUMER, EventLog, Notice, Quota, Store, StoreError};
 
 const PAUSE: Duration = Duration::from_secs(1);
 /// Associations whose usage is measured in one run: some milliseconds.

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_store::Store;
+
 use super::{Job, SHORT_PAUSE};
-use crate::error::Error;
-use crate::store::Store;
-use crate::uring;
 
 /// Starts the verifications that are due.
 pub(crate) struct RecheckJob(pub(crate) Store);

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
 use uuid::Uuid;
 
 use super::{Committers, Job};
-use crate::auth::RegistryCache;
-use crate::clock;
-use crate::error::Error;
 
 const PAUSE: Duration = Duration::from_secs(1);
 

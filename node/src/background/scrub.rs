@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use filegrid_base::error::Error;
+use filegrid_store::Store;
+use filegrid_store::scrub::{Scrub, ScrubStep};
+
 use super::Job;
-use crate::error::Error;
 use crate::limits::{SCRUB_LOOK_PAUSE_MS, SCRUB_PAUSE_MS};
-use crate::store::Store;
-use crate::store::scrub::{Scrub, ScrubStep};
 
 /// Scrubs the large files whose committers run on this shard.
 pub(crate) struct ScrubJob {

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::{Health, LogHealth};
+use filegrid_store::{Committer, Store};
+
 use super::{Committers, Job, SHORT_PAUSE};
-use crate::auth::RegistryCache;
-use crate::clock;
 use crate::config::Config;
-use crate::error::Error;
-use crate::metrics::{Health, LogHealth};
-use crate::store::{Committer, Store};
 
 /// Refuses uploads while the disk is nearly full, and changes while too many are not shipped.
 pub(crate) struct SpaceCheck {

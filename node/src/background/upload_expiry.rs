@@ -5,10 +5,12 @@
 
 use std::time::Duration;
 
+use filegrid_api::limits::UPLOAD_RESOURCE_LIFETIME_MS;
+use filegrid_base::error::Error;
+use filegrid_base::{clock, uring};
+use filegrid_store::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
+
 use super::{Committers, Job};
-use crate::error::Error;
-use crate::limits::{PUBLISHED_UPLOAD_LIFETIME_MS, UPLOAD_RESOURCE_LIFETIME_MS};
-use crate::{api, clock, dav, uring};
 
 /// Each run reads all of them, so it is rare.
 const PAUSE: Duration = Duration::from_secs(600);
@@ -34,9 +36,9 @@ impl Job for UploadExpiry {
             let published_ms = now_ms - PUBLISHED_UPLOAD_LIFETIME_MS;
             in_steps(|cursor| committer.forget_published_uploads(cursor, published_ms)).await?;
             in_steps(|cursor| committer.forget_links(cursor, now_ms)).await?;
-            in_steps(|cursor| dav::forget_locks(committer, cursor, now_ms)).await?;
+            in_steps(|cursor| filegrid_dav::forget_locks(committer, cursor, now_ms)).await?;
             in_steps(|cursor| committer.forget_references(cursor)).await?;
-            in_steps(|cursor| api::forget_visits(committer, cursor, now_ms)).await?;
+            in_steps(|cursor| filegrid_api::forget_visits(committer, cursor, now_ms)).await?;
         }
         Ok(())
     }

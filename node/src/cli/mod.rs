@@ -9,11 +9,11 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use filegrid_meta::config_loader::{installed, variables};
-use filegrid_meta::credentials::new_user;
+use filegrid_auth::{self as auth, BootstrapCredentials, Scopes, UserKeys};
+use filegrid_common::config_loader::{installed, variables};
+use filegrid_common::credentials::new_user;
 use uuid::Uuid;
 
-use crate::auth::{self, BootstrapCredentials, Scopes, UserKeys};
 use crate::config::{self, Config, Overrides};
 use crate::node::Node;
 

@@ -7,17 +7,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use filegrid_meta::config_loader::mistyped_variables;
-use filegrid_meta::log_filter;
+use filegrid_base::access_log::{self, Format};
+use filegrid_common::config_loader::mistyped_variables;
+use filegrid_common::log_filter;
+use filegrid_store::kv::is_panic_of_damage;
 use rustix::process::{Gid, Resource, Rlimit, Uid, geteuid, getrlimit, setrlimit};
 use rustix::thread::{set_thread_gid, set_thread_uid};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use crate::access_log::{self, Format};
 use crate::config::{Config, RawConfig, VARIABLE_PREFIX};
 use crate::node::Node;
-use crate::store::kv::is_panic_of_damage;
 
 /// Starts to write the log to standard error, and logs the warnings about the configuration.
 pub fn start_log(config: Option<&Config>) {

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use filegrid_meta::config_loader;
+use filegrid_base::calendar::rfc3339;
+use filegrid_cluster::metadata::MetadataConfig;
+use filegrid_common::config_loader;
+use filegrid_lifecycle::recovery::{self, RestoreOptions};
+use filegrid_outbound::{AllowedNetworks, Connector};
+use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
 use serde_json::Value;
 
 use crate::config::Config;
-use crate::files::time::rfc3339;
-use crate::metadata::MetadataConfig;
-use crate::outbound::{AllowedNetworks, Connector};
-use crate::recovery::{self, RestoreOptions};
-use crate::targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
 
 /// Fields of a target that are no texts.
 const TYPED_FIELDS: [&str; 4] = ["port", "pathStyle", "conditionalWrites", "maxBytesPerSecond"];

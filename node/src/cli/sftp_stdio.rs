@@ -6,10 +6,10 @@ use std::net::{IpAddr, Shutdown};
 use std::os::fd::AsFd;
 
 use clap::Args;
+use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
+use filegrid_sftp::{Hello, connect};
 
 use crate::config::Config;
-use crate::limits::SFTP_PACKET_MAX_BYTES;
-use crate::sftp::{Hello, connect};
 
 /// Options of `sftp-stdio`.
 #[derive(Debug, Args)]

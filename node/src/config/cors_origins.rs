@@ -1,6 +1,6 @@
 //! `cors_origins`, which the API compares byte by byte with the origins that browsers send (RFC 6454).
 
-use filegrid_meta::registry::is_origin;
+use filegrid_common::registry::is_origin;
 
 /// Converts origins to the form of browsers. Returns a warning for each one that cannot match.
 pub(super) fn normalize(origins: &mut [String]) -> Vec<String> {

@@ -10,18 +10,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_meta::registry::is_origin;
-use filegrid_meta::rpc::{Identity, identities_of};
+use filegrid_base::access_log::Format as LogFormat;
+use filegrid_base::uring;
+use filegrid_cluster::metadata::MetadataConfig;
+use filegrid_common::registry::is_origin;
+use filegrid_common::rpc::{Identity, identities_of};
+use filegrid_ftp::session_state::{Policy, TlsPolicy};
+use filegrid_net::tls::CertificateFiles;
+use filegrid_net::{Proxies, Timeouts};
+use filegrid_outbound::acme::AcmeSettings;
+use filegrid_outbound::{AllowedNetworks, HttpProxy};
+use filegrid_store::limits::{BATCH_TARGET_BYTES, FILES_DESCRIPTORS_PART};
+use filegrid_store::log::{Durability, LogOptions};
 
-use crate::access_log::Format as LogFormat;
-use crate::acme::AcmeSettings;
-use crate::ftp::session_state::{Policy, TlsPolicy};
-use crate::metadata::MetadataConfig;
-use crate::net::{Proxies, Timeouts};
-use crate::outbound::{AllowedNetworks, HttpProxy};
-use crate::store::log::{Durability, LogOptions};
-use crate::tls::CertificateFiles;
-use crate::{ftp, limits, sftp, uring};
+use crate::limits::{LOG_FIRST_SEGMENT_BYTES, STALL_MIN_BYTES};
 
 pub use self::settings::{Overrides, RawConfig};
 
@@ -92,11 +94,11 @@ pub struct Config {
     /// Proxies that may state the addresses of clients.
     pub proxies: Arc<Proxies>,
     /// Settings of FTP.
-    pub ftp: ftp::FtpSettings,
+    pub ftp: filegrid_ftp::FtpSettings,
     /// Rules for the addresses in PASV replies.
-    pub ftp_public: Vec<ftp::Rule>,
+    pub ftp_public: Vec<filegrid_ftp::Rule>,
     /// Settings of SFTP.
-    pub sftp: sftp::SftpSettings,
+    pub sftp: filegrid_sftp::SftpSettings,
     /// URL at which clients reach the cluster, without a slash at its end. It is an origin.
     pub external_url: Option<String>,
     /// Private networks that webhooks may reach.
@@ -135,7 +137,7 @@ pub fn load(
     variables: impl Iterator<Item = (String, String)>,
     options: Overrides,
 ) -> Result<Config, String> {
-    let mut raw: RawConfig = filegrid_meta::config_loader::read(file, variables, VARIABLE_PREFIX)?;
+    let mut raw: RawConfig = filegrid_common::config_loader::read(file, variables, VARIABLE_PREFIX)?;
     if options.is_passive {
         raw = passive::restrict(raw)?;
     }
@@ -191,8 +193,8 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
     check_ranges(&raw)?;
     let log = LogOptions {
         segment_bytes: raw.log_segment_mib << 20,
-        first_segment_bytes: limits::LOG_FIRST_SEGMENT_BYTES,
-        batch_bytes: limits::BATCH_TARGET_BYTES,
+        first_segment_bytes: LOG_FIRST_SEGMENT_BYTES,
+        batch_bytes: BATCH_TARGET_BYTES,
         reserve_segments: raw.log_reserve_segments as usize,
         ready_segments: raw.log_ready_segments as usize,
         in_flight: 2,
@@ -215,9 +217,11 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
         ftp_public: raw
             .ftp_public_addresses
             .iter()
-            .map(|rule| ftp::Rule::parse(rule).map_err(|error| format!("ftp_public_addresses: {error}")))
+            .map(|rule| {
+                filegrid_ftp::Rule::parse(rule).map_err(|error| format!("ftp_public_addresses: {error}"))
+            })
             .collect::<Result<_, _>>()?,
-        sftp: sftp::SftpSettings {
+        sftp: filegrid_sftp::SftpSettings {
             login_timeout: Duration::from_secs(raw.sftp_login_timeout_s),
             idle_timeout: Duration::from_secs(raw.sftp_idle_timeout_s),
             keepalive: Duration::from_secs(raw.sftp_keepalive_s),
@@ -342,7 +346,7 @@ fn check_relay(raw: &RawConfig, relay: Option<SocketAddr>, metadata: &MetadataCo
     Ok(())
 }
 
-fn ftp_settings(raw: &RawConfig, proxies: &Arc<Proxies>) -> Result<ftp::FtpSettings, String> {
+fn ftp_settings(raw: &RawConfig, proxies: &Arc<Proxies>) -> Result<filegrid_ftp::FtpSettings, String> {
     let tls = match raw.ftp_tls.as_str() {
         "off" => TlsPolicy::Off,
         "optional" => TlsPolicy::Optional,
@@ -359,7 +363,7 @@ fn ftp_settings(raw: &RawConfig, proxies: &Arc<Proxies>) -> Result<ftp::FtpSetti
             range.ok_or("ftp_passive_ports: expected any, or ports above 1023 like 50000-50999")?
         }
     };
-    Ok(ftp::FtpSettings {
+    Ok(filegrid_ftp::FtpSettings {
         policy: Policy {
             tls,
             active: raw.ftp_active,
@@ -438,7 +442,7 @@ impl Config {
     ///
     /// A part of the file descriptors is reserved for files and data connections.
     pub fn limit_connections(&mut self, open_files_max: u64) -> bool {
-        let most = open_files_max - open_files_max / limits::FILES_DESCRIPTORS_PART;
+        let most = open_files_max - open_files_max / FILES_DESCRIPTORS_PART;
         let most = u32::try_from(most).unwrap_or(u32::MAX);
         let RawConfig {
             connections_max: all,
@@ -473,7 +477,7 @@ impl Config {
             handshake: Duration::from_secs(self.raw.handshake_timeout_s),
             head: Duration::from_secs(self.raw.head_timeout_s),
             stall: Duration::from_secs(self.raw.stall_timeout_s),
-            stall_min_bytes: limits::STALL_MIN_BYTES,
+            stall_min_bytes: STALL_MIN_BYTES,
         }
     }
 }

@@ -9,8 +9,9 @@
 
 use std::path::{Path, PathBuf};
 
+use filegrid_auth::has_registry;
+
 use super::RawConfig;
-use crate::auth::has_registry;
 
 /// Keeps only the settings that reading the files needs, so a new one has no effect by default.
 pub(super) fn restrict(raw: RawConfig) -> Result<RawConfig, String> {
@@ -67,8 +68,9 @@ pub(super) fn member_directory(data: &Path) -> Result<PathBuf, String> {
 
 #[cfg(test)]
 mod tests {
+    use filegrid_cluster::metadata::MetadataConfig;
+
     use crate::config::{Overrides, load};
-    use crate::metadata::MetadataConfig;
 
     #[test]
     fn only_the_settings_for_reading_stay() {

@@ -7,18 +7,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_meta::data_version::check_version;
+use filegrid_auth::{self as auth, SecretBox};
+use filegrid_base::atomic_file::sync_parent;
+use filegrid_base::{clock, uring};
+use filegrid_cluster::metadata::{MetadataClient, MetadataConfig};
+use filegrid_common::data_version::check_version;
+use filegrid_lifecycle::recovery;
+use filegrid_store::disk::{Ballast, Disk, RealDisk};
+use filegrid_store::{NodeState, Shared, StoreError, log_directory};
 
-use crate::atomic_file::sync_parent;
-use crate::auth::{self, SecretBox};
 use crate::config::Config;
 use crate::context::NodeContext;
-use crate::disk::{Ballast, Disk, RealDisk};
 use crate::limits::START_CLUSTER_TIMEOUT_MS;
-use crate::metadata::{MetadataClient, MetadataConfig};
-use crate::recovery;
-use crate::store::{NodeState, Shared, StoreError, log_directory};
-use crate::{clock, uring};
 
 /// Creates `DATA` if it is missing, makes it private to the user of the node, and locks it.
 pub(super) fn open(data: &Path) -> Result<File, String> {

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use crate::atomic_file::replace;
+use filegrid_base::atomic_file::replace;
+use filegrid_base::uring;
+
 use crate::config::Addresses;
-use crate::uring;
 
 /// Checks that no other program listens on the addresses.
 pub(super) fn check(mut addresses: Addresses) -> Result<(), String> {

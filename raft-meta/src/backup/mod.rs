@@ -7,7 +7,7 @@
 //! | part | bytes |
 //! |---|---|
 //! | header | `FGBACKUP` (8), version, 1 (4), length of the JSON (4), a [`Header`] as JSON, CRC32 of all before (4) |
-//! | frame, any number | length of the rows (4), rows as in [`chunk`](crate::chunk) |
+//! | frame, any number | length of the rows (4), rows as in [`chunk`](filegrid_common::chunk) |
 //! | end | zero (4), number of rows (8), CRC32 of all before (4) |
 //!
 //! Rows are ordered by their keys, and no key occurs twice. No bytes follow the end.

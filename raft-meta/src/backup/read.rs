@@ -3,10 +3,11 @@
 use std::io::{ErrorKind, Read};
 
 use crc32fast::Hasher;
+use filegrid_common::chunk::{self, Chunk};
+use filegrid_common::limits::FRAME_MAX_BYTES;
 
 use super::{BackupError, FORMAT, Header, MAGIC};
-use crate::chunk::{self, Chunk};
-use crate::limits::{BACKUP_HEADER_MAX_BYTES, FRAME_MAX_BYTES};
+use crate::limits::BACKUP_HEADER_MAX_BYTES;
 
 /// Reads a backup frame by frame. The rows are only verified once the end is reached.
 pub struct BackupReader<R> {

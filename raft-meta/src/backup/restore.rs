@@ -8,8 +8,9 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use filegrid_common::data_dir::open_data_dir;
+
 use super::{BackupError, BackupReader, Header};
-use crate::data_dir::open_data_dir;
 use crate::raft::first_mark;
 use crate::state_machine::StateMachine as _;
 use crate::store::{MetadataStore, restored_row};

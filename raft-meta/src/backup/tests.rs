@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use filegrid_common::chunk::Chunk;
+use filegrid_common::registry;
+use filegrid_common::rpc::Security;
 use proptest::prelude::*;
 
 use super::*;
-use crate::chunk::Chunk;
 use crate::config::{Config, Listen};
-use crate::registry;
-use crate::rpc::Security;
 use crate::server::MemberServer;
 use crate::store::{Reply, Start, StoreCommand};
 

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use bytes::{BufMut, BytesMut};
 use crc32fast::Hasher;
+use filegrid_common::chunk::{self, Chunk};
+use filegrid_common::clock;
 
 use super::{BackupError, FORMAT, Header, MAGIC};
-use crate::chunk::{self, Chunk};
-use crate::clock;
 use crate::limits::SNAPSHOT_CHUNK_MAX_BYTES;
 use crate::raft::applied_of;
 use crate::state_machine::StateMachine as _;

@@ -8,9 +8,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::credentials::LoginReport;
 use tokio::time::Instant;
 
-use crate::credentials::LoginReport;
 use crate::limits::{LOGIN_REPORTS_KEPT_MAX_COUNT, LOGIN_REPORTS_KEPT_S, LOGIN_REPORTS_SENT_MAX_COUNT};
 
 /// Encoded size of a [`LoginReport`].

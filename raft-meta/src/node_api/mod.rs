@@ -28,7 +28,7 @@ pub use self::service::NodeService;
 pub use self::tree_pages::{ListRequest, TreeEntry, TreePage};
 pub use self::tree_rows::TreeRowsRequest;
 
-use crate::rpc::Method;
+use filegrid_common::rpc::Method;
 
 /// Lists the tree: a [`ListRequest`], replies with a [`TreePage`].
 pub const LIST: Method = Method(Method::APPLICATION.0);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use filegrid_common::clock;
+use filegrid_common::registry::Node;
+use filegrid_common::rpc::RpcError;
 use serde::{Deserialize, Serialize};
 
 use super::NodeService;
-use crate::clock;
 use crate::limits::NODE_DOWN_AFTER_MS;
-use crate::registry::Node;
-use crate::rpc::RpcError;
 
 /// A node with its status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Replication of the registry from members to nodes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::registry::{Registry, RegistryPosition, Row, RowChange};
 
 use crate::limits::REGISTRY_PART_MAX_BYTES;
-use crate::registry::{Registry, RegistryPosition, Row, RowChange};
 
 /// Item of the [`REGISTRY`](super::REGISTRY) stream.
 ///

@@ -5,11 +5,11 @@
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{get_text, put_text};
 use filegrid_tree::{DirId, Id, TreeError, View, keys};
 
 use super::ChangeId;
 use crate::limits::{COMPARE_PAGE_MAX_BYTES, COMPARE_RANGES_MAX_COUNT};
-use crate::rpc::{get_text, put_text};
 
 /// Range of rows in a directory, by name: from `from` up to but excluding `to`.
 ///

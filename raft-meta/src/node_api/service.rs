@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::registry::RegistryPosition;
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
 use filegrid_tree::TreePath;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -21,8 +23,6 @@ use crate::limits::{
     LIST_AFTER_TIMEOUT_MAX_MS, LOST_PAGE_MAX_COUNT, REGISTRY_BARRIER_MS, REGISTRY_HEARTBEAT_MS,
 };
 use crate::raft::Member;
-use crate::registry::RegistryPosition;
-use crate::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
 use crate::state_machine::MachineError;
 use crate::store::{LostPage, MetadataStore, RegistryDelta, StoreCommand, TreeView};
 

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::registry;
+use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, ItemStream, RpcError, Security};
 use filegrid_tree::{Change, DirRow, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, root_name};
 use uuid::Uuid;
 
 use super::*;
 use crate::config::{Config, Listen};
 use crate::raft::Client;
-use crate::registry;
-use crate::rpc::{CallError, Destination, Dialer, Identity, ItemStream, RpcError, Security};
 use crate::server::MemberServer;
 use crate::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 
@@ -279,7 +279,7 @@ async fn what_is_no_request_is_refused() {
         path: "/..".to_owned(),
         ..request("/")
     };
-    let unknown = crate::rpc::Method(LIST.0 + 999);
+    let unknown = filegrid_common::rpc::Method(LIST.0 + 999);
     for (method, body) in [
         (LIST, Bytes::from_static(b"{}")),
         (LIST, Bytes::from_static(b"\xff")),
@@ -498,7 +498,7 @@ async fn a_registry_goes_in_parts_that_fit() {
     let world = World::start().await;
     world.found().await;
     world.ask(StoreCommand::Registry(user())).await;
-    let long = "x".repeat(crate::limits::DESCRIPTION_MAX_BYTES);
+    let long = "x".repeat(filegrid_common::limits::DESCRIPTION_MAX_BYTES);
     for number in 0..crate::limits::REGISTRY_PART_MAX_BYTES / long.len() {
         let name = format!("{number:08}{}", &long[8..]);
         let create = registry::RegistryCommand::CreateAssociation {

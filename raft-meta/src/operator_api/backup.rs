@@ -4,16 +4,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::chunk::{self, Chunk};
+use filegrid_common::clock;
+use filegrid_common::rpc::{RpcError, blocking};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::backup::Header;
-use crate::chunk::{self, Chunk};
-use crate::clock;
 use crate::limits::{BACKUP_IDLE_TIMEOUT_S, BACKUPS_MAX_COUNT, SNAPSHOT_CHUNK_MAX_BYTES};
 use crate::node_api::NodeService;
 use crate::raft::applied_of;
-use crate::rpc::{RpcError, blocking};
 use crate::state_machine::{MachineSnapshot, StateMachine as _};
 
 /// Reply to [`BACKUP_BEGIN`](super::BACKUP_BEGIN).
@@ -30,7 +30,7 @@ pub struct StartedBackup {
 /// # Layout
 ///
 /// Number of the backup (8), number of the chunk, from 0 (4), little endian. The reply contains rows in the
-/// format of [`state_machine::chunk`](crate::chunk), and none at the end.
+/// format of [`state_machine::chunk`](filegrid_common::chunk), and none at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupChunkRequest {
     /// Number of the backup.

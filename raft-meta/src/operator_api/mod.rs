@@ -12,9 +12,9 @@ pub use self::backup::{BackupChunkRequest, StartedBackup};
 pub use self::service::OperatorService;
 pub use self::ship_status::Producers;
 
-use crate::rpc::Method;
+use filegrid_common::rpc::Method;
 
-/// Changes the registry: a [`RegistryCommand`](crate::registry::RegistryCommand).
+/// Changes the registry: a [`RegistryCommand`](filegrid_common::registry::RegistryCommand).
 ///
 /// It may concern associations, API users, draining and comparisons. The reply is a [`Reply`](crate::store::Reply).
 pub const REGISTER: Method = Method(Method::APPLICATION.0 + 16);

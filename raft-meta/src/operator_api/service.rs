@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::clock;
+use filegrid_common::registry::RegistryCommand;
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::backup::Backups;
 use super::{BACKUP_BEGIN, BACKUP_ROWS, LAST, PRODUCERS, Producers, REGISTER, REJECTED};
-use crate::clock;
 use crate::limits::LEADER_TIMEOUT_S;
 use crate::node_api::NodeService;
 use crate::raft::ProposeError;
-use crate::registry::RegistryCommand;
-use crate::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
 use crate::store::{self, RejectedPage};
 
 /// RPC service for nodes and operators. Clones share their state.

@@ -1,6 +1,8 @@
 //! Tests of the methods for operators, over a real connection.
 
 use bytes::Bytes;
+use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError as Refused};
+use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, RpcError, Security};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
@@ -8,8 +10,6 @@ use super::*;
 use crate::config::{Config, Listen};
 use crate::limits::OPERATOR_PAGE_MAX_COUNT;
 use crate::raft::Client;
-use crate::registry::{Outcome, RegistryCommand, RegistryError as Refused};
-use crate::rpc::{CallError, Destination, Dialer, Identity, RpcError, Security};
 use crate::server::MemberServer;
 use crate::store::{self, RejectedPage, Reply};
 

@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
 use tokio::time::timeout;
 
 use super::membership::{Change, MembersError};
@@ -12,7 +13,6 @@ use super::retry::{AttemptError, retry};
 use super::status::Status;
 use super::type_config::Commands;
 use crate::limits::{COMMAND_MAX_BYTES, MEMBERS_CHANGE_TIMEOUT_S, REPLY_TIMEOUT_S};
-use crate::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
 
 const ANSWER_MAX: Duration = Duration::from_secs(REPLY_TIMEOUT_S);
 /// Timeout for changes of members: a new member has to catch up first.

@@ -12,15 +12,15 @@
 //! | append request | vote, ID of the previous entry, committed ID, number of entries (4), each: length (4), entry |
 //! | append reply | 0 all appended; 1 appended up to: ID; 2 the previous entry is missing; 3 a higher vote: vote |
 //! | snapshot begin | vote, mark |
-//! | snapshot rows | number of the snapshot (8), number of this chunk (4), rows as in [`crate::chunk`] |
+//! | snapshot rows | number of the snapshot (8), number of this chunk (4), rows as in [`filegrid_common::chunk`] |
 //! | snapshot end | number of the snapshot (8), number of chunks (4) |
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::chunk::{self, Chunk};
 use openraft::Vote;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
 use super::type_config::{Id, Mark, Types, entry_id, entry_of_record, entry_to_record, log_id};
-use crate::chunk::{self, Chunk};
 use crate::log::record::{ENTRY_HEAD_BYTES, Entry, get_id, put_id};
 
 fn put_log_id(to: &mut impl BufMut, id: Option<&Id>) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use filegrid_common::rpc::{Destination, Method, Transport};
 use openraft::LogIdOptionExt;
 use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::watch;
@@ -22,7 +23,6 @@ use super::store::LogStore;
 use super::type_config::{Commands, MemberAddress, Raft};
 use crate::limits::COMMAND_MAX_BYTES;
 use crate::log::Log;
-use crate::rpc::{Destination, Method, Transport};
 use crate::state_machine::StateMachine;
 
 /// A running member. Clones share it. It runs until [`Self::stop`].

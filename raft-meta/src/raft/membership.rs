@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{CallError, Method, RpcError};
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 
@@ -10,7 +11,6 @@ use super::member::{Inner, Member};
 use super::retry::{AttemptError, retry};
 use super::status::Status;
 use super::type_config::MemberAddress;
-use crate::rpc::{CallError, Method, RpcError};
 
 /// Reason why a change of members failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

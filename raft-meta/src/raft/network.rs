@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use filegrid_common::chunk::Chunk;
+use filegrid_common::rpc::{CallError, Destination, Method, RpcError, Transport};
 use openraft::error::{
     Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
 };
@@ -18,9 +20,7 @@ use tokio::sync::watch;
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, MemberAddress, Types};
-use crate::chunk::Chunk;
 use crate::limits::{SNAPSHOT_CHUNK_MAX_BYTES, SNAPSHOT_STEP_TIMEOUT_S};
-use crate::rpc::{CallError, Destination, Method, RpcError, Transport};
 use crate::state_machine::{MachineError, MachineSnapshot};
 
 type Failed = RPCError<u64, MemberAddress, RaftError<u64>>;

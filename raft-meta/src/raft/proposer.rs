@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{CallError, Destination, Method, RpcError, Transport};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::error::{ClientWriteError, ForwardToLeader};
@@ -18,7 +19,6 @@ use crate::limits::{
     COMMAND_MAX_BYTES, COMMANDS_QUEUED_MAX_BYTES, COMMANDS_QUEUED_MAX_COUNT, ENTRIES_IN_FLIGHT_MAX_COUNT,
     ENTRY_COMMANDS_MAX_COUNT, ENTRY_TARGET_BYTES,
 };
-use crate::rpc::{CallError, Destination, Method, RpcError, Transport};
 
 /// Result of an accepted command.
 #[derive(Debug, Clone, PartialEq, Eq)]

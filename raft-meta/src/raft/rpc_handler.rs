@@ -3,14 +3,14 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use filegrid_common::chunk::Chunk;
+use filegrid_common::rpc::{Method, RpcError, blocking};
 use openraft::raft::VoteRequest;
 use openraft::{Snapshot, SnapshotMeta, Vote};
 
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, Raft};
-use crate::chunk::Chunk;
-use crate::rpc::{Method, RpcError, blocking};
 use crate::state_machine::MachineInstall;
 
 /// Handler of Raft requests.

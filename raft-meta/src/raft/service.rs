@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service};
 use futures::future::BoxFuture;
 
 use super::member::Member;
 use super::membership::{Change, MembersError};
 use super::proposer::ProposeError;
 use super::type_config::Commands;
-use crate::rpc::{Identity, ItemSender, Method, Role, RpcError, Service};
 
 /// Serves members, nodes and operators: Raft methods itself, all others through the application.
 pub struct MemberService {

@@ -1,10 +1,10 @@
 //! Status of a member.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{get_text, put_text};
 use openraft::{LogIdOptionExt, RaftMetrics, ServerState};
 
 use super::type_config::MemberAddress;
-use crate::rpc::{get_text, put_text};
 
 /// A member, as another one sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]

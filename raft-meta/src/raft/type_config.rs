@@ -13,11 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::{get_text, put_text};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, StoredMembership, Vote};
 
 use super::snapshot::SnapshotData;
 use crate::log::record::{self, EntryId, EntryKind, get_id, put_id};
-use crate::rpc::{get_text, put_text};
 
 openraft::declare_raft_types!(
     pub(crate) Types:
@@ -291,8 +291,9 @@ pub(crate) fn applied_of(mark: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #[test]

@@ -6,7 +6,7 @@
 mod error;
 
 pub use self::error::MachineError;
-use crate::chunk::Chunk;
+use filegrid_common::chunk::Chunk;
 
 /// A replicated state machine.
 ///

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use filegrid_common::registry::{self, Registry, RegistryPosition, Row, RowChange};
 use filegrid_tree::{BlobId, Change, DirId, Op, Sink, apply, keys as tree_keys};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,7 +21,6 @@ use super::{
     current_dir,
 };
 use crate::limits::REJECTED_KEPT_MAX_COUNT;
-use crate::registry::{self, Registry, RegistryPosition, Row, RowChange};
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 
 /// The replicated state of a member.

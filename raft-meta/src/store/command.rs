@@ -18,10 +18,10 @@
 //!
 //! A reply is JSON.
 
+use filegrid_common::registry::{self, Outcome, RegistryError};
 use serde::{Deserialize, Serialize};
 
 use super::{CompareResult, LostReport, Start};
-use crate::registry::{self, Outcome, RegistryError};
 use crate::state_machine::MachineError;
 
 /// A command of the replicated state.

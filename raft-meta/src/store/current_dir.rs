@@ -13,7 +13,8 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::atomic_file;
+use filegrid_common::atomic_file;
+
 use crate::state_machine::MachineError;
 
 /// Returns the live directory, which may not exist yet. Removes all others.

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_common::fjall_journal::sync_journal;
 use filegrid_tree::{View, ViewError, Visit};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable as _, Snapshot};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable as _, Snapshot};
 
-use crate::fjall_journal::sync_journal;
 use crate::limits::{STORE_CACHE_BYTES, STORE_MEMTABLE_BYTES};
 use crate::state_machine::MachineError;
 

@@ -1,8 +1,7 @@
 //! Keys of all rows except those of the tree.
 
+use filegrid_common::registry::RowKey;
 use filegrid_tree::{DirId, keys as tree_keys};
-
-use crate::registry::RowKey;
 
 /// Key of the mark: the position of the last applied entry.
 pub(super) const MARK: &[u8] = b"m";

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::limits::LOST_MAX_COUNT;
 use filegrid_tree::{DirId, Id, RowRef, View};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -10,7 +11,7 @@ use uuid::Uuid;
 use super::database::Rows;
 use super::keys::{self, LOST};
 use super::page::read_page;
-use crate::limits::{LOST_MAX_COUNT, LOST_PAGE_MAX_COUNT};
+use crate::limits::LOST_PAGE_MAX_COUNT;
 use crate::state_machine::MachineError;
 
 /// An entry that a node reports as lost.

@@ -8,7 +8,7 @@
 //! | key | value |
 //! |---|---|
 //! | `t`, directory (16), name | a file or a directory, as in a node's own tree ([`filegrid_tree::keys`]) |
-//! | `r`, key of a registry row | a [`Row`](crate::registry::Row), JSON |
+//! | `r`, key of a registry row | a [`Row`](filegrid_common::registry::Row), JSON |
 //! | `n`, node (8), log (1) | a [`Producer`], JSON; numbers in keys are big endian |
 //! | `j`, node (8), log (1), sequence (8) | reason of a rejected change, JSON |
 //! | `l`, directory (16), name | a lost entry: a [`LostMark`], JSON |

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
+use filegrid_common::registry::{RegistryPosition, RowChange};
+
 use crate::limits::REGISTRY_HISTORY_MAX_BYTES;
-use crate::registry::{RegistryPosition, RowChange};
 
 /// Changes of one command.
 struct Step {

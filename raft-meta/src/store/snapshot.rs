@@ -2,11 +2,11 @@
 
 use std::ops::ControlFlow;
 
+use filegrid_common::chunk::Chunk;
 use filegrid_tree::View as _;
 
 use super::database::TreeView;
 use super::keys::MARK;
-use crate::chunk::Chunk;
 use crate::state_machine::{MachineError, MachineSnapshot};
 
 /// A view that is read from the smallest key to the largest.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use filegrid_common::chunk::Chunk;
+
 use super::apply::Shared;
 use super::current_dir;
 use super::database::Live;
 use super::keys::MARK;
-use crate::chunk::Chunk;
 use crate::state_machine::{MachineError, MachineInstall};
 
 /// Received rows in a directory beside the live one. A drop before the end removes the directory.

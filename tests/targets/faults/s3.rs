@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use filegrid::targets::TargetError;
+use filegrid_targets::TargetError;
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use filegrid_meta::registry::Access;
+use filegrid_common::registry::Access;
 
 use super::limits::LimitArgs;
 use super::{AssociationArg, AssociationOrKey};

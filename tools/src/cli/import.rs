@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use filegrid_meta::registry::Access;
+use filegrid_common::registry::Access;
 
 use super::AssociationArg;
 use crate::account::access;

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use clap::Args;
-use filegrid_meta::registry::{Edit, LimitsChange};
+use filegrid_common::registry::{Edit, LimitsChange};
 
 /// Units of sizes, with the logarithm of their bytes.
 const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40)];

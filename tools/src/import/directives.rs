@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use filegrid_meta::limits::RSA_MIN_BITS;
+use filegrid_common::limits::RSA_MIN_BITS;
 
 use super::{OldAccount, content_lines, is_listed, read_text};
 

@@ -16,9 +16,9 @@ use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::path::{Component, Path};
 
-use filegrid_meta::limits::ACCOUNT_KEYS_MAX_COUNT;
-use filegrid_meta::registry::{Access, Limits, LimitsChange, NewAccount, Registry, RegistryCommand};
-use filegrid_meta::{imported_hash, public_keys, text_file};
+use filegrid_common::limits::ACCOUNT_KEYS_MAX_COUNT;
+use filegrid_common::registry::{Access, Limits, LimitsChange, NewAccount, Registry, RegistryCommand};
+use filegrid_common::{imported_hash, public_keys, text_file};
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;

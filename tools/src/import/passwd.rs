@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use filegrid_meta::registry::Access;
+use filegrid_common::registry::Access;
 
 use super::directives::Directives;
 use super::rights::FileRight;

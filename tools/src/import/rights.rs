@@ -1,6 +1,6 @@
 //! Rights on files at another server, and the permission here that comes closest.
 
-use filegrid_meta::registry::Access;
+use filegrid_common::registry::Access;
 
 use super::OldAccount;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use filegrid_meta::registry::{Access, Edit};
+use filegrid_common::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
 

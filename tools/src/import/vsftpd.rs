@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use filegrid_meta::registry::Access;
+use filegrid_common::registry::Access;
 
 use super::rights::FileRight;
 use super::vsftpd_conf::VsftpdConf;

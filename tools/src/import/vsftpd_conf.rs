@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use filegrid_meta::registry::Edit;
+use filegrid_common::registry::Edit;
 
 use super::passwd::system_home;
 use super::rights::FileRight;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use filegrid_meta::registry::RegistryCommand;
+use filegrid_common::registry::RegistryCommand;
 use filegrid_meta::store::StoreCommand;
 use uuid::Uuid;
 

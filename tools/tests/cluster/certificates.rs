@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process;
 
+use filegrid_common::registry;
+use filegrid_common::rpc::{Destination, Dialer, Identity};
 use filegrid_meta::config;
 use filegrid_meta::raft::Client;
-use filegrid_meta::registry;
-use filegrid_meta::rpc::{Destination, Dialer, Identity};
 use filegrid_meta::store::{Start, StoreCommand};
 
 use super::{TestCluster, call, refusal};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use filegrid_meta::rpc::Identity;
+use filegrid_common::rpc::Identity;
 use serde_json::Value;
 
 use super::{call, refusal};
@@ -101,7 +101,7 @@ fn a_new_node_is_given_an_id_and_a_configuration() {
         .unwrap();
     assert_eq!(settings["metadata_members"].as_array().unwrap().len(), 2);
     let certificate = own.join(settings["metadata_tls_certificate"].as_str().unwrap());
-    let named = filegrid_meta::rpc::identities_of(&certificate).unwrap();
+    let named = filegrid_common::rpc::identities_of(&certificate).unwrap();
     assert_eq!(named, [Identity::node(&node)]);
     // Other nodes can reach the node, and clients see the same host keys on each.
     assert_eq!(settings["relay"].as_str(), Some("10.0.0.7:8092"));

@@ -12,8 +12,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{self, Output};
 
+use filegrid_common::registry::RegistryCommand;
 use filegrid_meta::config::{self, Overrides};
-use filegrid_meta::registry::RegistryCommand;
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{Start, StoreCommand};
 use serde_json::Value;

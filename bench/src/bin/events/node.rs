@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use filegrid_meta::log_filter::LOG_FILTER;
+use filegrid_common::log_filter::LOG_FILTER;
 use loadtest::rest::{Keys, Token};
 use serde_json::{Value, json};
 

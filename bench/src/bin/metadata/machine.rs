@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use filegrid_meta::chunk::Chunk;
+use filegrid_common::chunk::Chunk;
 use filegrid_meta::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::data_dir::lock_data_dir;
+use filegrid_common::rpc::{Destination, Dialer, Identity, ItemSender, Method, RpcError, Security, Service};
 use filegrid_meta::config::{Config, Listen};
-use filegrid_meta::data_dir::lock_data_dir;
 use filegrid_meta::raft::Client as MetaClient;
-use filegrid_meta::rpc::{Destination, Dialer, Identity, ItemSender, Method, RpcError, Security, Service};
 use filegrid_meta::server::MemberServer;
 use futures::future::BoxFuture;
 

@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::time::Instant;
 
+use filegrid_common::registry;
+use filegrid_common::rpc::{Destination, Dialer, Identity, Security};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::node_api::{LIST, ListRequest, TreePage};
 use filegrid_meta::raft::Client;
-use filegrid_meta::registry;
-use filegrid_meta::rpc::{Destination, Dialer, Identity, Security};
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_tree::{

@@ -9,14 +9,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use filegrid_meta::config_loader::INSTALLED;
+use filegrid_common::config_loader::INSTALLED;
+use filegrid_net::tls::{CertificateFiles, Tls, create_self_signed};
 use rustix::process::geteuid;
 
 use self::config_file::ConfigFile;
 use self::machine::{NameTarget, Service};
 use self::questions::{Answers, CertificateSource};
 use super::Cli;
-use crate::tls::{CertificateFiles, Tls, create_self_signed};
 
 /// Ports of passive data connections.
 ///

@@ -3,10 +3,10 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
+use filegrid_net::tls::CertificateFiles;
 use rustls::pki_types::ServerName;
 
 use super::Init;
-use crate::tls::CertificateFiles;
 
 /// Settings that only a person can know.
 pub(super) struct Answers {

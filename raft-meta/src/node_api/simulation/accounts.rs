@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use filegrid_common::registry::{self, NewUser, RegistryError, Scopes, UserChange};
 use filegrid_journal::sim::Random;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -14,7 +15,6 @@ use super::store::SimStore;
 use crate::raft::Client;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
-use crate::registry::{self, NewUser, RegistryError, Scopes, UserChange};
 use crate::store::{Reply, StoreCommand};
 
 /// Number of users that exist at a time.

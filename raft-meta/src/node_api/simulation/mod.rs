@@ -21,6 +21,8 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use filegrid_common::registry;
+use filegrid_common::rpc::Identity;
 use filegrid_journal::sim::{play_all, seeds};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep};
@@ -34,8 +36,6 @@ use crate::raft::Client;
 use crate::raft::runtime::seed_dice;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
-use crate::registry;
-use crate::rpc::Identity;
 use crate::store::{Reply, Start, StoreCommand};
 
 /// IDs of the nodes.

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use filegrid_common::chunk::Chunk;
+use filegrid_common::rpc::Service;
 use tempfile::TempDir;
 
-use crate::chunk::Chunk;
 use crate::node_api::NodeService;
 use crate::raft::Member;
 use crate::raft::tests::hosts::SimMachine;
-use crate::rpc::Service;
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 use crate::store::MetadataStore;
 

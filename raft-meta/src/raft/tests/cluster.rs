@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::rpc::{Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service};
 use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -15,7 +16,6 @@ use super::machine::MemoryMachine;
 use crate::log::disk::RealDisk;
 use crate::log::{Log, LogOptions};
 use crate::raft::{Member, MemberOptions, MemberService, MembersError, Retention, Timing};
-use crate::rpc::{Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service};
 
 /// An application that serves no methods.
 pub(crate) struct Nothing;

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_common::rpc::{Destination, Identity, Service};
 use filegrid_journal::sim::{Faults, Random};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -16,7 +17,6 @@ use super::net::{SharedNet, SimTransport};
 use crate::log::disk::sim::SimDisk;
 use crate::log::{Log, LogOptions};
 use crate::raft::{Member, MemberOptions, MemberService, Retention, Timing};
-use crate::rpc::{Destination, Identity, Service};
 use crate::state_machine::StateMachine;
 
 /// Number of members. Their IDs begin at 1.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::chunk::Chunk;
+use filegrid_common::chunk::Chunk;
+
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 
 #[derive(Debug, Clone, Default)]

@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::rpc::{CallError, Destination, Identity, Method, Service, Transport};
 use filegrid_journal::sim::Random;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
-
-use crate::rpc::{CallError, Destination, Identity, Method, Service, Transport};
 
 /// The connected members, and the faults of the network.
 pub(crate) struct Net {

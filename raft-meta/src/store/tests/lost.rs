@@ -1,7 +1,8 @@
 //! Lost entries are listed until a node replaces or deletes them.
 
+use filegrid_common::limits::LOST_MAX_COUNT;
+
 use super::*;
-use crate::limits::LOST_MAX_COUNT;
 
 fn lose(epoch: u64, at: u64, names: &[String]) -> StoreCommand {
     let mark = |name: &String| LostMark {

@@ -8,11 +8,11 @@ mod ship;
 
 use std::ops::ControlFlow;
 
+use filegrid_common::registry as accounts;
 use filegrid_tree::{Change, DirId, DirRow, Fields, Id, Op, Protocol, Row, View as _};
 use uuid::Uuid;
 
 use super::*;
-use crate::registry as accounts;
 use crate::state_machine::StateMachine as _;
 
 /// Home node of association 1.

@@ -1,9 +1,10 @@
 //! Tests of the registry in the store.
 
+use filegrid_common::registry::samples::{create_resource, create_webhook, resource, webhook};
+use filegrid_common::registry::{NewUser, RegistryError, ResourceKind, Scopes};
+
 use super::*;
 use crate::limits::REGISTRY_HISTORY_MAX_BYTES;
-use crate::registry::tests::{create_resource, create_webhook, resource, webhook};
-use crate::registry::{NewUser, RegistryError, ResourceKind, Scopes};
 
 #[test]
 fn the_registry_outlives_a_restart() {
@@ -139,7 +140,7 @@ fn followers_receive_changes_or_the_whole_registry() {
     assert_eq!(follow(&world, &mut copy), Some(3));
     // A follower that was away for so long that its position is no longer known.
     let mut late = copy.clone();
-    let long = "x".repeat(crate::limits::DESCRIPTION_MAX_BYTES - 8);
+    let long = "x".repeat(filegrid_common::limits::DESCRIPTION_MAX_BYTES - 8);
     for number in 0..REGISTRY_HISTORY_MAX_BYTES / long.len() {
         world.registry(rename(&format!("{long}{number}")));
         if number % 1000 == 0 {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use filegrid_meta::log_filter::LOG_FILTER;
+use filegrid_common::log_filter::LOG_FILTER;
 use loadtest::cli::Passive;
 use loadtest::profile::Operation;
 use loadtest::rest::{Keys, Listing};

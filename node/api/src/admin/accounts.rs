@@ -1,0 +1,215 @@
+//! `/admin/associations/KEY/accounts`: accounts for FTP, FTPS, SFTP and SCP.
+//!
+//! Associations manage their accounts through `/ftpaccounts`, with the same rules.
+
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_common::imported_hash;
+use filegrid_common::registry::{Access, Account, Edit, Registry, RegistryCommand};
+use filegrid_http::exchange::Exchange;
+use filegrid_http::urlencoded::pairs;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::associations::missing;
+use super::pages::PageRequest;
+use super::{Admin, Parameters, association_key, operator_of, request_body};
+use crate::account_request::AccountRequest;
+use crate::usage_json::{LimitsJson, UsageJson};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AccountJson<'a> {
+    id: u64,
+    username: &'a str,
+    /// Shortest name that works for the login.
+    login: String,
+    access_rights: Access,
+    chroot: &'a str,
+    has_password: bool,
+    has_key: bool,
+    description: &'a str,
+    enabled: bool,
+    #[serde(flatten)]
+    limits: LimitsJson<'a>,
+    /// `None` if another node has the files, until that node has replied.
+    usage: Option<UsageJson>,
+    /// Time in Unix milliseconds; `None` if it was not stored yet.
+    created_at: Option<i64>,
+    /// AccessKey of an API user, or name of an operator; `None` if it was not stored yet.
+    created_by: Option<&'a str>,
+    /// Fields that lists omit.
+    #[serde(flatten)]
+    details: Option<Details<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Details<'a> {
+    rsa_key: Option<&'a str>,
+    publish_unconfirmed: bool,
+}
+
+impl Admin {
+    /// Lists the accounts of an association, or the one with the `username` of the query.
+    pub(super) async fn list_accounts(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let key = association_key(&parameters)?;
+        let mut query = pairs(exchange.head().query().unwrap_or_default().as_bytes())?;
+        let wanted = query.find(|(name, _)| name == "username");
+        let wanted = wanted.map(|(_, username)| username.into_owned());
+        let registry = self.registrar.current();
+        let association = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let request = match wanted {
+            None => PageRequest::parse(exchange.head())?,
+            Some(_) => PageRequest::default(),
+        };
+        let after = request.after::<u64>()?;
+        let accounts = association.accounts();
+        let accounts = accounts.filter(|account| after.is_none_or(|after| account.id > after));
+        let accounts = accounts.filter(|account| {
+            wanted
+                .as_ref()
+                .is_none_or(|username| account.username == *username)
+        });
+        let accounts = accounts.map(|account| describe(&registry, account));
+        let mut page = request.page(accounts, |account| account.id.to_string());
+        let party = Party::Association(key);
+        let mut slice = Slice::begin(party).await;
+        for account in &mut page.items {
+            if slice.is_over() {
+                slice = Slice::begin(party).await;
+            }
+            account.usage = self.usage(key, Some((account.id, account.chroot)));
+        }
+        self.reply_with_home_fields(exchange, &page, [key], &["usage"])
+            .await
+    }
+
+    pub(super) async fn get_account(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let (association, id) = account_key(&parameters)?;
+        self.reply_account(exchange, 200, association, id).await
+    }
+
+    pub(super) async fn create_account(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let association = association_key(&parameters)?;
+        let mut request: AccountRequest = request_body::read(exchange).await?;
+        let imported = request.password_hash.take().filter(|hash| !hash.is_empty());
+        let hashed = request.hash_password(&self.registrar, association).await?;
+        let password_hash = match (hashed, imported) {
+            (hashed, None) => hashed,
+            (Edit::Keep | Edit::Clear, Some(hash)) => {
+                let checked = imported_hash::check(&hash);
+                checked.map_err(|reason| Error::BadRequest(format!("passwordHash: {reason}")))?;
+                Edit::Set(hash)
+            }
+            (Edit::Set(_), Some(_)) => {
+                let detail = "password and passwordHash exclude each other";
+                return Err(Error::BadRequest(detail.to_owned()));
+            }
+        };
+        let id = request
+            .create(
+                &self.registrar,
+                association,
+                password_hash,
+                &operator_of(exchange),
+            )
+            .await?;
+        self.reply_account(exchange, 201, association, id).await
+    }
+
+    pub(super) async fn update_account(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let (association, id) = account_key(&parameters)?;
+        let mut request: AccountRequest = request_body::read(exchange).await?;
+        let password_hash = request.hash_password(&self.registrar, association).await?;
+        let update = RegistryCommand::UpdateAccount {
+            association,
+            id,
+            change: request.into_change(password_hash)?,
+        };
+        self.registrar.submit(update).await?;
+        self.reply_account(exchange, 200, association, id).await
+    }
+
+    pub(super) async fn delete_account(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let (association, id) = account_key(&parameters)?;
+        self.registrar
+            .submit(RegistryCommand::DeleteAccount { association, id })
+            .await?;
+        self.no_content(exchange).await
+    }
+
+    async fn reply_account(
+        &self,
+        exchange: &mut Exchange,
+        status: u16,
+        association: Uuid,
+        id: u64,
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let account = registry.account(association, id);
+        let account = account.ok_or_else(|| Error::NotFound(format!("the account {id} does not exist")))?;
+        let details = Details {
+            rsa_key: account.rsa_key.as_deref(),
+            publish_unconfirmed: account.publish_unconfirmed,
+        };
+        let described = AccountJson {
+            usage: self.usage(association, Some((id, &account.chroot))),
+            details: Some(details),
+            ..describe(&registry, account)
+        };
+        if status == 201 {
+            return self.object(exchange, status, &described).await;
+        }
+        self.reply_with_home_fields(exchange, &described, [association], &["usage"])
+            .await
+    }
+}
+
+/// Returns the key of the association and the ID of the account in the path of a request.
+fn account_key(parameters: &Parameters) -> Result<(Uuid, u64), Error> {
+    let id = parameters.get(1);
+    let number = id.parse();
+    let number =
+        number.map_err(|_| Error::BadRequest(format!("{id} is no ID of an account: it is a number")))?;
+    Ok((association_key(parameters)?, number))
+}
+
+fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
+    AccountJson {
+        id: account.id,
+        username: &account.username,
+        login: registry.login_of(account.association, &account.username),
+        access_rights: account.access,
+        chroot: &account.chroot,
+        has_password: account.password_hash.is_some(),
+        has_key: account.rsa_key.is_some(),
+        description: &account.description,
+        enabled: account.enabled,
+        limits: (&account.limits).into(),
+        usage: None,
+        created_at: account.created_at,
+        created_by: account.created_by.as_deref(),
+        details: None,
+    }
+}

@@ -1,0 +1,395 @@
+//! `/admin/associations`: associations.
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::{clock, uring};
+use filegrid_common::limits::BIN_DAYS_DEFAULT;
+use filegrid_common::registry::{
+    AssociationChange, AssociationState, Edit, FIRST_OPERATOR, LimitsChange, Registry, RegistryCommand,
+    stored_creator,
+};
+use filegrid_http::exchange::{Exchange, RequestHead};
+use filegrid_http::urlencoded::pairs;
+use filegrid_tree::{Command as TreeCommand, Protocol, TreePath};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::nodes::parse_node;
+use super::pages::PageRequest;
+use super::{Admin, ChangedJson, Parameters, association_key, operator_of, request_body};
+use crate::events::number;
+use crate::limits::EVENTS_WAIT_MAX_S;
+use crate::usage_json::{LimitsJson, UsageJson, usage_json};
+
+/// Interval at which a waiting request checks the progress of the home node.
+const HOME_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time in which this node deletes an association before the response. Otherwise it continues after it.
+const DELETION_WAIT_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct CreateRequest {
+    #[serde(alias = "Name")]
+    name: String,
+    /// By default a random one.
+    association_key: Option<Uuid>,
+    /// ID of the home node, by default this node.
+    home: Option<String>,
+}
+
+/// New values of an association. Absent fields do not change.
+///
+/// Null removes a limit, sets the default of `binDays`, and does not change any other field.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
+struct UpdateRequest {
+    #[serde(alias = "Name")]
+    name: Option<String>,
+    #[serde(alias = "Enabled", deserialize_with = "request_body::flag")]
+    enabled: Option<bool>,
+    #[serde(alias = "Handle")]
+    handle: Option<String>,
+    #[serde(alias = "BareNames", deserialize_with = "request_body::flag")]
+    bare_names: Option<bool>,
+    cors_origins: Option<Vec<String>>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    max_bytes: Edit<u64>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    max_files: Edit<u64>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    max_sessions: Edit<u32>,
+    #[serde(deserialize_with = "request_body::list_edit")]
+    allowed_networks: Edit<Vec<String>>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    upload_bytes_per_second: Edit<u64>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    download_bytes_per_second: Edit<u64>,
+    #[serde(deserialize_with = "request_body::number_edit")]
+    bin_days: Edit<u32>,
+    #[serde(deserialize_with = "request_body::flag")]
+    keep_replaced: Option<bool>,
+    #[serde(deserialize_with = "request_body::flag")]
+    sharing: Option<bool>,
+    // Read-only fields of responses, so that a client can send a response back.
+    id: IgnoredAny,
+    association_key: IgnoredAny,
+    is_being_deleted: IgnoredAny,
+    is_ready: IgnoredAny,
+    home: IgnoredAny,
+    api_users: IgnoredAny,
+    ftp_accounts: IgnoredAny,
+    usage: IgnoredAny,
+    created_at: IgnoredAny,
+    created_by: IgnoredAny,
+    rslt: IgnoredAny,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AssociationJson<'a> {
+    /// The same as `association_key`.
+    id: Uuid,
+    association_key: Uuid,
+    name: &'a str,
+    enabled: bool,
+    /// True until the home node has deleted the files.
+    is_being_deleted: bool,
+    handle: Option<&'a str>,
+    bare_names: bool,
+    /// Origins of web pages that may call the API.
+    cors_origins: &'a [String],
+    #[serde(flatten)]
+    limits: LimitsJson<'a>,
+    /// Days for which the bin keeps deleted files; 0 if there is none.
+    bin_days: u32,
+    keep_replaced: bool,
+    /// True if its accounts may create share links.
+    sharing: bool,
+    /// ID of the home node.
+    home: Option<String>,
+    api_users: usize,
+    ftp_accounts: usize,
+    /// `None` if another node has the files, until that node has replied.
+    usage: Option<UsageJson>,
+    /// Time in Unix milliseconds; `None` if it was not stored yet.
+    created_at: Option<i64>,
+    created_by: &'a str,
+    /// True if the home node serves the association. Only in responses to requests that wait for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_ready: Option<bool>,
+}
+
+impl Admin {
+    pub(super) async fn create_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let request: CreateRequest = request_body::read(exchange).await?;
+        let own = self.cluster.node();
+        let node = match &request.home {
+            Some(home) => parse_node(home)?,
+            None => own,
+        };
+        if node != own {
+            let nodes = self.cluster.nodes().await?;
+            if nodes.iter().all(|status| status.node.id != node) {
+                return Err(Error::BadRequest(format!(
+                    "home: the node {node:016x} does not exist; GET /admin/nodes lists all nodes"
+                )));
+            }
+        }
+        let key = request.association_key.unwrap_or_else(Uuid::new_v4);
+        let create = RegistryCommand::CreateAssociation {
+            key,
+            name: request.name,
+            node: Some(node),
+            created_at: Some(clock::now_ms()),
+            created_by: stored_creator(&operator_of(exchange)),
+        };
+        self.registrar.submit(create).await?;
+        if node == own {
+            // If the node stops here, its next start creates the root.
+            self.commit(key, TreeCommand::CreateRoot).await?;
+        }
+        self.reply_association(exchange, 201, key, None).await
+    }
+
+    pub(super) async fn list_associations(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let request = PageRequest::parse(exchange.head())?;
+        let first = request.after::<Uuid>()?.map_or(Bound::Unbounded, Bound::Excluded);
+        let associations = registry.associations_from(first);
+        let associations = associations.map(|association| describe(&registry, association));
+        let mut page = request.page(associations, |association| {
+            association.association_key.to_string()
+        });
+        // The operator takes turns with the associations.
+        let party = Party::Association(Uuid::nil());
+        let mut slice = Slice::begin(party).await;
+        for association in &mut page.items {
+            if slice.is_over() {
+                slice = Slice::begin(party).await;
+            }
+            association.usage = self.usage(association.id, None);
+        }
+        let keys = page.items.iter().map(|association| association.id);
+        self.reply_with_home_fields(exchange, &page, keys, &["usage"])
+            .await
+    }
+
+    /// Returns an association. With `wait`, first gives the home node time to create or delete it.
+    pub(super) async fn get_association(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let key = association_key(&parameters)?;
+        let is_ready = match parse_wait(exchange.head())? {
+            Some(timeout) => {
+                let waited = exchange.wait_for(self.wait_for_home_node(key, timeout)).await;
+                Some(waited.ok_or(Error::Disconnected)?)
+            }
+            None => None,
+        };
+        self.reply_association(exchange, 200, key, is_ready).await
+    }
+
+    async fn reply_association(
+        &self,
+        exchange: &mut Exchange,
+        status: u16,
+        key: Uuid,
+        is_ready: Option<bool>,
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let association = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let association = AssociationJson {
+            is_ready,
+            usage: self.usage(key, None),
+            ..describe(&registry, association)
+        };
+        // A new association stores nothing yet, and a request that waits must not wait at the home node again.
+        if status == 201 || is_ready.is_some() {
+            return self.object(exchange, status, &association).await;
+        }
+        if exchange.head().method() == "PATCH" {
+            let changed = ChangedJson::from(association);
+            return self
+                .reply_with_home_fields(exchange, &changed, [key], &["usage"])
+                .await;
+        }
+        self.reply_with_home_fields(exchange, &association, [key], &["usage"])
+            .await
+    }
+
+    pub(super) async fn update_association(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let key = association_key(&parameters)?;
+        let request: UpdateRequest = request_body::read(exchange).await?;
+        let change = AssociationChange {
+            name: request.name,
+            enabled: request.enabled,
+            handle: request.handle,
+            bare_names: request.bare_names,
+            cors_origins: request.cors_origins,
+            limits: LimitsChange {
+                max_bytes: request.max_bytes,
+                max_files: request.max_files,
+                max_sessions: request.max_sessions,
+                allowed_networks: request.allowed_networks,
+                upload_bytes_per_second: request.upload_bytes_per_second,
+                download_bytes_per_second: request.download_bytes_per_second,
+            },
+            bin_days: request.bin_days,
+            keep_replaced: request.keep_replaced,
+            forbids_sharing: request.sharing.map(|allowed| !allowed),
+        };
+        self.registrar
+            .submit(RegistryCommand::ChangeAssociation { key, change })
+            .await?;
+        self.reply_association(exchange, 200, key, None).await
+    }
+
+    /// Deletes a disabled association, or has its home node delete it.
+    ///
+    /// It must be disabled first, so that a single mistaken request deletes nothing, and no client still uses it.
+    /// With `force`, does not wait for another home node, which may be lost.
+    pub(super) async fn delete_association(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let key = association_key(&parameters)?;
+        let is_forced = parse_force(exchange.head())?;
+        let registry = self.registrar.current();
+        let state = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let association = state.association();
+        if association.enabled {
+            return Err(Error::Conflict(
+                "the association is enabled: disable it first".to_owned(),
+            ));
+        }
+        let home = association.home.map(|home| home.node);
+        let is_here = home == Some(self.cluster.node());
+        if home.is_none() || (is_forced && !is_here) {
+            // There is no home node, or the operator has lost it.
+            self.registrar
+                .submit(RegistryCommand::DeleteAssociation { key })
+                .await?;
+            return self.no_content(exchange).await;
+        }
+        // A job of the home node deletes the files, the unfinished uploads and the events.
+        self.registrar
+            .submit(RegistryCommand::RetireAssociation { key })
+            .await?;
+        if is_here && self.wait_for_home_node(key, DELETION_WAIT_MAX).await {
+            return self.no_content(exchange).await;
+        }
+        self.empty(exchange, 202).await
+    }
+
+    /// Waits until the home node has created the root of an association, or has deleted an association.
+    ///
+    /// Returns false after the timeout. Checks at least once.
+    async fn wait_for_home_node(&self, key: Uuid, timeout: Duration) -> bool {
+        let deadline = clock::monotonic() + timeout;
+        loop {
+            if self.is_settled(key).await {
+                return true;
+            }
+            if clock::monotonic() >= deadline {
+                return false;
+            }
+            uring::sleep(HOME_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns true if the home node has nothing left to create or delete.
+    async fn is_settled(&self, key: Uuid) -> bool {
+        let registry = self.registrar.current();
+        match registry.association_state(key) {
+            None => true,
+            Some(state) if state.association().retired => false,
+            // Nobody knows the state while the cluster does not reply.
+            Some(_) => self.has_root(key).await.unwrap_or(false),
+        }
+    }
+
+    /// Returns true if the metadata cluster has received the root of an association from its home node.
+    async fn has_root(&self, key: Uuid) -> Result<bool, Error> {
+        let log = self.store.log_of(key.as_bytes());
+        let tree = self.cluster.tree(key, log, None).await?;
+        Ok(tree.page(&TreePath::root(), None, 1).await?.found)
+    }
+
+    /// Returns the usage of an association, or of its account with an ID and root directory.
+    pub(super) fn usage(&self, association: Uuid, account: Option<(u64, &str)>) -> Option<UsageJson> {
+        usage_json(&self.store, self.registrar.registry(), association, account)
+    }
+
+    async fn commit(&self, key: Uuid, command: TreeCommand) -> Result<(), Error> {
+        let done = self
+            .store
+            .commit(*key.as_bytes(), Protocol::Api, command, Vec::new(), Vec::new());
+        done.await.map(drop).map_err(Error::from)
+    }
+}
+
+fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> AssociationJson<'a> {
+    let association = state.association();
+    AssociationJson {
+        id: association.key,
+        association_key: association.key,
+        name: &association.name,
+        enabled: association.enabled,
+        is_being_deleted: association.retired,
+        handle: association.handle.as_deref(),
+        bare_names: registry.bare_name_association() == Some(association.key),
+        cors_origins: &association.cors_origins,
+        limits: (&association.limits).into(),
+        bin_days: association.bin_days.unwrap_or(BIN_DAYS_DEFAULT),
+        keep_replaced: association.keep_replaced,
+        sharing: !association.forbids_sharing,
+        home: association.home.map(|home| format!("{:016x}", home.node)),
+        api_users: state.users().len(),
+        ftp_accounts: state.accounts().len(),
+        usage: None,
+        created_at: association.created_at,
+        created_by: association.created_by.as_deref().unwrap_or(FIRST_OPERATOR),
+        is_ready: None,
+    }
+}
+
+pub(super) fn missing(key: Uuid) -> Error {
+    Error::NotFound(format!("the association {key} does not exist"))
+}
+
+fn last_parameter(head: &RequestHead, name: &str) -> Result<Option<String>, Error> {
+    let parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
+    let last = parameters.filter(|(key, _)| key == name).last();
+    Ok(last.map(|(_, value)| value.into_owned()))
+}
+
+/// Returns the maximum time to wait for the home node, from the parameter `wait` in seconds.
+fn parse_wait(head: &RequestHead) -> Result<Option<Duration>, Error> {
+    let wait = last_parameter(head, "wait")?;
+    wait.map(|seconds| number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
+        .transpose()
+}
+
+/// Returns the value of the parameter `force`.
+fn parse_force(head: &RequestHead) -> Result<bool, Error> {
+    let force = last_parameter(head, "force")?;
+    match force.as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(other) => Err(Error::BadRequest(format!(
+            "force: expected true or false, not {other:?}"
+        ))),
+    }
+}

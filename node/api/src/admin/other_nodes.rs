@@ -1,0 +1,187 @@
+//! Requests of the operator that need the other nodes too.
+
+use std::collections::{BTreeSet, HashMap};
+
+use filegrid_base::error::Error;
+use filegrid_http::exchange::Exchange;
+use filegrid_http::relay::{NodeQuery, NodeResponse, relay_request, remote_home};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::Admin;
+
+/// Page of a list to which all nodes contribute.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ClusterPage {
+    pub(super) items: Vec<Value>,
+    pub(super) cursor: Option<String>,
+    /// IDs of the nodes that did not reply: their items are missing.
+    pub(super) unavailable_nodes: Vec<String>,
+}
+
+impl Admin {
+    /// Returns the ID of this node.
+    pub(super) fn node_id(&self) -> String {
+        format!("{:016x}", self.cluster.node())
+    }
+
+    /// Sends a request to all other nodes, unless it comes from one of them.
+    ///
+    /// Returns their IDs and responses. A node that does not reply in time has none.
+    pub(super) async fn ask_other_nodes(
+        &self,
+        exchange: &mut Exchange,
+        method: &str,
+    ) -> Vec<(u64, Option<NodeResponse>)> {
+        let registry = self.registrar.current();
+        let nodes = registry.nodes().map(|node| node.id);
+        self.query_nodes(exchange, method, nodes).await
+    }
+
+    /// Does the same for some nodes.
+    async fn query_nodes(
+        &self,
+        exchange: &mut Exchange,
+        method: &str,
+        nodes: impl Iterator<Item = u64>,
+    ) -> Vec<(u64, Option<NodeResponse>)> {
+        if exchange.is_relayed() {
+            return Vec::new();
+        }
+        let target = exchange.head().target().to_owned();
+        self.send_to_nodes(&NodeQuery::new(exchange, method, &target), nodes)
+            .await
+    }
+
+    /// Sends a request to some nodes, but not to this one.
+    pub(super) async fn send_to_nodes(
+        &self,
+        query: &NodeQuery,
+        nodes: impl Iterator<Item = u64>,
+    ) -> Vec<(u64, Option<NodeResponse>)> {
+        let others = nodes.filter(|id| *id != self.cluster.node());
+        let responses = others.map(|id| {
+            let response = query.send(&self.links, id);
+            async move { (id, response.await) }
+        });
+        join_all(responses).await
+    }
+
+    /// Lets the home node of an association reply to a request. Returns false if that is this node.
+    pub(super) async fn relay_to_home_node(
+        &self,
+        exchange: &mut Exchange,
+        association: Uuid,
+    ) -> Result<bool, Error> {
+        match remote_home(self.registrar.registry(), exchange, association.as_bytes())? {
+            None => Ok(false),
+            Some(node) => relay_request(&self.links, node, exchange).await.map(|()| true),
+        }
+    }
+
+    /// Replies with an object or a page, with the fields that only the home nodes of `associations` know.
+    ///
+    /// The first of the `fields` is null on all other nodes. It stays so if the home node does not reply.
+    pub(super) async fn reply_with_home_fields(
+        &self,
+        exchange: &mut Exchange,
+        body: &impl Serialize,
+        associations: impl IntoIterator<Item = Uuid>,
+        fields: &[&str],
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let states = associations
+            .into_iter()
+            .filter_map(|key| registry.association_state(key));
+        let homes = states.filter_map(|state| Some(state.association().home?.node));
+        let homes: BTreeSet<_> = homes.collect();
+        let responses = self.query_nodes(exchange, "GET", homes.into_iter()).await;
+        if responses.is_empty() {
+            return self.json_of(exchange, body).await;
+        }
+        let mut body = serde_json::to_value(body).map_err(|error| Error::Internal(error.to_string()))?;
+        let responses = responses.into_iter().filter_map(|(_, response)| response);
+        for response in responses.filter(|response| response.status == 200) {
+            let theirs = serde_json::from_slice(&response.body).unwrap_or_default();
+            copy_fields(theirs, &mut body, fields);
+        }
+        self.json_of(exchange, &body).await
+    }
+
+    /// Returns the items that the other nodes have for the request for a list, in no particular order.
+    ///
+    /// The page has a cursor if one of the nodes has more items.
+    pub(super) async fn items_of_other_nodes(&self, exchange: &mut Exchange) -> ClusterPage {
+        let mut all = ClusterPage::default();
+        for (id, response) in self.ask_other_nodes(exchange, "GET").await {
+            // A node of an earlier version does not know the list.
+            let response = response.filter(|response| response.status == 200);
+            let page =
+                response.and_then(|response| serde_json::from_slice::<ClusterPage>(&response.body).ok());
+            match page {
+                Some(page) => {
+                    all.items.extend(page.items);
+                    all.cursor = all.cursor.or(page.cursor);
+                }
+                None => all.unavailable_nodes.push(format!("{id:016x}")),
+            }
+        }
+        all
+    }
+}
+
+/// Returns the items of a page, or a single object as the only item.
+fn items_of(body: &mut Value) -> &mut [Value] {
+    if body.get("items").is_none() {
+        return std::slice::from_mut(body);
+    }
+    let items = body.get_mut("items").and_then(Value::as_array_mut);
+    items.map_or(&mut [], Vec::as_mut_slice)
+}
+
+/// Copies fields between the items with the same ID, where the source has a value for the first field.
+fn copy_fields(mut source: Value, target: &mut Value, fields: &[&str]) {
+    let id_of = |item: &Value| item.get("id").map(Value::to_string);
+    let is_known = |item: &Value| {
+        let first = fields.first().and_then(|field| item.get(field));
+        first.is_some_and(|value| !value.is_null())
+    };
+    let known = items_of(&mut source).iter().filter(|item| is_known(item));
+    let known: HashMap<_, _> = known.map(|item| (id_of(item), item)).collect();
+    for item in items_of(target) {
+        let Some(found) = known.get(&id_of(item)) else {
+            continue;
+        };
+        for field in fields {
+            if let (Some(from), Some(to)) = (found.get(field), item.get_mut(field)) {
+                to.clone_from(from);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_home_node_fills_the_fields_of_an_item() {
+        let mut page = json!({"items": [{"id": 1, "usage": 5}, {"id": 2, "usage": null, "name": "new"}]});
+        let theirs =
+            json!({"items": [{"id": 1, "usage": null}, {"id": 2, "usage": 7, "name": "old"}, {"id": 3}]});
+        copy_fields(theirs, &mut page, &["usage"]);
+        let expected = json!([{"id": 1, "usage": 5}, {"id": 2, "usage": 7, "name": "new"}]);
+        assert_eq!(page["items"], expected);
+        let mut one = json!({"id": "a", "status": null, "missing": []});
+        // Nodes of version 0.1 return lists as arrays.
+        copy_fields(json!([1]), &mut one, &["status", "missing"]);
+        let theirs = json!({"id": "a", "status": {}, "missing": [1]});
+        copy_fields(theirs.clone(), &mut one, &["status", "missing"]);
+        assert_eq!(one, theirs);
+    }
+}

@@ -1,0 +1,76 @@
+//! `/metrics`, `/livez` and `/readyz`, on a listener of their own.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_base::metrics::{self, Health};
+use filegrid_http::exchange::{Exchange, Response, ResponseHead, Service};
+use filegrid_http::problem;
+
+use super::router::{Route, find};
+
+/// Media type of the health checks.
+const PLAIN: &str = "text/plain; charset=utf-8";
+
+const ROUTES: &[Route<HealthService>] = &[
+    Route::open("GET, HEAD", "/metrics", |service, exchange, _| {
+        Box::pin(service.metrics(exchange))
+    }),
+    Route::open("GET, HEAD", "/livez", |_, exchange, _| {
+        // The response itself shows that a shard is running.
+        Box::pin(reply(exchange, 200, PLAIN, "ok\n".to_owned()))
+    }),
+    Route::open("GET, HEAD", "/readyz", |service, exchange, _| {
+        Box::pin(service.ready(exchange))
+    }),
+];
+
+/// Metrics and health checks for monitoring systems and load balancers.
+pub struct HealthService {
+    /// State of the node.
+    pub health: Arc<Health>,
+}
+
+impl Service for HealthService {
+    /// Monitoring systems send requests every few seconds.
+    const IS_LOGGED: bool = false;
+
+    async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        match self.route(exchange).await {
+            Ok(()) => Ok(()),
+            Err(error) => problem::send_error(exchange, error).await,
+        }
+    }
+}
+
+impl HealthService {
+    async fn route(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        // Scrapers may add parameters, so the query is not checked.
+        let (route, parameters) = find(ROUTES, exchange.head())?;
+        route.call_open(self, exchange, parameters).await
+    }
+
+    async fn metrics(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let text = metrics::text(&self.health).map_err(|error| Error::Internal(error.to_string()))?;
+        reply(exchange, 200, metrics::CONTENT_TYPE, text).await
+    }
+
+    async fn ready(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let reasons = self.health.reasons();
+        if !reasons.is_empty() {
+            return reply(exchange, 503, PLAIN, reasons.join("\n") + "\n").await;
+        }
+        let lines = ["ok"].into_iter().chain(self.health.warnings());
+        let text = lines.map(|line| format!("{line}\n")).collect();
+        reply(exchange, 200, PLAIN, text).await
+    }
+}
+
+async fn reply(exchange: &mut Exchange, status: u16, kind: &str, text: String) -> Result<(), Error> {
+    let head = ResponseHead::new(status)
+        .field("Content-Type", kind)
+        .field("Cache-Control", "no-store");
+    let body = Cow::Owned(text.into_bytes());
+    exchange.reply(Response { head, body }).await
+}

@@ -1,0 +1,71 @@
+//! Requests for files that another node stores: relays them, or redirects the client.
+
+use std::borrow::Cow;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_files::events::EventCursor;
+use filegrid_http::exchange::{Exchange, Response};
+use filegrid_http::relay;
+use filegrid_http::relay::NodeQuery;
+use serde::Deserialize;
+
+use super::Api;
+use super::secret_urls::is_secret_url;
+use super::uploads::is_tus;
+
+/// Empty page of the change feed.
+#[derive(Deserialize)]
+struct EventPosition {
+    cursor: String,
+}
+
+impl Api {
+    /// Returns the home node of an API user's association, if it is another node.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if another node has relayed the request already.
+    pub(super) fn remote_home(
+        &self,
+        exchange: &Exchange,
+        principal: &Principal,
+    ) -> Result<Option<u64>, Error> {
+        relay::remote_home(self.registrar.registry(), exchange, &principal.association)
+    }
+
+    /// Relays a request to another node, or redirects the client to it if the configuration says so.
+    pub(super) async fn relay(&self, exchange: &mut Exchange, node: u64) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let url = registry.node(node).map(|node| node.public_url.as_str());
+        // Clients of tus do not follow redirects, and pages use signed links from other origins.
+        let head = exchange.head();
+        let redirects = self.settings.redirects && !is_tus(head) && !is_secret_url(head);
+        match url.filter(|url| redirects && !url.is_empty()) {
+            Some(url) => {
+                let target = format!("{url}{}", exchange.head().target());
+                let head = self.head(exchange, 307).field("Location", &target);
+                let body = Cow::Borrowed(&[][..]);
+                exchange.reply(Response { head, body }).await
+            }
+            None => relay::relay_request(&self.links, node, exchange).await,
+        }
+    }
+
+    /// Lets the home node store the events of an association from now on, if that is another node.
+    ///
+    /// Returns the sequence of the last event before that; `None` if the node does not reply.
+    pub(super) async fn store_events_at_home(
+        &self,
+        exchange: &mut Exchange,
+        principal: &Principal,
+    ) -> Option<u64> {
+        let node = self.remote_home(exchange, principal).ok()??;
+        // Any request for events does so.
+        let query = NodeQuery::new(exchange, "GET", "/events?cursor=now");
+        let response = query.send(&self.links, node).await?;
+        let position: EventPosition = serde_json::from_slice(&response.body).ok()?;
+        let cursor = position.cursor.parse::<EventCursor>();
+        cursor.ok().map(|cursor| cursor.sequence)
+    }
+}

@@ -1,0 +1,394 @@
+//! REST API and the operator's API: routes, requests and JSON.
+//!
+//! It must not know FTP, SFTP or the configuration file.
+//!
+//! `routes` has the table of routes. The handler of each route is in a file that is named like the URL.
+//! Paths in requests and responses begin at the root of the API user.
+
+mod account_request;
+mod admin;
+mod auth;
+mod bin;
+mod copy_files;
+mod cors;
+mod delete;
+mod download_content;
+mod download_multi;
+mod download_prepare;
+mod download_single;
+mod event_streams;
+mod events;
+mod field_names;
+mod form;
+mod ftp_accounts;
+mod health;
+mod home_node;
+pub mod limits;
+mod links;
+mod list_dirs;
+mod list_entries;
+mod list_files;
+mod list_tree;
+mod mirrors;
+mod mkdir;
+mod move_files;
+mod multipart_upload;
+mod openapi;
+mod path_lists;
+mod prepared_downloads;
+mod request_body;
+mod resources;
+mod retention;
+mod router;
+mod routes;
+mod secret_urls;
+mod session;
+mod shares;
+mod targets;
+mod upload;
+mod uploads;
+mod usage_json;
+mod webhook_json;
+mod webhooks;
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::client_limits::{ClientLimits, Direction};
+use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, SecretBox};
+use filegrid_base::access_log::report_error;
+use filegrid_base::budget::Budget;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{self, Party};
+use filegrid_base::limits::PATH_MAX_BYTES;
+use filegrid_base::metrics;
+use filegrid_base::network::network;
+use filegrid_cluster::metadata::MetadataClient;
+use filegrid_cluster::relay::NodeConnectionPool;
+use filegrid_dav::{DavService, is_dav_request};
+use filegrid_files::{UserFiles, hide_root};
+use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead, Service};
+use filegrid_http::problem;
+use filegrid_lifecycle::StorageService;
+use filegrid_store::{ChangeId, EventLog, Store};
+use filegrid_targets::Targets;
+use filegrid_tree::{Actor, Origin, PathError, Protocol, TreePath};
+use filegrid_webhooks::WebhookService;
+use serde::Serialize;
+
+use self::router::Handler;
+use self::routes::ROUTES;
+use self::secret_urls::with_secrecy_fields;
+
+pub use self::admin::Admin;
+pub use self::event_streams::EventStreams;
+pub use self::health::HealthService;
+pub use self::list_tree::write_entry;
+pub use self::prepared_downloads::PreparedDownloads;
+pub use self::shares::{ShareVisits, forget_visits};
+
+/// Response body of a request that succeeded and returns no data.
+const OK: &[u8] = br#"{"rslt":"OK"}"#;
+
+/// Settings of the REST API. `node/filegrid.toml` documents them.
+#[derive(Debug, Clone)]
+pub struct ApiSettings {
+    /// URL under which clients reach the node.
+    pub external_url: Option<String>,
+    /// Origins of pages that may call the API.
+    pub cors_origins: Vec<String>,
+    /// True if clients are redirected to the home node, and not relayed.
+    pub redirects: bool,
+    /// True if the node runs no jobs.
+    pub is_passive: bool,
+}
+
+/// REST API of a shard.
+pub struct Api {
+    /// The store.
+    pub store: Store,
+    /// Verifies tokens.
+    pub authenticator: Authenticator,
+    /// Issues tokens.
+    pub login: Arc<Login>,
+    /// Submits changes of accounts, and knows the home nodes.
+    pub registrar: Arc<RegistryWriter>,
+    /// Prepared downloads of all shards.
+    pub prepared: Arc<PreparedDownloads>,
+    /// Downloads by share links on all shards.
+    pub share_visits: Arc<ShareVisits>,
+    /// Memory budget for requests that are being received.
+    pub memory: Arc<Budget>,
+    /// Limits of API users and accounts.
+    pub limits: Rc<ClientLimits>,
+    /// Client of the metadata cluster.
+    pub cluster: Arc<MetadataClient>,
+    /// Connections to other nodes.
+    pub links: Rc<NodeConnectionPool>,
+    /// Settings from the configuration of the node.
+    pub settings: ApiSettings,
+    /// Events of the associations.
+    pub events: EventLog,
+    /// Open requests for events.
+    pub event_streams: Rc<EventStreams>,
+    /// Delivers events to webhooks.
+    pub webhooks: Arc<WebhookService>,
+    /// Storage targets of mirrors and archives.
+    pub targets: Arc<Targets>,
+    /// Mirrors, retention rules and recovery.
+    pub storage: Arc<StorageService>,
+    /// Encrypts the secrets of webhooks.
+    pub secrets: Arc<SecretBox>,
+    /// Serves WebDAV at the same addresses.
+    pub dav: DavService,
+    /// Serves the operator's API, here only to other nodes.
+    pub admin: Rc<Admin>,
+}
+
+impl Service for Api {
+    async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        if exchange.is_relayed() && exchange.head().path().starts_with("/admin/") {
+            return Box::pin(self.admin.call(exchange)).await;
+        }
+        let principal = self.authenticate(exchange);
+        let party = match &principal {
+            Ok(principal) => Party::of(&principal.association),
+            Err(_) => Party::Network(network(exchange.client().ip())),
+        };
+        fair_queue::turn(party).await;
+        let handled = if is_dav_request(exchange.head()) {
+            self.dav.call(exchange, principal).await
+        } else {
+            match self.route(exchange, principal).await {
+                Ok(()) => Ok(()),
+                Err(error) => self.send_error(exchange, error).await,
+            }
+        };
+        if let Some(status) = exchange.status() {
+            metrics::answered(exchange.via(), status);
+        }
+        handled
+    }
+
+    async fn refuse(&self, exchange: &mut Exchange, error: Error) -> Result<(), Error> {
+        self.send_error(exchange, error).await
+    }
+}
+
+impl Api {
+    async fn route(
+        &self,
+        exchange: &mut Exchange,
+        principal: Result<Rc<Principal>, Error>,
+    ) -> Result<(), Error> {
+        if uploads::method_of(exchange.head()) == "OPTIONS" {
+            exchange.log().operation = "preflight";
+            return self.preflight(exchange).await;
+        }
+        let (route, parameters) = router::find(ROUTES, exchange.head())?;
+        exchange.log().operation = route.operation;
+        let managed = [
+            "/ftpaccounts",
+            "/webhooks",
+            "/targets",
+            "/mirrors",
+            "/retention",
+            "/shares",
+        ];
+        if managed.iter().any(|prefix| route.path.starts_with(prefix)) {
+            exchange.log().path = exchange.head().path().to_owned();
+        }
+        route.check(exchange.head())?;
+        let (scopes, handle) = match route.handler {
+            Handler::Open(handle) => return handle(self, exchange, parameters).await,
+            Handler::Scoped(scopes, handle) => (scopes, handle),
+        };
+        let principal = principal?;
+        exchange.log().caller = Caller::User(Rc::clone(&principal));
+        exchange.charge(|| self.memory.share(principal.association));
+        if route.is_relayed
+            && let Some(node) = self.remote_home(exchange, &principal)?
+        {
+            if route.path == "/events" {
+                return self.relay_events(exchange, node, &principal).await;
+            }
+            return self.relay(exchange, node).await;
+        }
+        let direction = Direction::of_request(route.operation, exchange.head().method());
+        let user = (&principal.association, principal.account);
+        exchange.apply_limits(&self.limits, user, direction).await?;
+        // One of the scopes is enough. Without any, the error names the first one.
+        if !scopes.iter().any(|scope| principal.scopes.has(*scope)) {
+            scopes.iter().try_for_each(|scope| principal.require(*scope))?;
+        }
+        let is_job = matches!(route.operation, "webhooks" | "mirrors" | "retention");
+        if self.settings.is_passive && is_job && exchange.head().method() != "GET" {
+            let detail =
+                "this node was started with --passive, and runs no webhooks, mirrors or retention rules";
+            return Err(Error::Conflict(detail.to_owned()));
+        }
+        handle(self, exchange, principal, parameters).await
+    }
+
+    /// Sends an error as the response, if none has begun.
+    async fn send_error(&self, exchange: &mut Exchange, error: Error) -> Result<(), Error> {
+        report_error(&error, exchange.log().request_id);
+        exchange.log().fail(&error);
+        if exchange.is_started() {
+            return Err(error);
+        }
+        let error = match &exchange.log().caller {
+            Caller::User(principal) => hide_root(error, &principal.root),
+            _ => error,
+        };
+        let error = uploads::shown_error(exchange.head(), error);
+        match problem::error_response(&error, exchange.log().request_id) {
+            Some(Response { head, body }) => {
+                let head = shares::with_password_challenge(exchange.head(), head);
+                let head = self.with_common_fields(exchange, head);
+                exchange.reply(Response { head, body }).await
+            }
+            None => Err(error),
+        }
+    }
+
+    /// Returns the files of an API user, whose scopes the router has checked.
+    fn files(&self, principal: &Principal) -> UserFiles {
+        UserFiles {
+            store: self.store.clone(),
+            association: principal.association,
+            root: principal.root.clone(),
+            may_write: true,
+            own_uploads: principal.is_write_only.then(Arc::default),
+            protocol: Protocol::Api,
+            origin: None,
+            registry: Arc::clone(self.registrar.registry()),
+            account: principal.account,
+        }
+    }
+
+    /// Returns the files of an API user for a request that changes them.
+    fn changed_files(&self, principal: &Principal, exchange: &mut Exchange) -> UserFiles {
+        let origin = origin_of(exchange, principal.actor());
+        let protocol = if session::has_session(exchange.head()) {
+            Protocol::Web
+        } else {
+            Protocol::Api
+        };
+        UserFiles {
+            protocol,
+            origin: Some(Arc::new(origin)),
+            ..self.files(principal)
+        }
+    }
+
+    /// Returns a response head with the fields that all responses of the route have.
+    fn head(&self, exchange: &Exchange, status: u16) -> ResponseHead {
+        self.with_common_fields(exchange, ResponseHead::new(status))
+    }
+
+    fn with_common_fields(&self, exchange: &Exchange, head: ResponseHead) -> ResponseHead {
+        let (request, head) = (exchange.head(), self.with_cors(exchange, head));
+        with_secrecy_fields(request, uploads::with_tus_fields(request, head))
+    }
+
+    async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
+        let body = serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))?;
+        self.json(exchange, body).await
+    }
+
+    /// Replies with a new object.
+    async fn created(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
+        let body = serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))?;
+        self.json_with_status(exchange, 201, body).await
+    }
+
+    /// Replies that the request is done and returns nothing.
+    async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (head, body) = (self.head(exchange, 204), Cow::Borrowed(&[][..]));
+        exchange.reply(Response { head, body }).await
+    }
+
+    async fn json(&self, exchange: &mut Exchange, body: Vec<u8>) -> Result<(), Error> {
+        self.json_with_status(exchange, 200, body).await
+    }
+
+    /// Replies with JSON, which may contain secrets and private data: no cache may store it.
+    async fn json_with_status(
+        &self,
+        exchange: &mut Exchange,
+        status: u16,
+        body: Vec<u8>,
+    ) -> Result<(), Error> {
+        let head = self
+            .head(exchange, status)
+            .field("Content-Type", "application/json")
+            .field("Cache-Control", "no-store");
+        exchange
+            .reply(Response {
+                head,
+                body: Cow::Owned(body),
+            })
+            .await
+    }
+
+    /// Counts a change of files, and replies with its ID.
+    async fn done(&self, exchange: &mut Exchange, change: &ChangeId) -> Result<(), Error> {
+        metrics::mine().via(exchange.via()).changes.add(1);
+        let head = self
+            .head(exchange, 200)
+            .field("Content-Type", "application/json")
+            .field("Filegrid-Event", &change.to_string());
+        exchange
+            .reply(Response {
+                head,
+                body: Cow::Borrowed(OK),
+            })
+            .await
+    }
+}
+
+/// Returns the origin of a change that a request makes.
+fn origin_of(exchange: &mut Exchange, actor: Actor) -> Origin {
+    Origin {
+        actor,
+        address: Some(exchange.client().ip().to_canonical()),
+        request_id: exchange.log().request_id.number(),
+        reference: String::new(),
+    }
+}
+
+/// Returns the path in the tree for a path in a request.
+fn path_of(principal: &Principal, text: &str) -> Result<TreePath, Error> {
+    let path = TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))?;
+    check_length(principal.root.join(&path))
+}
+
+/// Refuses a path that is too long together with the root.
+///
+/// An API user with a longer root could otherwise create files that users with a shorter one cannot name.
+fn check_length(path: TreePath) -> Result<TreePath, Error> {
+    if path.text_bytes() > PATH_MAX_BYTES {
+        return Err(Error::BadRequest(PathError::TooLong.to_string()));
+    }
+    Ok(path)
+}
+
+/// Returns the root of an API user as a prefix of paths: empty for the root of the association.
+fn root_prefix(principal: &Principal) -> String {
+    if principal.root.is_root() {
+        String::new()
+    } else {
+        principal.root.to_string()
+    }
+}
+
+/// Returns a path of the tree as an API user sees it, without the prefix of [`root_prefix`].
+fn strip_root<'p>(prefix: &str, path: &'p str) -> &'p str {
+    match path.strip_prefix(prefix) {
+        Some("") => "/",
+        Some(rest) => rest,
+        None => path,
+    }
+}

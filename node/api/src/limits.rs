@@ -1,0 +1,98 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+use std::time::Duration;
+
+/// Longest change: content of one record of the log without its inline blobs.
+pub const CHANGE_MAX_BYTES: usize = 4 << 20;
+
+/// First buffer of a transfer, before it has shown that it is fast.
+pub(crate) const TRANSFER_BUFFER_MIN_BYTES: usize = 64 << 10;
+
+/// Longest body of a login request, which needs no authentication.
+///
+/// Three keys of some 100 bytes fit several times.
+pub const LOGIN_BODY_MAX_BYTES: usize = 4 << 10;
+/// Longest request body with a list, part of the API contract.
+pub(crate) const LIST_BODY_MAX_BYTES: usize = 4 << 20;
+/// Most moves, copies or deletes that can fit into a change: each takes at least 160 bytes.
+pub(crate) const LIST_CHANGES_MAX_COUNT: usize = CHANGE_MAX_BYTES / 160;
+/// Memory for the parsed paths of one such change, which can take 30 times their length.
+pub(crate) const LIST_PATHS_MAX_BYTES: usize = 48 << 20;
+
+/// Maximum number of parts in one upload: one change can hold as many files.
+pub const PARTS_MAX_COUNT: usize = 10_000;
+/// Longest name of a form field. An upload keeps one for each file until it ends.
+pub const FIELD_NAME_MAX_BYTES: usize = 255;
+/// Longest `meta` field of an upload: a mapping of `PARTS_MAX_COUNT` parts fits.
+pub const META_MAX_BYTES: usize = 4 << 20;
+
+/// Longest `Upload-Metadata`, part of the API contract.
+pub const UPLOAD_METADATA_MAX_BYTES: usize = 8 << 10;
+/// Time that a request for an upload resource waits for the home node, or for an older request to end.
+pub(crate) const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Time after its last byte at which an upload resource ends, part of the API contract.
+pub const UPLOAD_RESOURCE_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
+/// Time for which a replaced webhook secret still signs, part of the API contract.
+pub(crate) const WEBHOOK_SECRET_OVERLAP_MS: i64 = 24 * 3_600_000;
+/// Deliveries of a webhook on one page: at most 1 MiB with the replies of the receiver.
+pub(crate) const DELIVERIES_PAGE_COUNT: usize = 100;
+/// Webhooks on one page for the operator: the state of each is read from the local tree.
+pub(crate) const WEBHOOKS_PAGE_COUNT: usize = 100;
+/// Mirrors on one page for the operator, for the same reason.
+pub(crate) const MIRRORS_PAGE_COUNT: usize = 100;
+/// Missing objects of a mirror on one page: some 200 KiB.
+pub(crate) const MISSING_OBJECTS_PAGE_COUNT: usize = 1000;
+/// Associations, API users or accounts on one page for the operator: 6 MiB with the longest paths.
+pub(crate) const ADMIN_PAGE_MAX_COUNT: usize = 500;
+/// Small blobs of one upload that stay in memory until its change is committed.
+///
+/// Beyond it they go to the log ahead of the change.
+pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
+/// Maximum number of entries on a page of `/api/list/entries`: some 300 KiB.
+pub(crate) const ENTRIES_PAGE_MAX_COUNT: usize = 1000;
+/// Lifetime of a prepared download, part of the API contract.
+pub(crate) const PREPARED_LIFETIME_MS: i64 = 600_000;
+/// Maximum number of files in a prepared download.
+pub const PREPARED_FILES_MAX_COUNT: usize = 200_000;
+/// Memory counted for each file of a prepared download beside its name: row, location and pins.
+pub(crate) const PREPARED_FILE_BYTES: usize = 768;
+/// Memory counted for a prepared download without its files.
+pub(crate) const PREPARED_BASE_BYTES: usize = 4 << 10;
+/// Memory for all prepared downloads of the node, each of which stays for 10 minutes.
+pub(crate) const PREPARED_MAX_BYTES: usize = 1 << 30;
+/// Memory for the prepared downloads of one association.
+///
+/// One of `PREPARED_FILES_MAX_COUNT` files fits, and some small ones.
+pub const PREPARED_ASSOCIATION_MAX_BYTES: usize = 256 << 20;
+/// Entries added to a prepared download in one step: a tenth of a millisecond.
+pub(crate) const PREPARE_STEP_ENTRIES: usize = 16;
+
+/// Events on one page of the change feed, part of the API contract.
+pub(crate) const EVENTS_PAGE_MAX_COUNT: usize = 1000;
+/// Longest time that a request waits for an event: common proxies close silent connections then.
+pub(crate) const EVENTS_WAIT_MAX_S: u64 = 60;
+/// Interval at which a silent stream sends its position: a quarter of the timeout of common proxies.
+pub(crate) const EVENTS_HEARTBEAT: Duration = Duration::from_secs(15);
+/// Memory for the patterns of a request for events that is not counted: some short ones fit.
+///
+/// Larger lists count against `REQUESTS_ASSOCIATION_MAX_BYTES`.
+pub(crate) const EVENTS_PATTERNS_FREE_BYTES: usize = 16 << 10;
+
+/// Longest lifetime of a signed link, part of the API contract.
+pub(crate) const LINK_LIFETIME_MAX_S: i64 = 7 * 24 * 3600;
+/// Longest `reference` of a signed link. Each event of its upload has it.
+pub(crate) const LINK_REFERENCE_MAX_BYTES: usize = 1024;
+/// Lifetime of a share link for uploads whose creator names none, part of the API contract.
+pub(crate) const SHARE_LIFETIME_MS: i64 = 30 * 24 * 3_600_000;
+/// Bytes that such a link takes if its creator names none, part of the API contract.
+pub(crate) const SHARE_MAX_BYTES: u64 = 10 << 30;
+/// Paths of a share link: a visitor sees them on one page.
+pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
+/// Time for which a visitor needs no second password.
+///
+/// An interrupted download can continue uncounted for as long.
+pub(crate) const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
+/// Interrupted downloads by share links that a node remembers, some 100 bytes each.
+pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;
+/// Share links on one page of a list.
+pub(crate) const SHARES_PAGE_COUNT: usize = 1000;

@@ -1,0 +1,154 @@
+//! Multipart part that is being received.
+
+use filegrid_base::error::Error;
+use filegrid_base::metrics;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_http::multipart::PartHead;
+use filegrid_store::limits::INLINE_MAX_BYTES;
+use filegrid_store::{BlobWriter, PinSet, Store};
+use filegrid_tree::Extent;
+
+use super::receive_buffer::ReceiveBuffer;
+use crate::limits::META_MAX_BYTES;
+
+/// Destination of the payload.
+enum Target {
+    /// Discards a text field that the server does not use.
+    Nowhere,
+    /// Content of the field `meta`.
+    Meta(Vec<u8>),
+    /// Content of a file that may still fit into the log.
+    Gathered(Vec<u8>),
+    /// Writer for a large blob.
+    Large(BlobWriter),
+}
+
+/// Part whose head was received, but not its end.
+pub(super) struct OpenPart {
+    head: PartHead,
+    target: Target,
+}
+
+/// Content of a complete part.
+pub(super) enum PartContent {
+    Nothing,
+    Meta(Vec<u8>),
+    Small(Vec<u8>),
+    Large(Extent, PinSet),
+}
+
+impl OpenPart {
+    pub(super) fn file(head: PartHead) -> Self {
+        Self {
+            head,
+            target: Target::Gathered(Vec::new()),
+        }
+    }
+
+    pub(super) fn meta(head: PartHead) -> Self {
+        Self {
+            head,
+            target: Target::Meta(Vec::new()),
+        }
+    }
+
+    /// Creates a part whose payload is discarded. Forms may have fields for other programs.
+    pub(super) fn ignored(head: PartHead) -> Self {
+        Self {
+            head,
+            target: Target::Nowhere,
+        }
+    }
+
+    /// Returns true for a file, false for a text field.
+    pub(super) fn is_file(&self) -> bool {
+        !matches!(self.target, Target::Meta(_) | Target::Nowhere)
+    }
+
+    /// Returns the writer of a file that is too large for the log.
+    pub(super) fn writer(&mut self) -> Option<&mut BlobWriter> {
+        match &mut self.target {
+            Target::Large(writer) => Some(writer),
+            _ => None,
+        }
+    }
+
+    /// Consumes the next `bytes` of the receive buffer as payload.
+    pub(super) async fn payload(
+        &mut self,
+        buffer: &mut ReceiveBuffer,
+        bytes: usize,
+        store: &Store,
+        association: &[u8; 16],
+    ) -> Result<(), Error> {
+        match &mut self.target {
+            Target::Nowhere => {
+                buffer.take(bytes);
+                Ok(())
+            }
+            Target::Meta(meta) if meta.len() + bytes > META_MAX_BYTES => Err(Error::TooLarge(format!(
+                "the field meta is longer than {META_MAX_BYTES} bytes"
+            ))),
+            Target::Meta(meta) => {
+                meta.extend_from_slice(buffer.take(bytes));
+                Ok(())
+            }
+            Target::Gathered(gathered) if gathered.len() + bytes <= INLINE_MAX_BYTES => {
+                if gathered.capacity() - gathered.len() < bytes {
+                    // One allocation serves the rest of the file. Memory that is never written to costs nothing.
+                    let ends_here = bytes < buffer.rest().len();
+                    let wanted = if ends_here {
+                        gathered.len() + bytes
+                    } else {
+                        INLINE_MAX_BYTES
+                    };
+                    gathered.reserve_exact(wanted - gathered.len());
+                }
+                gathered.extend_from_slice(buffer.take(bytes));
+                metrics::mine().payload_copied.add(bytes as u64);
+                Ok(())
+            }
+            Target::Gathered(gathered) => {
+                let mut writer = store.blob_writer(association).await?;
+                // A whole number of blocks goes first, so that later payload is aligned in the receive buffer.
+                let mut first = AlignedBuf::with_capacity(INLINE_MAX_BYTES);
+                first.append(gathered);
+                let taken = INLINE_MAX_BYTES - gathered.len();
+                first.append(buffer.take(taken));
+                buffer.drop_seen();
+                buffer.skip(bytes - taken);
+                metrics::mine()
+                    .payload_copied
+                    .add((INLINE_MAX_BYTES + bytes - taken) as u64);
+                writer.write(first).await?;
+                self.target = Target::Large(writer);
+                Ok(())
+            }
+            Target::Large(_) => {
+                buffer.skip(bytes);
+                Ok(())
+            }
+        }
+    }
+
+    /// Ends the part with the payload that the receive buffer still holds.
+    pub(super) async fn finish(self, buffer: &mut ReceiveBuffer) -> Result<(PartHead, PartContent), Error> {
+        let stored = match self.target {
+            Target::Nowhere => PartContent::Nothing,
+            Target::Meta(meta) => PartContent::Meta(meta),
+            Target::Gathered(mut bytes) => {
+                // The upload may keep many such files in memory for a long time.
+                if bytes.capacity() > 2 * bytes.len() {
+                    bytes.shrink_to_fit();
+                }
+                PartContent::Small(bytes)
+            }
+            Target::Large(mut writer) => {
+                buffer.write_front(buffer.kept(), &mut writer).await?;
+                let (extent, pin) = writer.finish().await?;
+                PartContent::Large(extent, pin)
+            }
+        };
+        Ok((self.head, stored))
+    }
+}

@@ -1,0 +1,195 @@
+//! Receive buffer for the body of an upload, whose size follows the speed of the transfer.
+
+use std::time::{Duration, Instant};
+
+use filegrid_base::error::Error;
+use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
+use filegrid_base::uring::AlignedBuf;
+use filegrid_base::{clock, metrics};
+use filegrid_http::exchange::Exchange;
+use filegrid_store::BlobWriter;
+
+use super::part::OpenPart;
+use crate::limits::TRANSFER_BUFFER_MIN_BYTES;
+
+/// Size for a small body or a slow transfer.
+const TINY_BYTES: usize = 16 << 10;
+/// Size for a transfer whose speed is not known yet.
+const FIRST_BYTES: usize = TRANSFER_BUFFER_MIN_BYTES + BLOCK_BYTES;
+/// Size for a fast transfer.
+const FAST_BYTES: usize = TRANSFER_BUFFER_MAX_BYTES + BLOCK_BYTES;
+/// Number of received bytes after which a transfer can count as fast.
+///
+/// Earlier bytes may have waited in network buffers.
+const FAST_AFTER_BYTES: u64 = 1 << 20;
+/// All sizes. There are few, so that released memory can be reused.
+const SIZES: [usize; 3] = [TINY_BYTES, FIRST_BYTES, FAST_BYTES];
+/// Time in which a buffer must fill up for the next one to be larger.
+const GROW_WITHIN: Duration = Duration::from_millis(100);
+/// Time after which a buffer that is not full shrinks. A transfer of 2 MiB/s keeps the largest size.
+const SHRINK_AFTER: Duration = Duration::from_millis(500);
+
+/// Receive buffer for a body.
+///
+/// Before `at` lies payload of a large part that is not written yet, and after it bytes that are not parsed yet.
+pub(super) struct ReceiveBuffer {
+    buffer: AlignedBuf,
+    at: usize,
+    /// Number of body bytes received so far.
+    received: u64,
+    /// Maximum number of body bytes that are still to come.
+    remaining: u64,
+    /// Time at which the buffer began to fill.
+    since: Instant,
+    /// The client has paused.
+    quiet: bool,
+}
+
+impl ReceiveBuffer {
+    pub(super) fn new(expected: Option<u64>) -> Self {
+        let remaining = expected.unwrap_or(u64::MAX);
+        let bytes = if remaining <= TINY_BYTES as u64 {
+            TINY_BYTES
+        } else {
+            FIRST_BYTES
+        };
+        Self {
+            buffer: AlignedBuf::with_capacity(bytes),
+            at: 0,
+            received: 0,
+            remaining,
+            since: clock::monotonic(),
+            quiet: false,
+        }
+    }
+
+    /// Returns the bytes that are not parsed yet.
+    pub(super) fn rest(&self) -> &[u8] {
+        self.buffer.get(self.at..).unwrap_or_default()
+    }
+
+    /// Marks bytes as parsed, and keeps them in the buffer.
+    pub(super) fn skip(&mut self, bytes: usize) {
+        self.at = (self.at + bytes).min(self.buffer.len());
+    }
+
+    /// Marks payload as parsed and returns it.
+    pub(super) fn take(&mut self, bytes: usize) -> &[u8] {
+        let from = self.at;
+        self.skip(bytes);
+        self.buffer.get(from..self.at).unwrap_or_default()
+    }
+
+    /// Returns the number of parsed bytes that the buffer still holds.
+    pub(super) fn kept(&self) -> usize {
+        self.at
+    }
+
+    /// Writes the first `bytes`, and moves the rest to a new buffer.
+    pub(super) async fn write_front(&mut self, bytes: usize, writer: &mut BlobWriter) -> Result<(), Error> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        let (capacity, now) = (self.next_capacity(), clock::monotonic());
+        let front = self.buffer.split_front(bytes);
+        self.at -= bytes.min(self.at);
+        writer.write(front).await?;
+        let all = usize::try_from(self.remaining).unwrap_or(usize::MAX);
+        self.resize(capacity.min(all.saturating_add(self.buffer.len() + BLOCK_BYTES)));
+        // The rest was moved twice.
+        metrics::mine().payload_copied.add(2 * self.buffer.len() as u64);
+        // A busy disk makes the transfer slow too.
+        self.since = now;
+        Ok(())
+    }
+
+    /// Receives more bytes. Returns false at the end of the body.
+    ///
+    /// Writes payload of a large part first if the buffer is full, or if the transfer has become slow and its
+    /// memory is of more use elsewhere.
+    pub(super) async fn receive(
+        &mut self,
+        exchange: &mut Exchange,
+        part: Option<&mut OpenPart>,
+    ) -> Result<bool, Error> {
+        let mut writer = part.and_then(OpenPart::writer);
+        loop {
+            if let Some(writer) = writer.as_deref_mut() {
+                let lags = self.lags();
+                if self.is_full() || self.is_slow() {
+                    self.write_front(self.at / BLOCK_BYTES * BLOCK_BYTES, writer)
+                        .await?;
+                }
+                if lags {
+                    writer.settle().await?;
+                }
+            } else {
+                self.drop_seen();
+            }
+            if self.is_slow() {
+                self.resize(TINY_BYTES);
+            } else if self.buffer.capacity() == self.buffer.len() {
+                // Only the head of a part can fill a buffer with unparsed bytes, and its length is limited.
+                self.resize(2 * self.buffer.capacity());
+            }
+            let read = exchange.read_into(self.buffer.spare_mut()).await?;
+            self.quiet = read.is_none();
+            if let Some(read) = read {
+                self.buffer.advance(read);
+                self.received += read as u64;
+                self.remaining = self.remaining.saturating_sub(read as u64);
+                return Ok(read > 0);
+            }
+        }
+    }
+
+    /// Discards the parsed bytes, which must be stored elsewhere.
+    pub(super) fn drop_seen(&mut self) {
+        if self.at > 0 {
+            let rest = self.buffer.len() - self.at;
+            self.buffer.copy_within(self.at.., 0);
+            self.buffer.truncate(rest);
+            self.at = 0;
+        }
+    }
+
+    /// Moves all bytes to a buffer of another size.
+    fn resize(&mut self, bytes: usize) {
+        let mut other = buffer_for(bytes.max(self.buffer.len() + BLOCK_BYTES));
+        other.append(&self.buffer);
+        self.buffer = other;
+        self.since = clock::monotonic();
+    }
+
+    fn is_full(&self) -> bool {
+        self.buffer.capacity() - self.buffer.len() < BLOCK_BYTES
+    }
+
+    /// Returns true if the buffer is larger than the speed of the transfer justifies.
+    fn is_slow(&self) -> bool {
+        self.buffer.capacity() > TINY_BYTES && self.lags()
+    }
+
+    /// Returns true if the buffer fills up too slowly.
+    fn lags(&self) -> bool {
+        self.quiet || clock::monotonic() - self.since > SHRINK_AFTER
+    }
+
+    /// Returns the size of the next buffer, which depends on the time that this one took to fill.
+    fn next_capacity(&self) -> usize {
+        let capacity = self.buffer.capacity();
+        let fast = self.is_full() && clock::monotonic() - self.since < GROW_WITHIN;
+        match (self.lags(), fast) {
+            (true, _) => TINY_BYTES,
+            (false, true) if self.received >= FAST_AFTER_BYTES => FAST_BYTES,
+            (false, true) => capacity.max(FIRST_BYTES),
+            (false, false) => capacity,
+        }
+    }
+}
+
+/// Returns an empty buffer of the smallest size that has room for `bytes`.
+fn buffer_for(bytes: usize) -> AlignedBuf {
+    let size = SIZES.into_iter().find(|size| *size >= bytes);
+    AlignedBuf::with_capacity(size.unwrap_or(bytes))
+}

@@ -1,0 +1,146 @@
+//! Compares the document with the code.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use filegrid_http::problem::reason;
+use serde_json::Value;
+
+use super::*;
+use crate::admin;
+use crate::limits::{ADMIN_PAGE_MAX_COUNT, ENTRIES_PAGE_MAX_COUNT, EVENTS_WAIT_MAX_S, LINK_LIFETIME_MAX_S};
+use crate::router::{Handler, Route};
+use crate::routes::ROUTES;
+
+/// Scopes of which a request needs one (`None` for a route without a token), and query parameters.
+type Facts = (Option<BTreeSet<String>>, BTreeSet<String>);
+
+fn parsed() -> Value {
+    serde_json::from_str(&document(DOCUMENT, "https://files.example.com")).unwrap()
+}
+
+fn parsed_for_operators() -> Value {
+    serde_json::from_str(&document(OPERATOR_DOCUMENT, "/")).unwrap()
+}
+
+/// Follows a reference inside the document.
+fn resolve<'d>(root: &'d Value, value: &'d Value) -> &'d Value {
+    match value["$ref"].as_str() {
+        Some(reference) => root.pointer(reference.strip_prefix('#').unwrap()).unwrap(),
+        None => value,
+    }
+}
+
+/// Returns the operations of the document by method and path.
+fn documented(root: &Value) -> BTreeMap<String, Facts> {
+    let mut operations = BTreeMap::new();
+    for (path, item) in root["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            if method == "parameters" {
+                continue;
+            }
+            let alternatives = operation["security"].as_array().unwrap();
+            // The router checks the first scope of each alternative, and the handler the others.
+            let scopes = alternatives.iter().filter_map(|one| one["token"][0].as_str());
+            let scopes: Option<BTreeSet<_>> =
+                (!alternatives.is_empty()).then(|| scopes.map(str::to_owned).collect());
+            let lists = [&item["parameters"], &operation["parameters"]];
+            let parameters = lists.into_iter().filter_map(Value::as_array).flatten();
+            let query = parameters
+                .map(|parameter| resolve(root, parameter))
+                .filter(|parameter| parameter["in"] == "query")
+                .map(|parameter| parameter["name"].as_str().unwrap().to_owned());
+            let name = format!("{} {path}", method.to_uppercase());
+            operations.insert(name, (scopes, query.collect()));
+        }
+    }
+    operations
+}
+
+/// Returns the operations of a table of routes by method and path.
+fn routed<S: 'static>(routes: &[Route<S>]) -> BTreeMap<String, Facts> {
+    let mut operations = BTreeMap::new();
+    for route in routes {
+        let methods: Vec<_> = route.methods.split(", ").collect();
+        // The document tells once that each GET also accepts HEAD.
+        let methods = methods
+            .iter()
+            .filter(|method| **method != "HEAD" || !methods.contains(&"GET"));
+        let scopes: Option<BTreeSet<_>> = match route.handler {
+            Handler::Open(_) => None,
+            Handler::Scoped(scopes, _) => Some(scopes.iter().map(|scope| scope.name().to_owned()).collect()),
+        };
+        let named = route.query.names();
+        let query: BTreeSet<_> = named.iter().map(|name| (*name).to_owned()).collect();
+        for method in methods {
+            operations.insert(
+                format!("{method} {}", route.path),
+                (scopes.clone(), query.clone()),
+            );
+        }
+    }
+    operations
+}
+
+#[test]
+fn the_document_has_the_routes_with_their_scopes_and_parameters() {
+    assert_eq!(documented(&parsed()), routed(ROUTES));
+}
+
+#[test]
+fn the_document_for_operators_has_their_routes_and_parameters() {
+    let mut routes = routed(admin::ROUTES);
+    for (name, (scopes, query)) in &mut routes {
+        // These routes need the operator's token.
+        *scopes = name.contains(" /admin/").then(BTreeSet::new);
+        // Older names of parameters still work.
+        query.retain(|name| name.starts_with(char::is_lowercase));
+    }
+    assert_eq!(documented(&parsed_for_operators()), routes);
+}
+
+#[test]
+fn the_document_names_this_server() {
+    let document = parsed();
+    assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(document["servers"][0]["url"], "https://files.example.com");
+}
+
+#[test]
+fn the_document_has_the_limits_of_the_code() {
+    let (document, schemas) = (parsed(), "/components/schemas");
+    let wait = document["paths"]["/events"]["get"]["parameters"]
+        .as_array()
+        .unwrap();
+    let wait = wait.iter().find(|parameter| parameter["name"] == "wait").unwrap();
+    assert_eq!(wait["schema"]["maximum"], EVENTS_WAIT_MAX_S);
+    let limit = document.pointer(&format!("{schemas}/EntriesRequest/properties/limit/maximum"));
+    assert_eq!(limit.unwrap(), ENTRIES_PAGE_MAX_COUNT);
+    let operators = parsed_for_operators();
+    let limit = operators.pointer("/components/parameters/Limit/schema/maximum");
+    assert_eq!(limit.unwrap(), ADMIN_PAGE_MAX_COUNT);
+    let lifetime = document.pointer(&format!("{schemas}/NewLink/properties/expiresIn/maximum"));
+    assert_eq!(lifetime.unwrap(), LINK_LIFETIME_MAX_S);
+}
+
+#[test]
+fn the_statuses_of_the_document_exist() {
+    for document in [parsed(), parsed_for_operators()] {
+        let general = document["components"]["responses"]["Error"]["x-statuses"]
+            .as_object()
+            .unwrap();
+        let paths = document["paths"].as_object().unwrap().values();
+        let operations = paths.flat_map(|item| item.as_object().unwrap().values());
+        let responses = operations.filter_map(|operation| operation["responses"].as_object());
+        let statuses = responses.flat_map(|responses| responses.keys().filter(|status| *status != "default"));
+        for status in general.keys().chain(statuses) {
+            assert_ne!(reason(status.parse().unwrap()), "", "{status}");
+        }
+    }
+}
+
+#[test]
+fn the_page_has_its_style_and_script() {
+    assert!(PAGE.contains(STYLE) && PAGE.contains(SCRIPT));
+    // The end of an element inside its text would end it there.
+    assert!(!STYLE.contains("</") && !SCRIPT.contains("</"));
+}

@@ -1,0 +1,332 @@
+//! Resources that an API user or the operator may see and change.
+
+use std::sync::Arc;
+
+use filegrid_auth::{Principal, RegistryWriter, Scope, is_inside, missing_right, resource_context};
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange};
+use filegrid_tree::TreePath;
+use uuid::Uuid;
+
+use super::json::{Fields, change_settings, merge, parse_stored, read_fields, settings_of, write_fields};
+use super::{ResourceJson, ResourceRequest, ResourceSettings, SettingsContext};
+use crate::webhooks::is_below;
+use crate::{root_prefix, strip_root};
+
+/// Resources that an API user or the operator may see and change.
+pub(crate) struct ResourceAccess<'a> {
+    registrar: &'a RegistryWriter,
+    /// The API user; `None` for the operator.
+    principal: Option<&'a Principal>,
+    /// AccessKey of the API user, or name of the operator.
+    name: &'a str,
+}
+
+impl<'a> ResourceAccess<'a> {
+    /// Returns the resources of an API user.
+    pub(crate) fn of_user(registrar: &'a RegistryWriter, user: &'a Principal) -> Self {
+        Self {
+            registrar,
+            principal: Some(user),
+            name: &user.access_key,
+        }
+    }
+
+    /// Returns the resources that all operators share, for the one with this name.
+    pub(crate) fn of_operator(registrar: &'a RegistryWriter, name: &'a str) -> Self {
+        Self {
+            registrar,
+            principal: None,
+            name,
+        }
+    }
+
+    /// Returns the association whose resources may be changed; nil for those of the operator.
+    fn association(&self) -> Uuid {
+        self.principal
+            .map_or(Uuid::nil(), |user| Uuid::from_bytes(user.association))
+    }
+
+    fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
+        let mut scopes = scopes.iter();
+        self.principal
+            .map_or(Ok(()), |user| scopes.try_for_each(|scope| user.require(*scope)))
+    }
+
+    /// Returns true if a resource has the kind of the route, and the caller may see it.
+    fn sees<S: ResourceSettings>(&self, resource: &Resource) -> bool {
+        let is_visible = match self.principal {
+            None => resource.association.is_nil(),
+            Some(_) if resource.association.is_nil() => !S::SHARED_FIELDS.is_empty(),
+            // Write-only accounts must not see the paths that others use.
+            Some(user) if user.is_write_only && resource.account != user.account => false,
+            Some(user) => is_below(user, &resource.root),
+        };
+        is_visible && resource.kind == S::KIND
+    }
+
+    /// Returns the resources that the caller may see, the oldest first.
+    pub(crate) fn list<S: ResourceSettings>(&self) -> Vec<Arc<Resource>> {
+        let registry = self.registrar.current();
+        let own = registry.resources_of(self.association(), S::KIND);
+        let shared = self
+            .principal
+            .map(|_| registry.resources_of(Uuid::nil(), S::KIND));
+        let all = own.chain(shared.into_iter().flatten());
+        let mut found: Vec<_> = all.filter(|resource| self.sees::<S>(resource)).cloned().collect();
+        found.sort_by_key(|resource| (resource.created_at, resource.id));
+        found
+    }
+
+    /// Returns a resource that the caller may see.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`].
+    pub(crate) fn find<S: ResourceSettings>(&self, id: &str) -> Result<Arc<Resource>, Error> {
+        let registry = self.registrar.current();
+        let resource = Uuid::try_parse(id)
+            .ok()
+            .and_then(|id| registry.usable_resource(self.association(), id));
+        resource
+            .filter(|resource| self.sees::<S>(resource))
+            .cloned()
+            .ok_or_else(|| Error::NotFound(format!("the {} {id} does not exist", S::KIND.name())))
+    }
+
+    /// Returns a resource that the caller may see and change.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], and [`Error::Forbidden`] for one that the operator shares with all associations.
+    pub(crate) fn find_own<S: ResourceSettings>(&self, id: &str) -> Result<Arc<Resource>, Error> {
+        let resource = self.find::<S>(id)?;
+        if resource.association == self.association() {
+            return Ok(resource);
+        }
+        let name = S::KIND.name();
+        Err(Error::Forbidden(format!(
+            "the {name} {id} belongs to the operator, who alone can change it"
+        )))
+    }
+
+    /// Creates a resource.
+    ///
+    /// # Errors
+    ///
+    /// If the settings are wrong, the caller lacks a scope, or the registry refuses the resource.
+    pub(crate) async fn create<S: ResourceSettings>(
+        &self,
+        request: ResourceRequest,
+    ) -> Result<Resource, Error> {
+        let root = self.principal.map(|user| user.root.to_string());
+        let mut resource = Resource {
+            association: self.association(),
+            id: Uuid::new_v4(),
+            kind: S::KIND,
+            settings: "{}".to_owned(),
+            sealed: String::new(),
+            uses: Vec::new(),
+            enabled: true,
+            disabled_reason: String::new(),
+            root: root.unwrap_or_else(|| "/".to_owned()),
+            created_by: self.name.to_owned(),
+            account: self.principal.and_then(|user| user.account),
+            created_at: clock::now_ms(),
+            revision: 1,
+        };
+        self.apply::<S>(&mut resource, request)?;
+        let command = RegistryCommand::CreateResource {
+            resource: resource.clone(),
+        };
+        self.registrar.submit(command).await.map(|_| resource)
+    }
+
+    /// Changes a resource.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::find_own`] and [`Self::create`]; [`Error::Conflict`] if another request changes it at the same time.
+    pub(crate) async fn update<S: ResourceSettings>(
+        &self,
+        id: &str,
+        request: ResourceRequest,
+    ) -> Result<(), Error> {
+        let (old, new) = self.prepare_update::<S>(id, request)?;
+        self.submit_update(&old, new).await
+    }
+
+    /// Returns a resource as it is, and as a request would change it.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::find_own`] and [`Self::create`].
+    pub(crate) fn prepare_update<S: ResourceSettings>(
+        &self,
+        id: &str,
+        request: ResourceRequest,
+    ) -> Result<(Arc<Resource>, Resource), Error> {
+        let old = self.find_own::<S>(id)?;
+        let mut new = (*old).clone();
+        self.apply::<S>(&mut new, request)?;
+        Ok((old, new))
+    }
+
+    /// Stores the result of [`Self::prepare_update`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`] if another request has changed the resource meanwhile.
+    pub(crate) async fn submit_update(&self, old: &Resource, new: Resource) -> Result<(), Error> {
+        let change = ResourceChange {
+            settings: Some(new.settings),
+            sealed: Some(new.sealed),
+            uses: Some(new.uses),
+            enabled: Some(new.enabled),
+            created_by: Some(new.created_by),
+            expected_revision: Some(old.revision),
+            ..ResourceChange::default()
+        };
+        let command = RegistryCommand::UpdateResource {
+            association: old.association,
+            id: old.id,
+            change,
+        };
+        self.registrar.submit(command).await.map(drop)
+    }
+
+    /// Deletes a resource.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::find_own`]; [`Error::Conflict`] if another resource uses it.
+    pub(crate) async fn delete<S: ResourceSettings>(&self, id: &str) -> Result<(), Error> {
+        let resource = self.find_own::<S>(id)?;
+        let command = RegistryCommand::DeleteResource {
+            association: resource.association,
+            id: resource.id,
+        };
+        self.registrar.submit(command).await.map(drop)
+    }
+
+    /// Returns a resource as the caller sees it, without its status.
+    pub(crate) fn describe<S: ResourceSettings>(&self, resource: &Resource) -> Result<ResourceJson, Error> {
+        let mut settings = write_fields(&settings_of::<S>(resource)?)?;
+        let mut created_by = resource.created_by.as_str();
+        if self.principal.is_some() && resource.association.is_nil() {
+            settings.retain(|name, _| S::SHARED_FIELDS.contains(&name.as_str()));
+            // The names of operators may be mail addresses.
+            created_by = FIRST_OPERATOR;
+        }
+        let prefix = self.principal.map_or_else(String::new, root_prefix);
+        let reason = Some(&resource.disabled_reason).filter(|reason| !reason.is_empty());
+        Ok(ResourceJson {
+            id: resource.id,
+            settings,
+            enabled: resource.enabled,
+            disabled_reason: reason.cloned(),
+            root: strip_root(&prefix, &resource.root).to_owned(),
+            created_at: resource.created_at,
+            created_by: created_by.to_owned(),
+            status: None,
+        })
+    }
+
+    /// Applies a request to a resource.
+    fn apply<S: ResourceSettings>(
+        &self,
+        resource: &mut Resource,
+        request: ResourceRequest,
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let mut settings: S = change_settings(&resource.settings, request.settings)?;
+        settings.complete(clock::now_ms());
+        self.require(settings.scopes())?;
+        if !resource.sealed.is_empty() && !settings.may_keep_credentials(&settings_of(resource)?) {
+            resource.sealed.clear();
+            // Mirrors that use the target send their files to the new address.
+            self.require(&[Scope::FileRead])?;
+        }
+        let credentials = self.change_credentials(resource, request.credentials)?;
+        let root = TreePath::parse(&resource.root).map_err(|error| Error::Internal(error.to_string()))?;
+        settings.check(&SettingsContext {
+            id: resource.id,
+            association: resource.association,
+            root: &root,
+            credentials: &read_fields(credentials)?,
+            registry: &registry,
+        })?;
+        let uses = settings.uses();
+        self.check_uses(&registry, resource, &uses)?;
+        resource.uses = uses;
+        resource.settings =
+            serde_json::to_string(&settings).map_err(|error| Error::Internal(error.to_string()))?;
+        resource.enabled = request.enabled.unwrap_or(resource.enabled);
+        // Whoever enables a resource whose creator has lost its rights takes it over.
+        let (association, created_by) = (resource.association, &resource.created_by);
+        let lacks = missing_right(
+            &registry,
+            association,
+            created_by,
+            &resource.root,
+            settings.scopes(),
+        );
+        if S::HAS_SUCCESSORS && request.enabled == Some(true) && lacks.is_some() {
+            self.name.clone_into(&mut resource.created_by);
+        }
+        Ok(())
+    }
+
+    /// Seals the new credentials of a resource, and returns all that it has then.
+    fn change_credentials(&self, resource: &mut Resource, mut request: Fields) -> Result<Fields, Error> {
+        // Nodes of earlier versions read only strict PEM. The check of the settings reports a key that is not read.
+        if let Some(serde_json::Value::String(key)) = request.get_mut("privateKey")
+            && let Ok(strict) = filegrid_common::key_file::parse_ssh_private_key(key.as_bytes())
+        {
+            *key = strict;
+        }
+        let (secrets, context) = (self.registrar.secrets(), resource_context(resource.id));
+        let mut credentials = Fields::new();
+        if !resource.sealed.is_empty() {
+            match secrets.unseal(&context, &resource.sealed) {
+                Ok(json) => credentials = parse_stored(resource, &json)?,
+                // A user who sends them again needs no secrets key that was lost.
+                Err(error) if request.is_empty() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        if !request.is_empty() {
+            merge(&mut credentials, request);
+            resource.sealed = if credentials.is_empty() {
+                String::new()
+            } else {
+                let json = serde_json::to_vec(&credentials);
+                let json = json.map_err(|error| Error::Internal(error.to_string()))?;
+                secrets.seal(&context, &json)?
+            };
+        }
+        Ok(credentials)
+    }
+
+    /// Refuses new targets that the caller may not see, or that others could turn against the resource.
+    fn check_uses(&self, registry: &Registry, resource: &Resource, uses: &[Uuid]) -> Result<(), Error> {
+        for id in uses.iter().filter(|id| !resource.uses.contains(id)) {
+            let target = registry.usable_resource(resource.association, *id);
+            let target = target.filter(|target| {
+                let may_see = |user| is_below(user, &target.root);
+                target.association.is_nil() || self.principal.is_none_or(may_see)
+            });
+            let reason = match target {
+                None => "does not exist",
+                // Users who see only the target could send files of directories above to an address of theirs.
+                Some(target) if !is_inside(&resource.root, &target.root) => {
+                    "is for a smaller directory; create another one"
+                }
+                Some(_) => continue,
+            };
+            return Err(Error::BadRequest(format!("target: the target {id} {reason}")));
+        }
+        Ok(())
+    }
+}

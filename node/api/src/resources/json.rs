@@ -1,0 +1,151 @@
+//! JSON of resources: bodies of requests, and the objects in responses.
+
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_http::exchange::Exchange;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::ResourceSettings;
+use crate::field_names::{field_names, normalize};
+use crate::request_body;
+
+/// Fields of a JSON object.
+pub(crate) type Fields = Map<String, Value>;
+
+/// Body of a request that creates or changes a resource.
+///
+/// A missing field stays as it is, and null resets one.
+pub(crate) struct ResourceRequest {
+    pub(super) enabled: Option<bool>,
+    pub(crate) settings: Fields,
+    pub(crate) credentials: Fields,
+}
+
+/// Fields that all resources have.
+///
+/// Those that are read-only are ignored, so that a client can send a response back.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
+struct CommonFields {
+    #[serde(deserialize_with = "request_body::nullable")]
+    enabled: Option<Option<bool>>,
+    id: IgnoredAny,
+    disabled_reason: IgnoredAny,
+    root: IgnoredAny,
+    created_at: IgnoredAny,
+    created_by: IgnoredAny,
+    status: IgnoredAny,
+}
+
+/// Resource in a response, without its credentials.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ResourceJson {
+    pub(super) id: Uuid,
+    #[serde(flatten)]
+    pub(super) settings: Fields,
+    pub(super) enabled: bool,
+    /// Null unless the server has disabled the resource.
+    pub(super) disabled_reason: Option<String>,
+    pub(super) root: String,
+    pub(super) created_at: i64,
+    pub(super) created_by: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) status: Option<Value>,
+}
+
+impl ResourceRequest {
+    /// Reads the body of a request.
+    pub(crate) async fn read<S: ResourceSettings>(exchange: &mut Exchange) -> Result<Self, Error> {
+        Self::parse::<S>(request_body::read_object(exchange, REQUEST_BODY_MAX_BYTES).await?)
+    }
+
+    pub(super) fn parse<S: ResourceSettings>(mut object: Vec<u8>) -> Result<Self, Error> {
+        normalize::<CommonFields>(&mut object);
+        normalize::<S::Credentials>(&mut object);
+        normalize::<S>(&mut object);
+        let settings = serde_json::from_slice(&object);
+        let mut settings: Fields =
+            settings.map_err(|error| Error::BadRequest(format!("the body: {error}")))?;
+        let mut take = |names: &[&str]| -> Fields {
+            let fields = names.iter().filter_map(|name| settings.remove_entry(*name));
+            fields.collect()
+        };
+        let common: CommonFields = read_fields(take(field_names::<CommonFields>()))?;
+        let credentials = take(field_names::<S::Credentials>());
+        Ok(Self {
+            enabled: common.enabled.map(|enabled| enabled.unwrap_or(true)),
+            settings,
+            credentials,
+        })
+    }
+}
+
+/// Returns the settings of a resource.
+///
+/// # Errors
+///
+/// [`Error::Internal`] if they have another type.
+pub(crate) fn settings_of<S: ResourceSettings>(resource: &Resource) -> Result<S, Error> {
+    parse_stored(resource, resource.settings.as_bytes())
+}
+
+pub(super) fn parse_stored<T: DeserializeOwned>(resource: &Resource, json: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(json).map_err(|error| {
+        let (name, id) = (resource.kind.name(), resource.id);
+        Error::Internal(format!("cannot read the settings of the {name} {id}: {error}"))
+    })
+}
+
+/// Returns the settings after a request. `stored` is their JSON before it.
+pub(super) fn change_settings<S: ResourceSettings>(stored: &str, request: Fields) -> Result<S, Error> {
+    let stored = serde_json::from_str(stored);
+    let mut fields: Fields = stored.map_err(|error| Error::Internal(error.to_string()))?;
+    // A former field may be in the request, because the client sends a response back with another kind of target.
+    let is_new = |name: &&String| !fields.contains_key(*name);
+    let new: Vec<_> = request.keys().filter(is_new).cloned().collect();
+    merge(&mut fields, request);
+    let settings: S = read_fields(fields)?;
+    let known = write_fields(&settings)?;
+    let Some(unknown) = new.iter().find(|name| !known.contains_key(*name)) else {
+        return Ok(settings);
+    };
+    let known = known.keys().map(String::as_str);
+    let known: Vec<_> = known
+        .chain(field_names::<S::Credentials>().iter().copied())
+        .collect();
+    Err(Error::BadRequest(format!(
+        "the body: unknown field {unknown}, expected one of {}",
+        known.join(", ")
+    )))
+}
+
+/// Sets the fields of a request, and removes those that are null there.
+pub(super) fn merge(fields: &mut Fields, request: Fields) {
+    for (name, value) in request {
+        if value.is_null() {
+            fields.remove(&name);
+        } else {
+            fields.insert(name, value);
+        }
+    }
+}
+
+/// Parses fields of a request.
+pub(super) fn read_fields<T: DeserializeOwned>(fields: Fields) -> Result<T, Error> {
+    serde_path_to_error::deserialize(Value::Object(fields))
+        .map_err(|error| Error::BadRequest(format!("the body: {error}")))
+}
+
+pub(super) fn write_fields(settings: &impl Serialize) -> Result<Fields, Error> {
+    match serde_json::to_value(settings) {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err(Error::Internal("the settings are no JSON object".to_owned())),
+        Err(error) => Err(Error::Internal(error.to_string())),
+    }
+}

@@ -1,0 +1,265 @@
+//! `/s/…`: requests of visitors to a share link.
+//!
+//! Browsers get a page, which uses the other routes. Programs get the files at once.
+
+use std::borrow::Cow;
+
+use filegrid_auth::SHARE_PATH;
+use filegrid_base::error::Error;
+use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead};
+use filegrid_http::problem;
+use filegrid_http::urlencoded::pairs;
+use filegrid_store::share_usage;
+use filegrid_tree::RowRef;
+use serde::{Deserialize, Serialize};
+
+use super::open_share::{OpenShare, missing_entry};
+use super::settings::ShareAccess;
+use crate::limits::LOGIN_BODY_MAX_BYTES;
+use crate::list_entries::{EntriesRequest, EntryJson, PageJson};
+use crate::router::Parameters;
+use crate::{Api, request_body};
+
+/// Facts that the page needs.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShareFacts {
+    /// True if the visitor has to send the password first. There are no other facts then.
+    needs_password: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access: Option<ShareAccess>,
+    /// Name of the shared file or directory, unless there are several, or the visitor must not see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<i64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PasswordRequest {
+    password: String,
+}
+
+impl Api {
+    /// Serves a request to the URL of a share link.
+    pub(crate) async fn serve_share(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let token = parameters.get(0);
+        let is_read = matches!(exchange.head().method(), "GET" | "HEAD");
+        if is_read && filegrid_web::accepts_page(exchange.head()) {
+            let checked = self.find_share(token).and_then(|share| self.check_share(&share));
+            let status = checked.map_or_else(|error| problem::status(&error), |_| Some(200));
+            return filegrid_web::send_share_page(exchange, status.unwrap_or(500)).await;
+        }
+        let operation = if is_read { "download" } else { "upload" };
+        let Some(share) = self.open_share(exchange, token, operation).await? else {
+            return Ok(());
+        };
+        let served = if is_read {
+            self.send_shared(exchange, &share, share.paths.clone()).await
+        } else {
+            self.upload_by_share(exchange, &share, None).await
+        };
+        served.map_err(without_paths)
+    }
+
+    /// Returns the facts that the page needs, also to visitors who have not sent the password.
+    pub(crate) async fn describe_to_visitor(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let opened = self
+            .open_locked_share(exchange, parameters.get(0), "share")
+            .await?;
+        let Some((share, resource)) = opened else {
+            return Ok(());
+        };
+        match self.check_visitor(exchange, &resource).await {
+            Ok(()) => {}
+            Err(Error::Unauthorized(_)) => {
+                let locked = ShareFacts {
+                    needs_password: true,
+                    ..ShareFacts::default()
+                };
+                return self.json_of(exchange, &locked).await;
+            }
+            Err(error) => return Err(error),
+        }
+        let (view, association) = (self.store.view(), &share.principal.association);
+        let usage = share_usage(view.as_ref(), association, &share.id.to_string())?;
+        if let Some(reason) = share.settings.used_up_reason(&usage) {
+            return Err(Error::Gone(reason.to_owned()));
+        }
+        let access = share.settings.access;
+        let name = match share.paths.as_slice() {
+            [path] if access.can_read() => path.name().map(str::to_owned),
+            _ => None,
+        };
+        let facts = ShareFacts {
+            needs_password: false,
+            access: Some(access),
+            name,
+            expires_at: share.settings.expires_at,
+        };
+        self.json_of(exchange, &facts).await
+    }
+
+    /// Checks the password that a visitor has entered on the page, and remembers it in a cookie.
+    pub(crate) async fn unlock_share(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let token = parameters.get(0);
+        let Some((share, resource)) = self.open_locked_share(exchange, token, "login").await? else {
+            return Ok(());
+        };
+        let request: PasswordRequest = request_body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
+        if let Some(hash) = self.password_hash_of(&resource)? {
+            self.check_share_password(exchange, share.id, request.password, hash.clone())
+                .await?;
+            self.set_share_cookie(exchange, (share.id, token), &hash)?;
+        }
+        self.no_content(exchange).await
+    }
+
+    /// Lists the shared files, or those of a directory below.
+    pub(crate) async fn list_shared(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let Some(share) = self.open_share(exchange, parameters.get(0), "list").await? else {
+            return Ok(());
+        };
+        check_readable(&share)?;
+        let path = query_values(exchange.head(), "path")?.pop().unwrap_or_default();
+        let cursor = query_values(exchange.head(), "cursor")?.pop();
+        let page = match share.resolve(&path)? {
+            Some(path) => {
+                let page = self.read_page(&share.principal, &path, EntriesRequest::by_name(cursor));
+                page.await.map_err(without_paths)?
+            }
+            None => self.shared_entries(&share)?,
+        };
+        self.json_of(exchange, &page).await
+    }
+
+    /// Returns the entries that a link shares one by one.
+    fn shared_entries(&self, share: &OpenShare) -> Result<PageJson, Error> {
+        let (files, mut items) = (self.files(&share.principal), Vec::new());
+        for path in &share.paths {
+            match files.row(path) {
+                Ok(Some(row)) => {
+                    let name = path.name().unwrap_or_default();
+                    items.push(EntryJson::new(name, &RowRef::new(&row.encode())?));
+                }
+                // The entry was deleted since.
+                Ok(None) | Err(Error::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(PageJson {
+            total: items.len() as u64,
+            items,
+            cursor: None,
+        })
+    }
+
+    /// Sends shared files: all of them, or those with the paths in the query.
+    pub(crate) async fn download_shared(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let token = parameters.get(0);
+        let opened = self.open_share(exchange, token, "download").await;
+        if matches!(opened, Err(Error::Unauthorized(_))) && filegrid_web::accepts_page(exchange.head()) {
+            // The cookie of the page has expired, and the page asks for the password again.
+            let head = self
+                .head(exchange, 307)
+                .field("Location", &format!("{SHARE_PATH}{token}"));
+            let body = Cow::Borrowed(&[][..]);
+            return exchange.reply(Response { head, body }).await;
+        }
+        let Some(share) = opened? else {
+            return Ok(());
+        };
+        let mut paths = Vec::new();
+        for path in query_values(exchange.head(), "path")? {
+            match share.resolve(&path)? {
+                Some(path) => paths.push(path),
+                None => paths.extend_from_slice(&share.paths),
+            }
+        }
+        if paths.is_empty() {
+            paths.clone_from(&share.paths);
+        }
+        self.send_shared(exchange, &share, paths)
+            .await
+            .map_err(without_paths)
+    }
+
+    /// Stores the body of a `PUT` under a name.
+    pub(crate) async fn put_shared(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let Some(share) = self.open_share(exchange, parameters.get(0), "upload").await? else {
+            return Ok(());
+        };
+        let name = parameters.get(1);
+        let uploaded = self.upload_by_share(exchange, &share, Some(name));
+        uploaded.await.map_err(without_paths)
+    }
+}
+
+/// Checks that visitors may see the files.
+pub(super) fn check_readable(share: &OpenShare) -> Result<(), Error> {
+    if share.settings.access.can_read() {
+        return Ok(());
+    }
+    Err(Error::Forbidden(
+        "the link takes files, and shows none".to_owned(),
+    ))
+}
+
+/// Removes the paths from an error: they begin above those that the visitor sees.
+fn without_paths(error: Error) -> Error {
+    match error {
+        Error::NotFound(_) => missing_entry(),
+        Error::Conflict(_) => Error::Conflict("the link does not allow this at the moment".to_owned()),
+        other => other,
+    }
+}
+
+/// Returns the values of a query parameter.
+fn query_values(head: &RequestHead, name: &str) -> Result<Vec<String>, Error> {
+    let pairs = pairs(head.query().unwrap_or_default().as_bytes())?;
+    let values = pairs.filter(|(key, _)| key == name);
+    Ok(values.map(|(_, value)| value.into_owned()).collect())
+}
+
+/// Asks programs for the password of a share link.
+///
+/// Browsers would ask for a name too, so they get no challenge: the page has a field for the password.
+pub(crate) fn with_password_challenge(request: &RequestHead, head: ResponseHead) -> ResponseHead {
+    let accept = request.header("accept").unwrap_or_default();
+    let is_browser = filegrid_web::accepts_page(request) || accept.starts_with(b"application/json");
+    if head.status() != 401 || !request.path().starts_with(SHARE_PATH) || is_browser {
+        return head;
+    }
+    // Some clients read only the first challenge.
+    ResponseHead::new(401)
+        .field(
+            "WWW-Authenticate",
+            "Basic realm=\"share link\", charset=\"UTF-8\"",
+        )
+        .field("Content-Type", "application/problem+json")
+}

@@ -1,0 +1,260 @@
+//! Logins to accounts, which are used over FTP, FTPS, SFTP and SCP.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::Party;
+use filegrid_base::limits::PATH_MAX_BYTES;
+use filegrid_base::network::network;
+use filegrid_common::credentials;
+use filegrid_common::registry::{Access, FoundAccount, Registry};
+use filegrid_tree::{PathError, TreePath};
+use uuid::Uuid;
+
+use super::login::{Attempt, Login};
+use super::own_uploads::OwnUploads;
+use crate::limits::PASSWORD_MAX_BYTES;
+
+/// Account that is logged in, as it was when its session began.
+#[derive(Debug, Clone)]
+pub struct AccountPrincipal {
+    /// Key of the association.
+    pub association: [u8; 16],
+    /// `Id` of the account.
+    pub id: u64,
+    /// `Username` of the account.
+    pub username: String,
+    /// Directory that the account is limited to. It need not exist.
+    pub root: TreePath,
+    /// Permission on files.
+    pub access: Access,
+    /// True if the account may create files.
+    pub may_write: bool,
+    /// Uploads of the session, if the account sees nothing else.
+    pub own_uploads: Option<Arc<OwnUploads>>,
+    /// True if FTP uploads are published even if the client closes both connections at once.
+    pub publish_unconfirmed: bool,
+    /// Address of the client, behind trusted proxies and relays too.
+    pub client: IpAddr,
+    version: u64,
+}
+
+impl AccountPrincipal {
+    fn of(found: &FoundAccount, client: IpAddr) -> Result<Self, Error> {
+        let account = &found.account;
+        let root = TreePath::parse_chroot(&account.chroot)
+            .map_err(|error| Error::Internal(format!("the registry has an invalid Chroot: {error}")))?;
+        Ok(Self {
+            association: *account.association.as_bytes(),
+            id: account.id,
+            username: account.username.clone(),
+            root,
+            access: account.access,
+            may_write: account.access != Access::ReadOnly,
+            own_uploads: (account.access == Access::WriteOnly).then(Arc::default),
+            publish_unconfirmed: account.publish_unconfirmed,
+            client,
+            version: account.version,
+        })
+    }
+
+    /// Converts a path of the client to a path in the association's tree.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`] if the path, including the account's root, is too long.
+    pub fn path(&self, named: &TreePath) -> Result<TreePath, Error> {
+        let path = self.root.join(named);
+        if path.text_bytes() > PATH_MAX_BYTES {
+            return Err(Error::BadRequest(PathError::TooLong.to_string()));
+        }
+        Ok(path)
+    }
+
+    /// Returns a path of the tree as the client sees it, relative to its root.
+    #[must_use]
+    pub fn shown(&self, path: &TreePath) -> String {
+        let below = path.strip_prefix(&self.root);
+        below.as_ref().unwrap_or(path).to_string()
+    }
+
+    /// Returns true if the account may still use its session.
+    ///
+    /// It is enabled, has not changed since the login, and may connect from the network of the client. If not, the
+    /// session must end. Check this whenever
+    /// [`RegistryCache::version`](super::RegistryCache::version) has changed.
+    #[must_use]
+    pub fn is_current(&self, registry: &Registry) -> bool {
+        let association = Uuid::from_bytes(self.association);
+        let (state, account) = (
+            registry.association_state(association),
+            registry.account(association, self.id),
+        );
+        let Some((state, account)) = state.zip(account) else {
+            return false;
+        };
+        let association = state.association();
+        account.enabled
+            && account.version == self.version
+            && association.enabled
+            && association.limits.allows(self.client)
+            && account.limits.allows(self.client)
+    }
+}
+
+impl Login {
+    /// Logs in with a name, which [`Registry::lookup`] resolves to an account, and its password.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Unauthorized`] for a disabled account, and for a wrong name, password or network (equally slow).
+    /// - [`Error::TooManyRequests`] after too many failed logins.
+    /// - [`Error::Unavailable`] if too many logins are waiting or the node is cut off from the cluster.
+    pub async fn account(
+        &self,
+        login: &str,
+        password: String,
+        peer: IpAddr,
+    ) -> Result<AccountPrincipal, Error> {
+        self.registry.check_contact()?;
+        let registry = self.registry.current();
+        // Unknown names are normalised too, or the throttle would reveal which accounts exist.
+        let (association, username) = registry.parse_login(login);
+        let mut name = match association {
+            Some(association) => format!("account/{username}@{association}"),
+            None => format!("account/{login}"),
+        };
+        let found = registry.lookup(login);
+        // A client from another network must learn nothing, so its account is unknown there. Its attempts count under
+        // another name, or they would delay it after the operator has allowed the network.
+        let (found, forbidden) = match found {
+            Some(found) if !is_allowed(&found, peer) => (None, Some(found)),
+            found => (found, None),
+        };
+        if forbidden.is_some() {
+            name.push_str("/forbidden");
+        }
+        // Logins with unknown names must not fill the queue of the association that they name.
+        let known = association.filter(|_| found.is_some());
+        let attempt = Attempt {
+            peer,
+            name: &name,
+            party: known.map_or_else(|| Party::Network(network(peer)), Party::Association),
+        };
+        let hash = found
+            .as_ref()
+            .and_then(|found| found.account.password_hash.clone());
+        let hash = hash.unwrap_or_else(|| self.decoy.clone());
+        let imported = credentials::is_imported(&hash).then(|| password.clone());
+        let is_right = password.len() <= PASSWORD_MAX_BYTES && self.check(attempt, password, hash).await?;
+        if let Some(forbidden) = &forbidden {
+            log_forbidden(forbidden.account.association, &forbidden.account.username, peer);
+        }
+        let found = found.filter(|_| is_right);
+        let found =
+            found.ok_or_else(|| Error::Unauthorized("the name or the password is not valid".to_owned()))?;
+        if !found.is_enabled() {
+            let detail = "the account or its association is disabled";
+            return Err(Error::Unauthorized(detail.to_owned()));
+        }
+        if let Some(password) = imported {
+            self.hash_again(&found.account, password).await;
+        }
+        AccountPrincipal::of(&found, peer)
+    }
+
+    /// Logs in with a name and a public key in wire format (RFC 4253 §6.6).
+    ///
+    /// The caller must verify that the client has the private key; that may happen later. The error does not
+    /// reveal if the name or the key is unknown.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Unauthorized`] unless the account is enabled, has this key, and may connect from this network.
+    /// - [`Error::Unavailable`] if the node is cut off from the cluster.
+    pub fn account_with_key(
+        &self,
+        login: &str,
+        blob: &[u8],
+        peer: IpAddr,
+    ) -> Result<AccountPrincipal, Error> {
+        self.registry.check_contact()?;
+        let found = self
+            .registry
+            .current()
+            .lookup(login)
+            .filter(FoundAccount::is_enabled);
+        let found = found.filter(|found| found.account.accepts_key(blob) && check_network(found, peer));
+        let found =
+            found.ok_or_else(|| Error::Unauthorized("the name or the public key is not valid".to_owned()))?;
+        AccountPrincipal::of(&found, peer)
+    }
+
+    /// Logs in by name alone, for clients that were authenticated by other means.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Unauthorized`] unless the account exists, is enabled, and may connect from this network.
+    /// - [`Error::Unavailable`] if the node is cut off from the cluster.
+    pub fn account_by_name(&self, login: &str, peer: IpAddr) -> Result<AccountPrincipal, Error> {
+        self.registry.check_contact()?;
+        let found = self
+            .registry
+            .current()
+            .lookup(login)
+            .filter(|found| found.is_enabled() && check_network(found, peer));
+        let nobody = || Error::Unauthorized(format!("there is no account {login}, or it is disabled"));
+        AccountPrincipal::of(&found.ok_or_else(nobody)?, peer)
+    }
+
+    /// Logs in by account ID, for sessions that another node has authenticated and relays to this one.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Unauthorized`] unless the account exists, is enabled, and may connect from this network.
+    /// - [`Error::Unavailable`] if the node is cut off from the cluster.
+    pub fn account_by_id(&self, association: Uuid, id: u64, peer: IpAddr) -> Result<AccountPrincipal, Error> {
+        self.registry.check_contact()?;
+        let registry = self.registry.current();
+        let found = registry
+            .association_state(association)
+            .zip(registry.account(association, id));
+        let found = found.map(|(tenant, account)| FoundAccount {
+            association: Arc::clone(tenant.association()),
+            account: Arc::clone(account),
+        });
+        let found = found.filter(|found| found.is_enabled() && check_network(found, peer));
+        let nobody = || Error::Unauthorized("there is no such account here, or it is disabled".to_owned());
+        AccountPrincipal::of(&found.ok_or_else(nobody)?, peer)
+    }
+
+    /// Returns the registry, with which sessions check if their account is still valid.
+    #[must_use]
+    pub fn registry(&self) -> &Arc<super::RegistryCache> {
+        &self.registry
+    }
+}
+
+fn is_allowed(found: &FoundAccount, client: IpAddr) -> bool {
+    found.association.limits.allows(client) && found.account.limits.allows(client)
+}
+
+/// Returns true if clients may connect from an address. Logs it if not.
+fn check_network(found: &FoundAccount, client: IpAddr) -> bool {
+    let is_allowed = is_allowed(found, client);
+    if !is_allowed {
+        log_forbidden(found.account.association, &found.account.username, client);
+    }
+    is_allowed
+}
+
+/// Logs the reason of a refused login. The client gets the same error as for a wrong password or key.
+pub(super) fn log_forbidden(association: Uuid, name: &str, client: IpAddr) {
+    tracing::info!(
+        user = name,
+        %association,
+        %client,
+        "login refused: allowedNetworks does not contain the address of the client"
+    );
+}

@@ -1,0 +1,95 @@
+//! Rights of webhooks, mirrors and other objects: those of the API user that has created them.
+
+use filegrid_base::clock;
+use filegrid_common::registry::{Registry, Resource, Scope};
+use filegrid_tree::TreePath;
+use uuid::Uuid;
+
+/// Object that acts for the API user that has created it.
+#[derive(Debug, Clone, Copy)]
+pub struct CreatedObject<'a> {
+    /// Name of its kind in messages, such as `webhook`.
+    pub kind: &'static str,
+    /// AssociationKey; nil for an object of the operator.
+    pub association: Uuid,
+    /// AccessKey of its creator.
+    pub created_by: &'a str,
+    /// Root directory of the object.
+    pub root: &'a str,
+    /// False if it was disabled.
+    pub is_enabled: bool,
+    /// Reason why the server has disabled it; empty if it has not.
+    pub disabled_reason: &'a str,
+}
+
+impl<'a> From<&'a Resource> for CreatedObject<'a> {
+    fn from(resource: &'a Resource) -> Self {
+        Self {
+            kind: resource.kind.name(),
+            association: resource.association,
+            created_by: &resource.created_by,
+            root: &resource.root,
+            is_enabled: resource.enabled,
+            disabled_reason: &resource.disabled_reason,
+        }
+    }
+}
+
+/// Returns the reason why an object must do nothing; `None` if it may act.
+///
+/// `scopes` are those that its creator needs.
+#[must_use]
+pub fn stopped_reason(registry: &Registry, object: &CreatedObject<'_>, scopes: &[Scope]) -> Option<String> {
+    let association = object.association;
+    let state = registry.association_state(association);
+    let is_active = state.is_some_and(|state| state.association().enabled && !state.association().retired);
+    if !is_active && !association.is_nil() {
+        return Some("the association is disabled".to_owned());
+    }
+    if !object.is_enabled {
+        return Some(if object.disabled_reason.is_empty() {
+            format!("the {} is disabled", object.kind)
+        } else {
+            object.disabled_reason.to_owned()
+        });
+    }
+    let name = object.created_by;
+    let lacks = missing_right(registry, association, name, object.root, scopes)?;
+    Some(format!(
+        "its API user {name} {lacks}; another user must take it over"
+    ))
+}
+
+/// Returns what the creator of an object lacks; `None` if it has all rights.
+///
+/// The text follows the name of the user. `root` is the root directory of the object. The operator, whose objects have
+/// the nil ID as their association, has all rights.
+#[must_use]
+pub fn missing_right(
+    registry: &Registry,
+    association: Uuid,
+    created_by: &str,
+    root: &str,
+    scopes: &[Scope],
+) -> Option<String> {
+    if association.is_nil() {
+        return None;
+    }
+    Some(match registry.user(association, created_by) {
+        None => "does not exist any more".to_owned(),
+        Some(user) if !user.enabled => "is disabled".to_owned(),
+        Some(user) if !user.is_active(clock::now_ms()) => "has expired".to_owned(),
+        Some(user) => match scopes.iter().find(|scope| !user.scopes.has(**scope)) {
+            Some(scope) => format!("has no scope {}", scope.name()),
+            None if !is_inside(root, &user.root) => "may not see its directory any more".to_owned(),
+            None => return None,
+        },
+    })
+}
+
+/// Returns true if a directory is `other` or below it.
+#[must_use]
+pub fn is_inside(directory: &str, other: &str) -> bool {
+    let paths = (TreePath::parse(directory), TreePath::parse(other));
+    matches!(paths, (Ok(directory), Ok(other)) if directory.strip_prefix(&other).is_some())
+}

@@ -1,0 +1,83 @@
+//! Authenticates callers and limits them: tokens, logins, and this node's copy of the registry.
+//!
+//! It must not know files or connections.
+//!
+//! A request has the rights that both its token and the registry grant. Each shard caches verified tokens
+//! until they expire or the registry changes.
+
+mod account;
+mod account_managers;
+mod backoff;
+mod bootstrap;
+pub mod client_limits;
+mod confirmed;
+mod creator;
+mod hash_pool;
+mod imported_passwords;
+mod jwt;
+mod key_agreement;
+pub mod limits;
+mod login;
+mod login_throttle;
+mod operator_token;
+mod own_uploads;
+mod registry_cache;
+mod registry_file;
+mod registry_inbox;
+mod registry_writer;
+mod secret_box;
+pub mod session_log;
+mod signed_link;
+mod signing_keys;
+mod user_limits;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::Arc;
+
+pub use filegrid_common::credentials::UserKeys;
+pub use filegrid_common::registry::{Scope, Scopes};
+
+pub use self::account::AccountPrincipal;
+pub use self::account_managers::warn_of_missing_file_scopes;
+pub use self::bootstrap::{BootstrapCredentials, first_registry};
+pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason};
+pub use self::jwt::{Authenticator, Principal};
+pub use self::key_agreement::{check_secrets_key, publish_check_value};
+pub use self::login::{AccessToken, Credentials, Login};
+pub use self::login_throttle::LoginThrottle;
+pub use self::operator_token::{new_named_operator, new_operator_token, save_operator_token};
+pub use self::own_uploads::OwnUploads;
+pub use self::registry_cache::RegistryCache;
+pub use self::registry_file::has_registry;
+pub use self::registry_file::read_data;
+pub use self::registry_inbox::{InboxEntry, RequestState, request_change, waiting as waiting_changes};
+pub use self::registry_writer::{RegistryBackend, RegistryWriter};
+pub use self::secret_box::{SecretBox, resource_context};
+pub use self::signed_link::{LINK_PATH, LinkId, LinkMethod, SHARE_PATH, SignedLink, missing_link};
+pub use self::signing_keys::check_signing;
+pub use self::user_limits::{BinSettings, UserLimits};
+
+/// Opens the registry of a `DATA`, or creates it at the first start.
+///
+/// A new registry has one association and one API user with all rights. The user's keys and the operator's
+/// token are returned. `secrets` seals its signing key.
+///
+/// # Errors
+///
+/// Describes why the registry cannot be read or created.
+pub fn open_registry(
+    data: &Path,
+    secrets: &SecretBox,
+    now_s: u64,
+) -> Result<(Arc<RegistryCache>, Option<BootstrapCredentials>), String> {
+    let mut first = None;
+    let registry = RegistryCache::open(data, || {
+        let (registry, made) = bootstrap::first_registry(secrets, now_s)?;
+        first = Some(made);
+        Ok(registry)
+    })?;
+    Ok((registry, first))
+}

@@ -1,0 +1,33 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+/// Finished login attempts that wait to be sent to other nodes; beyond it the oldest are dropped.
+///
+/// A node checks some hundred secrets per second.
+pub(crate) const LOGIN_ATTEMPTS_UNSENT_MAX_COUNT: usize = 4096;
+/// Interval at which the node saves the time of the cluster's last confirmation of its registry.
+///
+/// After a restart without the cluster, the stored registry may be used for that much less time.
+pub(crate) const REGISTRY_CONFIRMED_SAVE_MS: i64 = 10_000;
+/// Minimum size of the changes behind the stored registry at which the file is rewritten.
+///
+/// They must also exceed 1/[`REGISTRY_CHANGES_PART`] of it: with 100,000 accounts it has some 50 MB.
+pub(crate) const REGISTRY_CHANGES_MIN_BYTES: u64 = 64 << 10;
+/// Divisor for the share of changes at which the stored registry is rewritten.
+pub(crate) const REGISTRY_CHANGES_PART: u64 = 4;
+/// `Retry-After` for changes and logins refused because the node has lost contact to the cluster.
+pub(crate) const CONTACT_LOST_RETRY_S: u64 = 5;
+/// Time after a login until which its tokens can be renewed, part of the API contract.
+pub(crate) const LOGIN_MAX_S: u64 = 24 * 3600;
+/// Longest token that is verified.
+pub const TOKEN_MAX_BYTES: usize = 4096;
+/// Verified tokens that a shard caches.
+pub(crate) const TOKENS_MAX_COUNT: usize = 10_000;
+/// Longest password of an account: longer than any in use, and still fast to hash.
+pub const PASSWORD_MAX_BYTES: usize = 1024;
+/// Passwords of an association that may wait to be hashed: some seconds of work for one thread.
+pub(crate) const REGISTRY_CHANGES_WAITING_MAX_COUNT: usize = 64;
+/// Uploads of a session that a write-only account can still list and rename.
+pub(crate) const OWN_UPLOADS_MAX_COUNT: usize = 10_000;
+
+/// Longest path of a signed link: common proxies accept request lines of 8 KiB.
+pub const LINK_MAX_BYTES: usize = 8000;

@@ -1,0 +1,283 @@
+//! Logins of API users (`POST /apiaccess/auth`), and the check of secrets for all protocols.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::Party;
+use filegrid_base::network::network;
+use filegrid_common::credentials;
+use filegrid_common::registry::Registry;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::AccountPrincipal;
+use super::account::log_forbidden;
+use super::confirmed::Confirmed;
+use super::hash_pool::HashPool;
+use super::imported_passwords::NewHashes;
+use super::jwt::{self, Principal, TokenOwner};
+use super::login_throttle::LoginThrottle;
+use super::registry_cache::RegistryCache;
+use super::secret_box::SecretBox;
+use crate::limits::PASSWORD_MAX_BYTES;
+
+/// Keys with which an API user logs in.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Credentials {
+    #[serde(rename = "AssociationKey")]
+    association: String,
+    /// AccessKey of the API user.
+    #[serde(rename = "AccessKey")]
+    pub access_key: String,
+    #[serde(rename = "SecretKey")]
+    secret_key: String,
+}
+
+impl Credentials {
+    /// Parses the body of a login request.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`], which names the invalid field.
+    pub fn parse(json: &[u8]) -> Result<Self, Error> {
+        serde_json::from_slice(json).map_err(|error| Error::BadRequest(format!("the body: {error}")))
+    }
+
+    /// Returns the AssociationKey; `None` if it is malformed.
+    #[must_use]
+    pub fn association(&self) -> Option<Uuid> {
+        Uuid::parse_str(&self.association).ok()
+    }
+}
+
+/// Client and login name of an attempt to log in.
+pub(super) struct Attempt<'a> {
+    /// Address of the client.
+    pub(super) peer: IpAddr,
+    /// Normalised login name, known or not. Failures are counted by it.
+    pub(super) name: &'a str,
+    /// Party in whose queue the hash waits.
+    pub(super) party: Party,
+}
+
+/// New token, as clients receive it.
+#[derive(Debug, Serialize)]
+pub struct AccessToken {
+    /// The token.
+    pub token: String,
+    /// Its lifetime in seconds.
+    pub expires_in: u64,
+}
+
+/// Logs API users and accounts in. Shared by all shards.
+pub struct Login {
+    pub(super) registry: Arc<RegistryCache>,
+    secrets: Arc<SecretBox>,
+    pub(super) pool: HashPool,
+    confirmed: Arc<Confirmed>,
+    pub(super) new_hashes: NewHashes,
+    pub(super) throttle: Arc<LoginThrottle>,
+    lifetime_s: u64,
+    /// Hash of a random password, checked for unknown names so that they take as long as wrong passwords.
+    pub(super) decoy: String,
+}
+
+impl Login {
+    /// Starts the threads that check passwords. `secrets` unseals the keys that sign tokens.
+    ///
+    /// # Errors
+    ///
+    /// If a thread cannot be started or the system provides no random bytes.
+    pub fn start(
+        registry: Arc<RegistryCache>,
+        secrets: Arc<SecretBox>,
+        threads: usize,
+        queue: usize,
+        lifetime_s: u64,
+    ) -> Result<Arc<Self>, String> {
+        let pool = HashPool::start("login", threads, queue).map_err(|error| error.to_string())?;
+        let decoy = credentials::hash(&credentials::random_text(16)?)?;
+        Ok(Arc::new(Self {
+            registry,
+            secrets,
+            pool,
+            confirmed: Arc::new(Confirmed::new()?),
+            new_hashes: NewHashes::default(),
+            throttle: Arc::default(),
+            lifetime_s,
+            decoy,
+        }))
+    }
+
+    /// Logs an API user in and returns a new token.
+    ///
+    /// # Errors
+    ///
+    /// If the credentials are wrong, too many logins have failed, or the node is cut off from the cluster.
+    pub async fn login(&self, credentials: Credentials, peer: IpAddr) -> Result<AccessToken, Error> {
+        self.registry.check_contact()?;
+        let registry = self.registry.current();
+        let association = credentials.association().unwrap_or_default();
+        let user = registry.user(association, &credentials.access_key);
+        let limits = self.registry.user_limits(association.as_bytes(), None);
+        // As for accounts, a client from another network learns nothing, and is not delayed later.
+        let is_forbidden = user.is_some() && !limits.allows(peer);
+        let user = user.filter(|_| !is_forbidden);
+        let suffix = if is_forbidden { "/forbidden" } else { "" };
+        let attempt = Attempt {
+            peer,
+            name: &format!("{association}/{}{suffix}", credentials.access_key),
+            party: Party::Association(association),
+        };
+        let hash = user
+            .map_or(credentials::NO_KEY_HASH, |user| &user.secret_hash)
+            .to_owned();
+        let is_right = self.check(attempt, credentials.secret_key, hash).await?;
+        if is_forbidden {
+            log_forbidden(association, &credentials.access_key, peer);
+        }
+        let user = user.filter(|_| is_right);
+        let user = user.ok_or_else(|| Error::Unauthorized("the keys are not valid".to_owned()))?;
+        let tenant = registry.association_state(association);
+        if !user.is_active(clock::now_ms()) || !tenant.is_some_and(|tenant| tenant.association().enabled) {
+            let detail = "the API user has expired, or it or its association is disabled";
+            return Err(Error::Unauthorized(detail.to_owned()));
+        }
+        self.new_token(&registry, TokenOwner::User(user))
+    }
+
+    /// Returns a token for an account that has logged in.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthorized`] if the account was deleted meanwhile.
+    pub fn account_token(&self, account: &AccountPrincipal) -> Result<AccessToken, Error> {
+        let registry = self.registry.current();
+        self.new_token(&registry, owner_of(&registry, account)?)
+    }
+
+    /// Returns the rights of an account that sends its password with each request, instead of a token.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthorized`] if the account was deleted meanwhile.
+    pub fn account_rights(&self, account: &AccountPrincipal) -> Result<Principal, Error> {
+        let registry = self.registry.current();
+        Principal::of(owner_of(&registry, account)?, clock::now_s())
+    }
+
+    /// Returns a new token for the owner of a valid one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidToken`] if the login is too old, [`Error::Unavailable`] if the node is cut off from the cluster.
+    pub fn renew(&self, principal: &Principal) -> Result<AccessToken, Error> {
+        self.registry.check_contact()?;
+        let (registry, now_s) = (self.registry.current(), clock::now_s());
+        if principal.login_ends_s() <= now_s {
+            return Err(Error::InvalidToken("the login is too old: log in again"));
+        }
+        let renewed = jwt::renew(&registry, &self.secrets, principal, now_s, self.lifetime_s);
+        let (token, expires_in) = renewed.map_err(Error::Internal)?;
+        Ok(AccessToken { token, expires_in })
+    }
+
+    /// Returns the lifetime of a token in seconds.
+    #[must_use]
+    pub fn token_lifetime_s(&self) -> u64 {
+        self.lifetime_s
+    }
+
+    fn new_token(&self, registry: &Registry, owner: TokenOwner<'_>) -> Result<AccessToken, Error> {
+        let now_s = clock::now_s();
+        let lifetime_s = self.lifetime_s.min(owner.ends_s().saturating_sub(now_s));
+        let token = jwt::sign(registry, &self.secrets, owner, now_s, lifetime_s);
+        Ok(AccessToken {
+            token: token.map_err(Error::Internal)?,
+            expires_in: lifetime_s,
+        })
+    }
+
+    /// Checks the password of a share link. `hash` is that of the right one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthorized`] for another password, [`Error::TooManyRequests`] after too many of them.
+    pub async fn share_password(
+        &self,
+        share: Uuid,
+        password: String,
+        hash: String,
+        peer: IpAddr,
+    ) -> Result<(), Error> {
+        let attempt = Attempt {
+            peer,
+            name: &format!("share/{share}"),
+            // Strangers with the link must not delay the logins of its association.
+            party: Party::Network(network(peer)),
+        };
+        if password.len() <= PASSWORD_MAX_BYTES && self.check(attempt, password, hash).await? {
+            return Ok(());
+        }
+        Err(Error::Unauthorized("the password is not right".to_owned()))
+    }
+
+    /// Returns true if a secret matches a hash.
+    ///
+    /// A correct secret that needs no slow hash bypasses the login throttle: a SecretKey, which cannot be
+    /// guessed, or a password that was verified recently for the same network.
+    pub(super) async fn check(
+        &self,
+        attempt: Attempt<'_>,
+        secret: String,
+        hash: String,
+    ) -> Result<bool, Error> {
+        let is_fast = credentials::is_fast(&hash);
+        if (is_fast && credentials::verify(&secret, &hash))
+            || self.confirmed.contains(attempt.peer, &secret, &hash)
+        {
+            return Ok(true);
+        }
+        let guess = self.throttle.admit(attempt.peer, attempt.name).await?;
+        let (confirmed, peer) = (Arc::clone(&self.confirmed), attempt.peer);
+        let verify = move || {
+            let is_right = credentials::verify(&secret, &hash);
+            if is_right {
+                confirmed.insert(peer, &secret, &hash);
+            }
+            is_right
+        };
+        let is_right = !is_fast && self.pool.run(attempt.party, verify).await?;
+        if is_right {
+            guess.succeeded();
+        } else {
+            guess.failed();
+        }
+        Ok(is_right)
+    }
+
+    /// Returns the throttle for failed logins.
+    #[must_use]
+    pub fn throttle(&self) -> &Arc<LoginThrottle> {
+        &self.throttle
+    }
+
+    /// Returns the public keys as JSON.
+    ///
+    /// # Errors
+    ///
+    /// If the keys cannot be serialised.
+    pub fn jwks(&self) -> Result<Vec<u8>, Error> {
+        jwt::jwks(&self.registry.current()).map_err(Error::Internal)
+    }
+}
+
+/// Returns an account as the owner of a token, unless it was deleted meanwhile.
+fn owner_of<'r>(registry: &'r Registry, account: &AccountPrincipal) -> Result<TokenOwner<'r>, Error> {
+    let association = Uuid::from_bytes(account.association);
+    let owner = TokenOwner::account_with_id(registry, association, account.id);
+    owner.ok_or_else(|| Error::Unauthorized("the account does not exist".to_owned()))
+}

@@ -1,0 +1,264 @@
+//! Local copy of the cluster's registry, in memory and on disk.
+//!
+//! A node starts with the copy on disk, and uses it while the cluster is away. Before a node has joined a
+//! cluster, this is its own registry.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::registry::{Registry, RowChange};
+use uuid::Uuid;
+
+use super::registry_file::{self, StoredRegistry};
+use super::user_limits::UserLimits;
+use crate::limits::{CONTACT_LOST_RETRY_S, REGISTRY_CONFIRMED_SAVE_MS};
+
+/// Interval at which the thread checks if the copy on disk has to be rewritten.
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Registry in memory and on disk.
+pub struct RegistryCache {
+    current: ArcSwap<Registry>,
+    version: AtomicU64,
+    /// Time of the last contact with the cluster, in Unix milliseconds.
+    ///
+    /// On disk it is the modification time of the file.
+    confirmed_ms: AtomicI64,
+    /// ID of this node.
+    node: AtomicU64,
+    /// Maximum time without contact to the cluster in which the node accepts changes and logins.
+    contact_timeout_ms: AtomicI64,
+    /// Held during a rewrite of the copy on disk. Lock it before `saved`.
+    writes: Mutex<()>,
+    saved: Mutex<Saved>,
+}
+
+/// State of the copy on disk.
+struct Saved {
+    copy: StoredRegistry,
+    confirmed_ms: i64,
+}
+
+impl RegistryCache {
+    /// Reads the registry from disk, or creates it with `first`.
+    ///
+    /// # Errors
+    ///
+    /// Describes why the registry cannot be read or created.
+    pub fn open(data: &Path, first: impl FnOnce() -> Result<Registry, String>) -> Result<Arc<Self>, String> {
+        let (copy, registry) = StoredRegistry::open(data, first)?;
+        // If the clock was set back, the time of the file may be in the future.
+        let confirmed_ms = registry_file::confirmed_ms(copy.path())?.min(clock::now_ms());
+        Ok(Arc::new(Self {
+            current: ArcSwap::from_pointee(registry),
+            version: AtomicU64::new(1),
+            confirmed_ms: AtomicI64::new(confirmed_ms),
+            node: AtomicU64::new(0),
+            contact_timeout_ms: AtomicI64::new(i64::MAX),
+            writes: Mutex::default(),
+            saved: Mutex::new(Saved { copy, confirmed_ms }),
+        }))
+    }
+
+    /// Sets the ID of this node, and the maximum time without contact to the cluster.
+    ///
+    /// After that time the node accepts no changes and logins. `None` means no limit, for an embedded member.
+    pub fn set_node(&self, node: u64, patience: Option<Duration>) {
+        let patience_ms = patience.map_or(i64::MAX, |patience| {
+            i64::try_from(patience.as_millis()).unwrap_or(i64::MAX)
+        });
+        self.node.store(node, Ordering::Release);
+        self.contact_timeout_ms.store(patience_ms, Ordering::Release);
+    }
+
+    /// Returns the current registry.
+    #[must_use]
+    pub fn current(&self) -> Arc<Registry> {
+        self.current.load_full()
+    }
+
+    /// Returns the limits of an association, and of the account with an ID.
+    ///
+    /// Read them at each use instead of keeping them, so that a change applies at once.
+    #[must_use]
+    pub fn user_limits(&self, association: &[u8; 16], account: Option<u64>) -> Arc<UserLimits> {
+        UserLimits::of(&self.current.load(), Uuid::from_bytes(*association), account)
+    }
+
+    /// Returns a number that rises with every change of the registry.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Replaces the registry, on disk first. Blocks.
+    ///
+    /// `changes` are the differences to the current registry. Without them, the whole file is rewritten.
+    pub fn put(&self, registry: Arc<Registry>, changes: Option<Vec<RowChange>>) {
+        let (from, to) = (self.current.load().position(), registry.position());
+        if from == to {
+            return;
+        }
+        let writes = changes.is_none().then(|| lock(&self.writes));
+        let mut saved = lock(&self.saved);
+        let written = match changes {
+            Some(changes) => saved.copy.append(from, changes, to),
+            None => saved.copy.replace(&registry).and_then(|()| self.note(&mut saved)),
+        };
+        // The new registry applies even if writing has failed: the thread of `keep` retries, and logs errors.
+        drop(written);
+        self.current.store(registry);
+        self.version.fetch_add(1, Ordering::AcqRel);
+        drop((saved, writes));
+    }
+
+    /// Notes a contact with the cluster, at which this registry was current.
+    pub fn confirm(&self) {
+        self.confirmed_ms.store(clock::now_ms(), Ordering::Release);
+    }
+
+    /// Returns true if the node was without contact to the cluster for too long.
+    ///
+    /// It must then accept no changes and no logins.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        let silent_ms = clock::now_ms().saturating_sub(self.confirmed_ms.load(Ordering::Acquire));
+        silent_ms >= self.contact_timeout_ms.load(Ordering::Acquire)
+    }
+
+    /// Checks that the node is not cut off from the cluster, which a login requires.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`].
+    pub fn check_contact(&self) -> Result<(), Error> {
+        if self.is_cut_off() {
+            return Err(Error::Unavailable {
+                detail: "this node has lost contact to the metadata cluster and accepts no logins".to_owned(),
+                retry_after: Duration::from_secs(CONTACT_LOST_RETRY_S),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns true if the operator has drained this node, so that clients use other nodes.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        let node = self.node.load(Ordering::Acquire);
+        self.current.load().node(node).is_some_and(|node| node.drained)
+    }
+
+    /// Returns the home node of an association; `None` if it is this node.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`] if the association has no home node.
+    pub fn remote_home(&self, association: &[u8; 16]) -> Result<Option<u64>, Error> {
+        let (key, registry) = (Uuid::from_bytes(*association), self.current.load());
+        if registry.is_home_node(key, self.node.load(Ordering::Acquire)) {
+            return Ok(None);
+        }
+        let home = registry
+            .association_state(key)
+            .and_then(|tenant| tenant.association().home);
+        let no_home = || Error::Conflict("this association has no home node".to_owned());
+        home.map(|home| Some(home.node)).ok_or_else(no_home)
+    }
+
+    /// Checks that this node is the home node of an association.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`], which names the home node.
+    pub fn check_home(&self, association: &[u8; 16]) -> Result<(), Error> {
+        match self.remote_home(association)? {
+            None => Ok(()),
+            Some(node) => Err(Error::Conflict(format!(
+                "the files of this association are on node {node:016x}; send the request there"
+            ))),
+        }
+    }
+
+    /// Writes the whole registry to disk, unless the file has it already. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// Describes why the registry cannot be written.
+    pub fn save(&self) -> Result<(), String> {
+        let _writes = lock(&self.writes);
+        let mut saved = lock(&self.saved);
+        if !saved.copy.is_whole() {
+            saved.copy.replace(&self.current())?;
+        }
+        self.note(&mut saved)
+    }
+
+    /// Rewrites the registry file if many changes follow it. Other threads can append changes meanwhile.
+    fn rewrite_if_due(&self) -> Result<(), String> {
+        let _writes = lock(&self.writes);
+        let due = {
+            let mut saved = lock(&self.saved);
+            saved.copy.is_due().then(|| {
+                let registry = self.current();
+                saved.copy.begin_rewrite(registry.position());
+                (saved.copy.path().to_owned(), registry)
+            })
+        };
+        let is_due = due.is_some();
+        if let Some((path, registry)) = due {
+            let bytes = registry_file::write(&path, &registry)?;
+            lock(&self.saved).copy.finish_rewrite(bytes)?;
+        }
+        let mut saved = lock(&self.saved);
+        let confirmed_ms = self.confirmed_ms.load(Ordering::Acquire);
+        if is_due || confirmed_ms - saved.confirmed_ms >= REGISTRY_CONFIRMED_SAVE_MS {
+            self.note(&mut saved)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the time of the last contact with the cluster to disk.
+    fn note(&self, saved: &mut Saved) -> Result<(), String> {
+        let confirmed_ms = self.confirmed_ms.load(Ordering::Acquire);
+        registry_file::confirm(saved.copy.path(), confirmed_ms)?;
+        saved.confirmed_ms = confirmed_ms;
+        Ok(())
+    }
+
+    /// Starts the thread that rewrites the registry file when needed, until the registry is dropped.
+    ///
+    /// # Errors
+    ///
+    /// If the thread cannot be started.
+    #[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
+    pub fn start_saving(self: &Arc<Self>) -> std::io::Result<()> {
+        let weak = Arc::downgrade(self);
+        let run = move || {
+            let mut logged = None;
+            while let Some(file) = weak.upgrade() {
+                let failed = file.rewrite_if_due().err();
+                if failed != logged {
+                    if let Some(error) = &failed {
+                        tracing::error!(error, "cannot save the registry");
+                    }
+                    logged = failed;
+                }
+                drop(file);
+                std::thread::sleep(SAVE_INTERVAL);
+            }
+        };
+        std::thread::Builder::new()
+            .name("registry".into())
+            .spawn(run)
+            .map(drop)
+    }
+}
+
+fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
+    of.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,161 @@
+//! Changes of the registry, which the metadata cluster decides, and the hashing of new passwords.
+
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::Party;
+use filegrid_common::credentials::{self, UserKeys, new_user};
+use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Scopes, stored_creator};
+use futures::future::BoxFuture;
+use uuid::Uuid;
+
+use super::hash_pool::HashPool;
+use super::registry_cache::RegistryCache;
+use super::secret_box::SecretBox;
+use super::{operator_token, signing_keys};
+use crate::limits::REGISTRY_CHANGES_WAITING_MAX_COUNT;
+
+/// Interface to the metadata cluster, which decides changes of the registry.
+pub trait RegistryBackend: Send + Sync {
+    /// Submits a change. When this returns, the change is durable and in force on this node.
+    ///
+    /// # Errors
+    ///
+    /// If the registry refuses the change; [`Error::Unavailable`] if the cluster cannot decide it now or the
+    /// outcome is unknown.
+    fn register(&self, command: RegistryCommand) -> BoxFuture<'_, Result<Outcome, Error>>;
+}
+
+/// Submits changes of the registry. Shared by all shards.
+pub struct RegistryWriter {
+    registry: Arc<RegistryCache>,
+    backend: Arc<dyn RegistryBackend>,
+    secrets: Arc<SecretBox>,
+    /// Thread for password hashes.
+    ///
+    /// It is separate from logins, so that a flood of them cannot delay the change that ends it.
+    pool: HashPool,
+}
+
+impl RegistryWriter {
+    /// Starts the thread that hashes passwords. `secrets` seals new signing keys.
+    ///
+    /// # Errors
+    ///
+    /// If the thread cannot be started.
+    pub fn start(
+        registry: Arc<RegistryCache>,
+        authority: Arc<dyn RegistryBackend>,
+        secrets: Arc<SecretBox>,
+    ) -> Result<Arc<Self>, String> {
+        let pool = HashPool::start("account-hash", 1, REGISTRY_CHANGES_WAITING_MAX_COUNT);
+        let pool = pool.map_err(|error| error.to_string())?;
+        Ok(Arc::new(Self {
+            registry,
+            backend: authority,
+            secrets,
+            pool,
+        }))
+    }
+
+    /// Returns the current registry.
+    #[must_use]
+    pub fn current(&self) -> Arc<Registry> {
+        self.registry.current()
+    }
+
+    /// Returns the registry that this node has.
+    #[must_use]
+    pub fn registry(&self) -> &Arc<RegistryCache> {
+        &self.registry
+    }
+
+    /// Returns the encryption of secrets in the registry.
+    #[must_use]
+    pub fn secrets(&self) -> &SecretBox {
+        &self.secrets
+    }
+
+    /// Submits a change. When this returns, the change is durable and in force on this node.
+    ///
+    /// # Errors
+    ///
+    /// See [`RegistryBackend::register`].
+    pub async fn submit(&self, command: RegistryCommand) -> Result<Outcome, Error> {
+        self.backend.register(command).await
+    }
+
+    /// Hashes the password of an account.
+    ///
+    /// # Errors
+    ///
+    /// If hashing fails or too many passwords of the association are waiting.
+    pub async fn hash(&self, association: Uuid, password: String) -> Result<String, Error> {
+        let hash = move || credentials::hash(&password);
+        let hashed = self.pool.run(Party::Association(association), hash).await?;
+        hashed.map_err(Error::Internal)
+    }
+
+    /// Creates an API user with new keys.
+    ///
+    /// `expires_at` is the Unix time in milliseconds at which it loses all rights. `creator` is an operator.
+    ///
+    /// # Errors
+    ///
+    /// See [`RegistryWriter::submit`].
+    pub async fn create_user(
+        &self,
+        association: Uuid,
+        scopes: Scopes,
+        root: &str,
+        description: &str,
+        expires_at: Option<i64>,
+        creator: &str,
+    ) -> Result<UserKeys, Error> {
+        let created = new_user(association, scopes, root, description, expires_at);
+        let (mut command, keys) = created.map_err(Error::Internal)?;
+        if let RegistryCommand::CreateUser { user, .. } = &mut command {
+            user.created_by = stored_creator(creator);
+        }
+        self.submit(command).await.map(|_| keys)
+    }
+
+    /// Replaces the SecretKey of an API user and returns the new one.
+    ///
+    /// # Errors
+    ///
+    /// See [`RegistryWriter::submit`].
+    pub async fn rotate_secret(&self, association: Uuid, access_key: &str) -> Result<String, Error> {
+        let (command, keys) = credentials::rotate(association, access_key).map_err(Error::Internal)?;
+        self.submit(command).await.map(|_| keys.secret_key)
+    }
+
+    /// Returns the name of the operator whose token an `Authorization` field contains.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthorized`] or [`Error::InvalidToken`].
+    pub fn authenticate_operator(&self, authorization: Option<&[u8]>) -> Result<String, Error> {
+        operator_token::authenticate(&self.current(), authorization)
+    }
+
+    /// Rotates the signing keys if that is due.
+    ///
+    /// Publishes a key when the newest has signed for `age_s` or this node cannot use it, and removes keys whose
+    /// last token has expired. `token_s` is the lifetime of a token.
+    ///
+    /// # Errors
+    ///
+    /// See [`RegistryWriter::submit`].
+    pub async fn rotate_keys(&self, now_s: u64, age_s: u64, token_s: u64) -> Result<(), Error> {
+        let due = signing_keys::due(&self.current(), &self.secrets, now_s, age_s, token_s);
+        for command in due.map_err(Error::Internal)? {
+            match self.submit(command).await {
+                // A conflict means that another node has rotated the keys.
+                Ok(_) | Err(Error::Conflict(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}

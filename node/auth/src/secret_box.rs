@@ -1,0 +1,460 @@
+//! Encryption of the secrets in the registry, such as signing keys.
+//!
+//! The key is in a file of its own, so that neither the registry nor a backup of the cluster reveals a secret. All
+//! nodes of a cluster need the same file.
+//!
+//! # Layout
+//!
+//! ```text
+//! v1.KEY.BYTES
+//! ```
+//!
+//! `KEY` identifies the key: the first 4 bytes of its SHA-256 in hexadecimal. `BYTES` is Base64url of the nonce (12),
+//! the encrypted secret and the tag (16) of AES-256-GCM. The associated data is the context, which names the object
+//! that the secret belongs to, so a secret cannot be moved to another object.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, RandomizedNonceKey, UnboundKey};
+use aws_lc_rs::cipher::{AES_256, DecryptingKey, DecryptionContext, EncryptingKey, UnboundCipherKey};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use filegrid_base::atomic_file;
+use filegrid_base::error::Error;
+use filegrid_common::credentials;
+use filegrid_common::registry::Row;
+use uuid::Uuid;
+
+use super::signing_keys;
+
+/// Start of every sealed text, with the version of the layout.
+const PREFIX: &str = "v1.";
+/// Length of a key in bytes.
+const KEY_BYTES: usize = 32;
+
+/// Seals secrets for the registry, and unseals them.
+pub struct SecretBox {
+    path: PathBuf,
+    current: SecretsKey,
+    /// Key from before this node joined its cluster.
+    former: Option<SecretsKey>,
+}
+
+/// Key of a file.
+struct SecretsKey {
+    id: String,
+    cipher: RandomizedNonceKey,
+    /// Key from which those of files are derived.
+    derivation: Prk,
+}
+
+impl SecretBox {
+    /// Reads the key from a file, which is created if it is missing.
+    ///
+    /// # Errors
+    ///
+    /// A message for the operator with the path and the cause.
+    pub fn open(path: &Path) -> Result<Arc<Self>, String> {
+        Self::create(path, None)
+    }
+
+    /// Opens the box of a node whose own key in `DATA` may be older than its cluster.
+    ///
+    /// It seals with the key in `path`, and unseals also with the one in `former`, if that exists.
+    ///
+    /// # Errors
+    ///
+    /// See [`SecretBox::open`].
+    pub fn open_with_former(path: &Path, former: &Path) -> Result<Arc<Self>, String> {
+        Self::create(path, SecretsKey::read(former)?)
+    }
+
+    fn create(path: &Path, former: Option<SecretsKey>) -> Result<Arc<Self>, String> {
+        Ok(Arc::new(Self {
+            path: path.to_owned(),
+            current: SecretsKey::open(path)?,
+            former,
+        }))
+    }
+
+    /// Encrypts a secret. `context` names the object that it belongs to, such as `signing-key/ID`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`] if the cipher fails.
+    pub fn seal(&self, context: &str, secret: &[u8]) -> Result<String, Error> {
+        let mut bytes = secret.to_vec();
+        let key = &self.current;
+        let nonce = key
+            .cipher
+            .seal_in_place_append_tag(Aad::from(context), &mut bytes)
+            .map_err(|_| Error::Internal(format!("cannot seal {context}: the cipher has failed")))?;
+        let nonce: &[u8; NONCE_LEN] = nonce.as_ref();
+        let text = URL_SAFE_NO_PAD.encode([nonce.as_slice(), &bytes].concat());
+        Ok(format!("{PREFIX}{}.{text}", key.id))
+    }
+
+    /// Decrypts a secret that was sealed with the same context.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`], which tells if the node has another key, or if the text is damaged.
+    pub fn unseal(&self, context: &str, sealed: &str) -> Result<Vec<u8>, Error> {
+        self.decrypt(context, sealed).map_err(Error::Internal)
+    }
+
+    /// Works like [`SecretBox::unseal`], with the plain message as the error.
+    pub(super) fn decrypt(&self, context: &str, sealed: &str) -> Result<Vec<u8>, String> {
+        let damaged = || format!("cannot unseal {context}: it is damaged, or belongs to another object");
+        let (id, text) = split(sealed).ok_or_else(damaged)?;
+        let former = self.former.as_ref().filter(|key| key.id == id);
+        let key = match former {
+            Some(key) => key,
+            None => {
+                self.check_key(context, sealed)?;
+                &self.current
+            }
+        };
+        let mut bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
+        let (nonce, secret) = bytes.split_at_mut_checked(NONCE_LEN).ok_or_else(damaged)?;
+        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| damaged())?;
+        let secret = key.cipher.open_in_place(nonce, Aad::from(context), secret);
+        secret.map(|secret| secret.to_vec()).map_err(|_| damaged())
+    }
+
+    /// Returns the ID of the key that this box seals with: 8 hexadecimal digits.
+    #[must_use]
+    pub fn key_id(&self) -> &str {
+        &self.current.id
+    }
+
+    /// Returns a cipher with a key of its own for a file. The caller must never repeat a nonce.
+    ///
+    /// `purpose` is the kind of the file, and `salt` a random number that the file contains.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`] if the cipher fails.
+    pub fn file_cipher(&self, purpose: &str, salt: &[u8; 32]) -> Result<LessSafeKey, Error> {
+        let failed = |_| Error::Internal(format!("cannot derive the key of a {purpose}"));
+        let mut key = [0; KEY_BYTES];
+        let info = [purpose.as_bytes(), salt.as_slice()];
+        let derived = self.current.derivation.expand(&info, HKDF_SHA256);
+        derived
+            .and_then(|derived| derived.fill(&mut key))
+            .map_err(failed)?;
+        let key = UnboundKey::new(&AES_256_GCM, &key).map_err(failed)?;
+        Ok(LessSafeKey::new(key))
+    }
+
+    /// Encrypts a random ID to a text of 22 characters for URLs. Equal IDs have equal texts.
+    ///
+    /// Who knows the ID cannot find the text without the key. `purpose` is the kind of the object.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`] if the cipher fails.
+    pub fn encrypt_id(&self, purpose: &str, id: Uuid) -> Result<String, Error> {
+        let mut block = *id.as_bytes();
+        let encrypted = self.current.id_key(purpose).and_then(|key| {
+            let key = EncryptingKey::ecb(key).ok()?;
+            key.encrypt(&mut block).ok()
+        });
+        match encrypted {
+            Some(_) => Ok(URL_SAFE_NO_PAD.encode(block)),
+            None => Err(Error::Internal(format!("cannot encrypt the ID of a {purpose}"))),
+        }
+    }
+
+    /// Returns the IDs that a text can mean: one for each key. Any text of this length means some.
+    pub fn decrypt_id(&self, purpose: &str, text: &str) -> impl Iterator<Item = Uuid> {
+        let block: Option<[u8; 16]> = URL_SAFE_NO_PAD
+            .decode(text)
+            .ok()
+            .and_then(|bytes| bytes.try_into().ok());
+        let keys = [Some(&self.current), self.former.as_ref()].into_iter().flatten();
+        keys.filter_map(move |key| {
+            let mut block = block?;
+            let key = DecryptingKey::ecb(key.id_key(purpose)?).ok()?;
+            key.decrypt(&mut block, DecryptionContext::None).ok()?;
+            Some(Uuid::from_bytes(block))
+        })
+    }
+
+    /// Seals the secrets in a row of the registry again if the former key has sealed them.
+    ///
+    /// A node that ran alone does so with its own rows when it joins a cluster, whose nodes lack its former key.
+    pub fn reseal(&self, mut row: Row) -> Row {
+        if let Row::Key(key) = &mut row {
+            self.reseal_text(&signing_keys::context(&key.kid), &mut key.pkcs8);
+        }
+        if let Row::Webhook(webhook) = &mut row {
+            let context = format!("webhook/{}", webhook.id);
+            for secret in &mut webhook.secrets {
+                self.reseal_text(&context, &mut secret.sealed);
+            }
+        }
+        if let Row::Resource(resource) = &mut row {
+            self.reseal_text(&resource_context(resource.id), &mut resource.sealed);
+        }
+        row
+    }
+
+    fn reseal_text(&self, context: &str, sealed: &mut String) {
+        if self.check_key(context, sealed).is_err()
+            && let Ok(secret) = self.unseal(context, sealed)
+            && let Ok(again) = self.seal(context, &secret)
+        {
+            *sealed = again;
+        }
+    }
+
+    /// Returns true if a secret is sealed with the key that this node seals with, or with its former one.
+    pub(super) fn has_key_of(&self, sealed: &str) -> bool {
+        let mut keys = std::iter::once(&self.current).chain(&self.former);
+        split(sealed).is_some_and(|(id, _)| keys.any(|key| key.id == id))
+    }
+
+    /// Checks that a secret is sealed with the key that this node seals with.
+    pub(super) fn check_key(&self, context: &str, sealed: &str) -> Result<(), String> {
+        let (path, own) = (self.path.display(), &self.current.id);
+        match split(sealed) {
+            Some((id, _)) if id != own => Err(format!(
+                "cannot unseal {context}: it is sealed with the key {id}, and {path} has the key {own}; copy the file \
+                 secrets.key of a node with the key {id} to a new path, and set secrets_key to it; keep your own \
+                 file as DATA/secrets.key, so that its secrets stay readable"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the context in which the credentials of a storage target or another resource are encrypted.
+#[must_use]
+pub fn resource_context(id: Uuid) -> String {
+    format!("resource/{id}")
+}
+
+/// Returns true if a text is a sealed secret. Base64, the form of earlier versions, has no full stop.
+pub(super) fn is_sealed(text: &str) -> bool {
+    text.starts_with(PREFIX)
+}
+
+/// Splits a sealed text into the ID of its key and the encrypted bytes.
+fn split(sealed: &str) -> Option<(&str, &str)> {
+    sealed.strip_prefix(PREFIX)?.split_once('.')
+}
+
+impl SecretsKey {
+    /// Reads a key file, or creates it.
+    fn open(path: &Path) -> Result<Self, String> {
+        if let Some(key) = Self::read(path)? {
+            return Ok(key);
+        }
+        let failed = |error: &dyn std::fmt::Display| format!("cannot create {}: {error}", path.display());
+        let text = credentials::new_secrets_key()?;
+        atomic_file::create(path, text.as_bytes()).map_err(|error| failed(&error))?;
+        // Another node may have created the file first.
+        Self::read(path)?.ok_or_else(|| failed(&"it was removed"))
+    }
+
+    /// Reads a key file; `None` if it does not exist.
+    fn read(path: &Path) -> Result<Option<Self>, String> {
+        let unusable = |why: &dyn std::fmt::Display| format!("cannot use {}: {why}", path.display());
+        let text = match filegrid_common::text_file::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            text => text.map_err(|error| unusable(&error))?,
+        };
+        let mode = std::fs::metadata(path).map_err(|error| unusable(&error))?;
+        let mode = mode.permissions().mode() & 0o777;
+        if mode & 0o007 != 0 {
+            return Err(unusable(&format_args!(
+                "all users can read it (mode {mode:o}); run chmod 600"
+            )));
+        }
+        let key = parse(&text).ok_or_else(|| unusable(&"expected a key of 64 hexadecimal digits"))?;
+        let cipher = RandomizedNonceKey::new(&AES_256_GCM, &key);
+        let hash = digest(&SHA256, &key);
+        let id = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}"));
+        Ok(Some(Self {
+            id: id.collect(),
+            cipher: cipher.map_err(|_| unusable(&"the cipher refuses the key"))?,
+            derivation: Salt::none(HKDF_SHA256).extract(&key),
+        }))
+    }
+
+    /// Returns the key for the IDs of a kind of object; `None` if the cipher fails.
+    fn id_key(&self, purpose: &str) -> Option<UnboundCipherKey> {
+        let mut key = [0; KEY_BYTES];
+        let info = [b"id/".as_slice(), purpose.as_bytes()];
+        let derived = self.derivation.expand(&info, HKDF_SHA256).ok()?;
+        derived.fill(&mut key).ok()?;
+        // One block with a random ID needs no further mode: nothing in it repeats.
+        UnboundCipherKey::new(&AES_256, &key).ok()
+    }
+}
+
+/// Parses the text of a key file.
+fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
+    let text = text.trim();
+    // `from_str_radix` alone would accept signs.
+    if text.len() != 2 * KEY_BYTES || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+    let mut key = [0; KEY_BYTES];
+    for (byte, at) in key.iter_mut().zip((0_usize..).step_by(2)) {
+        *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
+    }
+    Some(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_common::registry::{Resource, ResourceKind, SigningKey};
+
+    use super::*;
+
+    fn open(path: &Path) -> Arc<SecretBox> {
+        SecretBox::open(path).unwrap()
+    }
+
+    fn error(result: Result<Vec<u8>, Error>) -> String {
+        result.unwrap_err().to_string()
+    }
+
+    #[test]
+    fn an_id_is_read_from_its_text_also_with_the_former_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let [own, cluster] = ["own.key", "cluster.key"].map(|name| directory.path().join(name));
+        let (id, alone) = (Uuid::from_u128(7), open(&own));
+        let text = alone.encrypt_id("share", id).unwrap();
+        assert_eq!((text.len(), &text), (22, &alone.encrypt_id("share", id).unwrap()));
+        let joined = SecretBox::open_with_former(&cluster, &own).unwrap();
+        assert!(joined.decrypt_id("share", &text).any(|found| found == id));
+        assert!(joined.decrypt_id("other", &text).all(|found| found != id));
+        assert!(open(&cluster).decrypt_id("share", &text).all(|found| found != id));
+        for wrong in ["", "x", &text[1..], "é"] {
+            assert_eq!(alone.decrypt_id("share", wrong).count(), 0, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_unsealed_with_its_key_and_context_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("secrets.key");
+        let (first, second) = (open(&path), open(&path));
+        let sealed = first.seal("webhook/1", b"secret").unwrap();
+        assert!(is_sealed(&sealed));
+        assert_ne!(
+            sealed,
+            first.seal("webhook/1", b"secret").unwrap(),
+            "a nonce was repeated"
+        );
+        assert_eq!(second.unseal("webhook/1", &sealed).unwrap(), b"secret");
+        assert!(error(second.unseal("webhook/2", &sealed)).contains("webhook/2"));
+        let other = open(&directory.path().join("other.key"));
+        let refused = error(other.unseal("webhook/1", &sealed));
+        assert!(
+            refused.contains("other.key") && refused.contains("secrets_key"),
+            "{refused}"
+        );
+    }
+
+    #[test]
+    fn damaged_texts_are_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let secrets = open(&directory.path().join("secrets.key"));
+        let sealed = secrets.seal("a", b"secret").unwrap();
+        for at in 0..sealed.len() {
+            let mut bytes = sealed.clone().into_bytes();
+            bytes[at] = if bytes[at] == b'0' { b'1' } else { b'0' };
+            let text = String::from_utf8(bytes).unwrap();
+            assert!(secrets.unseal("a", &text).is_err(), "{text}");
+            assert!(secrets.unseal("a", &sealed[..at]).is_err(), "{at}");
+        }
+        for text in ["", "v1.", "v1..", "c2VjcmV0"] {
+            assert!(secrets.unseal("a", text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_former_key_unseals_and_does_not_seal() {
+        let directory = tempfile::tempdir().unwrap();
+        let [own, shared] = ["own.key", "shared.key"].map(|name| directory.path().join(name));
+        let sealed = open(&own).seal("a", b"secret").unwrap();
+        let both = SecretBox::open_with_former(&shared, &own).unwrap();
+        assert_eq!(both.unseal("a", &sealed).unwrap(), b"secret");
+        assert!(both.check_key("a", &sealed).is_err());
+        let again = both.seal("a", b"secret").unwrap();
+        assert_eq!(open(&shared).unseal("a", &again).unwrap(), b"secret");
+        let row = |pkcs8: &str| {
+            Row::Key(SigningKey {
+                kid: "1".to_owned(),
+                public: String::new(),
+                pkcs8: pkcs8.to_owned(),
+                signs_from: 0,
+            })
+        };
+        let sealed = open(&own).seal("signing-key/1", b"secret").unwrap();
+        let Row::Key(key) = both.reseal(row(&sealed)) else {
+            panic!("the row has another kind");
+        };
+        assert_eq!(
+            open(&shared).unseal("signing-key/1", &key.pkcs8).unwrap(),
+            b"secret"
+        );
+        for text in [key.pkcs8.as_str(), "c2VjcmV0"] {
+            assert_eq!(both.reseal(row(text)), row(text));
+        }
+        let id = Uuid::from_u128(1);
+        let resource = |sealed: &str| Resource {
+            association: Uuid::nil(),
+            id,
+            kind: ResourceKind::Target,
+            settings: String::new(),
+            sealed: sealed.to_owned(),
+            uses: Vec::new(),
+            enabled: true,
+            disabled_reason: String::new(),
+            root: "/".to_owned(),
+            created_by: String::new(),
+            account: None,
+            created_at: 0,
+            revision: 1,
+        };
+        let sealed = open(&own).seal(&resource_context(id), b"secret").unwrap();
+        let Row::Resource(again) = both.reseal(Row::Resource(Box::new(resource(&sealed)))) else {
+            panic!("the row has another kind");
+        };
+        let secret = open(&shared).unseal(&resource_context(id), &again.sealed);
+        assert_eq!(secret.unwrap(), b"secret");
+        let without = Row::Resource(Box::new(resource("")));
+        assert_eq!(both.reseal(without.clone()), without);
+        let missing = directory.path().join("missing.key");
+        SecretBox::open_with_former(&shared, &missing).unwrap();
+        assert!(!missing.exists());
+    }
+
+    #[test]
+    fn a_key_file_is_private_and_checked() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("secrets.key");
+        open(&path);
+        let mode = |mode| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+        mode(0o644);
+        assert!(SecretBox::open(&path).err().unwrap().contains("chmod 600"));
+        mode(0o600);
+        for text in ["", "key", &"+1".repeat(32), &"0".repeat(63)] {
+            std::fs::write(&path, text).unwrap();
+            let refused = SecretBox::open(&path).err().unwrap();
+            assert!(refused.contains("64 hexadecimal digits"), "{refused}");
+        }
+    }
+}

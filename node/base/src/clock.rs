@@ -1,0 +1,65 @@
+//! Clocks. No other module reads them directly.
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Returns the wall-clock time in Unix milliseconds; 0 if the clock is set to a time before 1970.
+#[must_use]
+pub fn now_ms() -> i64 {
+    i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Returns the wall-clock time in Unix microseconds; 0 if the clock is set to a time before 1970.
+#[must_use]
+pub fn now_us() -> u64 {
+    u64::try_from(since_epoch().as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Returns the wall-clock time in Unix seconds; 0 if the clock is set to a time before 1970.
+#[must_use]
+pub fn now_s() -> u64 {
+    since_epoch().as_secs()
+}
+
+/// Returns the time of the monotonic clock, for timeouts and durations.
+#[must_use]
+#[allow(clippy::disallowed_methods, reason = "only this module reads the clocks")]
+pub fn monotonic() -> Instant {
+    #[cfg(feature = "simulation")]
+    if is_simulated() {
+        return tokio::time::Instant::now().into_std();
+    }
+    Instant::now()
+}
+
+#[allow(clippy::disallowed_methods, reason = "only this module reads the clocks")]
+fn since_epoch() -> Duration {
+    #[cfg(feature = "simulation")]
+    if let Some((begin, since_epoch)) = SIMULATED.get() {
+        return since_epoch + (monotonic() - begin);
+    }
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+#[cfg(feature = "simulation")]
+thread_local! {
+    /// Time of tokio's paused clock with the wall-clock time that it stands for, in a simulation.
+    static SIMULATED: std::cell::Cell<Option<(Instant, Duration)>> = const { std::cell::Cell::new(None) };
+}
+
+/// Lets the clocks of this thread follow tokio's paused clock, from a Unix time in milliseconds on.
+///
+/// `None` returns to the real clocks.
+#[cfg(feature = "simulation")]
+pub(crate) fn simulate(now_ms: Option<i64>) {
+    let begin = |now_ms: i64| {
+        let since_epoch = Duration::from_millis(now_ms.unsigned_abs());
+        (tokio::time::Instant::now().into_std(), since_epoch)
+    };
+    SIMULATED.set(now_ms.map(begin));
+}
+
+/// Returns true if this thread runs in virtual time.
+#[cfg(feature = "simulation")]
+pub(crate) fn is_simulated() -> bool {
+    SIMULATED.get().is_some()
+}

@@ -1,0 +1,19 @@
+//! Parts that every crate of the node uses: errors, clocks, metrics, the access log and the runtime of shards.
+//!
+//! It must not know files, users or a server of any protocol. A change here rebuilds the whole node.
+
+pub mod access_log;
+pub mod atomic_file;
+pub mod budget;
+pub mod calendar;
+pub mod clock;
+pub mod error;
+pub mod fair_queue;
+pub mod limits;
+pub mod mailbox;
+pub mod metrics;
+pub mod network;
+pub mod open_sessions;
+pub mod rate_limit;
+pub mod ssh_packets;
+pub mod uring;

@@ -1,0 +1,39 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+/// Longest path in the tree, part of the API contract (`PATH_MAX` of common clients).
+pub const PATH_MAX_BYTES: usize = 4096;
+
+/// Alignment of `O_DIRECT` for offset, length and memory: 4 KiB suits every disk in use.
+pub use filegrid_journal::BLOCK_BYTES;
+
+/// Largest buffer of one transfer. Measured: a larger one does not raise throughput.
+pub const TRANSFER_BUFFER_MAX_BYTES: usize = 1 << 20;
+
+const _: () = assert!(TRANSFER_BUFFER_MAX_BYTES.is_multiple_of(BLOCK_BYTES));
+
+/// Aligned memory that a thread keeps for reuse: two fast uploads, or a burst of small ones.
+pub(crate) const SPARE_BUFFERS_MAX_BYTES: usize = 4 << 20;
+/// Maximum number of buffers kept for reuse: they are searched linearly.
+pub(crate) const SPARE_BUFFERS_MAX_COUNT: usize = 64;
+
+/// `Retry-After` while the node shuts down: the duration of a restart.
+pub const DRAIN_RETRY_S: u64 = 5;
+/// `Retry-After` while a shard has no IDs left. It requests more every minute.
+pub(crate) const IDS_RETRY_S: u64 = 60;
+
+/// Idle time before the first TCP keep-alive probe to another node.
+pub(crate) const RELAY_KEEPALIVE_S: u64 = 10;
+/// Interval between TCP keep-alive probes to another node.
+pub(crate) const RELAY_KEEPALIVE_EACH_S: u64 = 5;
+/// Unanswered TCP keep-alive probes after which another node counts as gone.
+pub(crate) const RELAY_KEEPALIVES_MAX_COUNT: u32 = 3;
+/// Bytes read at a time from a file that is not in the page cache.
+pub const COLD_READ_BYTES: usize = 256 << 10;
+
+/// Longest SFTP packet, as in OpenSSH.
+pub const SFTP_PACKET_MAX_BYTES: usize = 256 << 10;
+
+/// Access-log lines that a thread buffers while the disk is slow: some seconds of a busy shard.
+pub(crate) const ACCESS_LOG_PENDING_MAX_BYTES: usize = 4 << 20;
+/// Longest client-supplied text in a line of the access log: a path fits.
+pub(crate) const ACCESS_LOG_TEXT_MAX_BYTES: usize = PATH_MAX_BYTES;

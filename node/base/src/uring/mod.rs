@@ -1,0 +1,41 @@
+//! Files, sockets, timers and tasks on io_uring, or on epoll where the kernel refuses io_uring.
+//!
+//! Only this folder names the runtimes: monoio on io_uring, and tokio with a pool of threads for files. A process uses
+//! one of them, see [`driver()`].
+//!
+//! Three properties of monoio shape this interface:
+//!
+//! - A cancelled `accept` or `open` leaks its descriptor, so both are plain system calls and never go to the ring.
+//! - A task that wakes itself while it runs goes to the front of the queue, so [`yield_now`] waits for the ring.
+//! - A pending operation owns its buffer, so sockets only poll, and an idle socket holds no buffer.
+
+mod aligned_buf;
+mod driver;
+mod epoll;
+mod file;
+mod listener;
+mod page_cache;
+mod readiness;
+mod runtime;
+#[cfg(feature = "simulation")]
+mod simulated;
+mod socket;
+mod sockopt;
+mod unlink;
+
+pub use aligned_buf::AlignedBuf;
+pub use driver::{Driver, driver};
+pub use file::File;
+pub use listener::{Listener, check_free, listen_beside, listen_first};
+pub use page_cache::is_cached;
+pub use runtime::{cores, run, sleep, spawn, yield_now};
+#[cfg(feature = "simulation")]
+pub use simulated::{run_simulated, spawn_blocking};
+pub use socket::{Socket, notice_loss};
+pub use sockopt::{LastPacket, tick};
+#[cfg(not(feature = "simulation"))]
+pub(crate) use tokio::task::spawn_blocking;
+pub use unlink::unlink;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,38 @@
+//! Runtime of simulations: one thread for the tasks of all threads of a node, in virtual time.
+
+#![allow(clippy::unwrap_used, reason = "only tests run this module")]
+
+use tokio::runtime::{Builder, LocalOptions};
+use tokio::task::JoinHandle;
+
+use super::runtime::ON_EPOLL;
+use crate::clock;
+
+/// Runs `main` to its end, and then drops all other tasks, as a kill does. The runtime has no sockets.
+///
+/// The clocks begin at a Unix time in milliseconds. They advance only while all tasks wait.
+pub fn run_simulated<T>(now_ms: i64, main: impl Future<Output = T>) -> T {
+    let mut builder = Builder::new_current_thread();
+    let builder = builder.enable_time().start_paused(true);
+    let runtime = builder.build_local(LocalOptions::default()).unwrap();
+    ON_EPOLL.set(true);
+    let output = runtime.block_on(async {
+        clock::simulate(Some(now_ms));
+        main.await
+    });
+    drop(runtime);
+    clock::simulate(None);
+    ON_EPOLL.set(false);
+    output
+}
+
+/// Runs blocking work on another thread.
+///
+/// In a simulation no task runs meanwhile, or runs could not be repeated.
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    if !clock::is_simulated() {
+        return tokio::task::spawn_blocking(work);
+    }
+    let output = std::thread::spawn(work).join().unwrap();
+    tokio::spawn(std::future::ready(output))
+}

@@ -1,0 +1,544 @@
+//! Client of the metadata cluster, which is a member inside this process or external members.
+//!
+//! A thread with a tokio runtime talks to the cluster. Shards send it requests and wait for replies on their own
+//! io_uring. Uploads never wait for it.
+
+mod announce;
+mod backend;
+mod join;
+mod login_throttle_sync;
+mod lost_tree;
+mod node_list;
+mod registry_watch;
+mod row_diff_client;
+mod session;
+#[cfg(feature = "simulation")]
+mod simulated;
+mod synced_epoch;
+mod tree_reader;
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use filegrid_auth::{LoginThrottle, RegistryCache, SecretBox};
+use filegrid_base::error::Error;
+use filegrid_base::{atomic_file, clock};
+use filegrid_common::registry::{Outcome, RegistryCommand};
+use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
+use filegrid_meta::node_api::{ChangeId, ListRequest, NodeStatus, TreePage};
+use filegrid_meta::raft::Client;
+use filegrid_meta::server::MemberServer;
+use filegrid_meta::store::{MetadataStore, Start};
+use filegrid_store::ShipProgress;
+use futures::channel::oneshot;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use self::backend::MetadataBackend;
+use self::lost_tree::Losses;
+use self::row_diff_client::RowRequest;
+use self::session::Session;
+use crate::limits::LIST_RETRY_S;
+
+pub use self::announce::Announcement;
+pub use self::join::join;
+pub use self::lost_tree::LastShipped;
+#[cfg(feature = "simulation")]
+pub use self::simulated::SimulatedMember;
+pub use self::tree_reader::TreeReader;
+
+/// Location of the metadata cluster.
+#[derive(Debug, Clone)]
+pub enum MetadataConfig {
+    /// Embedded member without others, with its data in this directory.
+    Embedded(PathBuf),
+    /// External members.
+    Members {
+        /// Addresses of the members.
+        members: Vec<Destination>,
+        /// Node ID in the certificate of this node.
+        node: Option<u64>,
+        /// Name of the cluster.
+        cluster: String,
+        /// Private key and certificate of this node.
+        credentials: Credentials,
+    },
+}
+
+impl MetadataConfig {
+    /// Loads the credentials for connections to members and other nodes. `None` with an embedded member.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message with the file and the cause.
+    pub fn security(&self, node: u64) -> Result<Option<Security>, String> {
+        match self {
+            Self::Embedded(_) => Ok(None),
+            Self::Members { credentials, .. } => {
+                let identity = Identity::node(&format!("{node:016x}"));
+                credentials.load(&identity).map(Some)
+            }
+        }
+    }
+}
+
+/// Identity and shared state of this node for its session with the cluster.
+pub struct SessionContext {
+    /// ID of this node.
+    pub node: u64,
+    /// Number of its logs.
+    pub logs: u8,
+    /// Start number and other data of this start.
+    pub start: Start,
+    /// Registry as this node has stored it.
+    pub registry: Arc<RegistryCache>,
+    /// Secrets key of the cluster, and that of this node from before it joined.
+    pub secrets: Arc<SecretBox>,
+    /// Login throttle, which nodes synchronise through the cluster.
+    pub login_throttle: Arc<LoginThrottle>,
+    /// `DATA`, which also holds the changes that the command line requests.
+    pub data: PathBuf,
+    /// True if `DATA` has no logs, so that the cluster may know changes of lost ones.
+    pub is_without_logs: bool,
+}
+
+/// Batch of changes that is shipped to the cluster.
+#[derive(Debug, Clone)]
+pub struct Batch {
+    /// Number of the log.
+    pub log: u8,
+    /// Sequence of the first change.
+    pub first: u64,
+    /// Unix time in milliseconds at which the log ended with this batch. `None` if it had more changes.
+    pub as_of_ms: Option<i64>,
+    /// Encoded changes.
+    pub changes: Arc<Vec<Vec<u8>>>,
+}
+
+/// State of a log in the cluster at the time when the cluster admitted this start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct EpochGrant {
+    /// Sequence of the last applied change.
+    pub applied: u64,
+    /// Number of the last comparison request that was completed.
+    pub compared: u64,
+    /// True if this start follows directly on the last one that was in sync with the cluster.
+    ///
+    /// Otherwise `DATA` or the cluster may have been restored, and a sequence may stand for different changes on
+    /// both sides.
+    pub is_next: bool,
+    /// Start number for the IDs that this start creates.
+    ///
+    /// It differs from its own number if another start has used that.
+    pub number: u32,
+}
+
+/// Result of a request that ships changes or rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShipOutcome {
+    /// The cluster has applied all changes up to this sequence.
+    Applied(u64),
+    /// The cluster expects the change with this sequence next.
+    Gap(u64),
+    /// The cluster has admitted a later start of this node.
+    Fenced,
+    /// The cluster is unreachable or the outcome is unknown; the request must be repeated.
+    Unreachable,
+    /// This node is stopping.
+    Stopped,
+}
+
+/// Request of a shard to the metadata thread.
+enum Request {
+    Entered {
+        log: u8,
+        reply: oneshot::Sender<EpochGrant>,
+    },
+    Agreed {
+        log: u8,
+    },
+    Number {
+        patience: Duration,
+        reply: oneshot::Sender<Option<u32>>,
+    },
+    Ship {
+        batch: Batch,
+        reply: oneshot::Sender<ShipOutcome>,
+    },
+    Copy {
+        log: u8,
+        at: u64,
+        change: Vec<u8>,
+        reply: oneshot::Sender<ShipOutcome>,
+    },
+    Jump {
+        log: u8,
+        from: u64,
+        to: u64,
+        reply: oneshot::Sender<ShipOutcome>,
+    },
+    Wait {
+        events: Vec<ChangeId>,
+        patience: Duration,
+        reply: oneshot::Sender<Result<(), Error>>,
+    },
+    List {
+        request: ListRequest,
+        reply: oneshot::Sender<Result<TreePage, Error>>,
+    },
+    Nodes {
+        reply: oneshot::Sender<Result<Vec<NodeStatus>, Error>>,
+    },
+    Rows(RowRequest),
+    Resolve {
+        name: String,
+        reply: oneshot::Sender<Result<SocketAddr, String>>,
+    },
+    Announce(Announcement),
+    Register {
+        command: RegistryCommand,
+        reply: oneshot::Sender<Result<Outcome, Error>>,
+    },
+}
+
+/// Client of the metadata cluster.
+pub struct MetadataClient {
+    node: u64,
+    is_embedded: bool,
+    requests: mpsc::UnboundedSender<Request>,
+    /// Store of the embedded member once it is open, for reads without a request.
+    store: Arc<OnceLock<Arc<MetadataStore>>>,
+    registry: Arc<RegistryCache>,
+    logs: Mutex<BTreeMap<u8, Arc<ShipProgress>>>,
+    running: Mutex<Option<Running>>,
+    is_set_aside: Arc<AtomicBool>,
+    /// Nodes that could not be reached, with the time of the next attempt.
+    away: Mutex<HashMap<u64, Instant>>,
+    losses: Losses,
+}
+
+struct Running {
+    /// Stops the thread when dropped.
+    stop: tokio::sync::oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl MetadataClient {
+    /// Starts the metadata thread. Does not wait for the cluster.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the thread cannot be started.
+    pub fn start(place: MetadataConfig, us: SessionContext) -> Result<Arc<Self>, String> {
+        let (requests, asked) = mpsc::unbounded_channel();
+        let (stop, stopped) = tokio::sync::oneshot::channel();
+        let store = Arc::new(OnceLock::new());
+        let (node, is_embedded) = (us.node, matches!(place, MetadataConfig::Embedded(_)));
+        let opened = Arc::clone(&store);
+        let registry = Arc::clone(&us.registry);
+        let embedded = match &place {
+            MetadataConfig::Embedded(data) => Some(data.clone()),
+            MetadataConfig::Members { .. } => None,
+        };
+        let is_set_aside = Arc::new(AtomicBool::new(false));
+        let set_aside_now = Arc::clone(&is_set_aside);
+        let thread = std::thread::Builder::new().name("metadata".to_owned());
+        let thread = thread.spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let ended = match runtime {
+                Ok(runtime) => {
+                    let session = |way| Session::new(way, us);
+                    runtime.block_on(live(place, node, session, &opened, asked, stopped))
+                }
+                Err(error) => Err(format!("cannot start a runtime: {error}")),
+            };
+            let Err(error) = ended else { return };
+            tracing::error!(error, "metadata member stopped");
+            // A member that could not be opened has already been replaced.
+            if let Some(data) = embedded.filter(|_| opened.get().is_some()) {
+                match set_aside(&data, &error) {
+                    Ok(()) => set_aside_now.store(true, Ordering::Release),
+                    Err(error) => tracing::error!(error, "cannot replace the metadata member"),
+                }
+            }
+        });
+        let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Arc::new(Self {
+            node,
+            is_embedded,
+            requests,
+            store,
+            registry,
+            logs: Mutex::default(),
+            running: Mutex::new(Some(Running { stop, thread })),
+            is_set_aside,
+            away: Mutex::default(),
+            losses: Losses::default(),
+        }))
+    }
+
+    /// Returns true if the member is embedded in this process.
+    #[must_use]
+    pub fn is_embedded(&self) -> bool {
+        self.is_embedded
+    }
+
+    /// Returns true if a cluster has ever admitted this node.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.registry.current().is_taken_over(self.node)
+    }
+
+    /// Returns true if the metadata thread is running. It stops by itself only after a failure.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        let running = self.running();
+        running
+            .as_ref()
+            .is_none_or(|running| !running.thread.is_finished())
+    }
+
+    /// Returns true if the embedded member has failed and the next start will create a new one.
+    #[must_use]
+    pub fn is_set_aside(&self) -> bool {
+        self.is_set_aside.load(Ordering::Acquire)
+    }
+
+    /// Stops the metadata thread.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the thread has panicked.
+    pub fn stop(&self) -> Result<(), String> {
+        let Some(Running { stop, thread }) = self.running().take() else {
+            return Ok(());
+        };
+        drop(stop);
+        thread
+            .join()
+            .map_err(|_| "the metadata thread has panicked".to_owned())
+    }
+
+    /// Returns the associations whose home node is this node.
+    #[must_use]
+    pub fn associations(&self) -> Vec<[u8; 16]> {
+        let registry = self.registry.current();
+        let keys = registry.associations().map(|tenant| tenant.association().key);
+        keys.filter(|key| registry.is_home_node(*key, self.node))
+            .map(|key| *key.as_bytes())
+            .collect()
+    }
+
+    /// Registers the shipping progress of a log, which listings need.
+    pub fn adopt(&self, log: u8, progress: Arc<ShipProgress>) {
+        self.logs().insert(log, progress);
+    }
+
+    /// Waits until the cluster has admitted this start, and returns its state of a log.
+    ///
+    /// Returns `None` if the node stops first.
+    pub async fn wait_until_admitted(&self, log: u8) -> Option<EpochGrant> {
+        self.request(|reply| Request::Entered { log, reply }).await
+    }
+
+    /// Returns the start number for new IDs, if the cluster admits this start in time.
+    ///
+    /// It is this start's own number, unless `DATA` is an older copy. This node then also has the current registry.
+    pub async fn number(&self, patience: Duration) -> Option<u32> {
+        self.request(|reply| Request::Number { patience, reply })
+            .await
+            .flatten()
+    }
+
+    /// Reports that the cluster has the same rows as this node for a log, up to the shipped sequence.
+    pub fn agree(&self, log: u8) {
+        // If the session has stopped, the next start compares the rows again.
+        let _ = self.requests.send(Request::Agreed { log });
+    }
+
+    /// Ships a batch of changes.
+    pub async fn ship(&self, batch: Batch) -> ShipOutcome {
+        let asked = self.request(|reply| Request::Ship { batch, reply });
+        asked.await.unwrap_or(ShipOutcome::Stopped)
+    }
+
+    /// Sends current rows, to be applied after sequence `at` without advancing it.
+    pub async fn copy(&self, log: u8, at: u64, change: Vec<u8>) -> ShipOutcome {
+        let asked = self.request(|reply| Request::Copy {
+            log,
+            at,
+            change,
+            reply,
+        });
+        asked.await.unwrap_or(ShipOutcome::Stopped)
+    }
+
+    /// Sets the sequence that the cluster has applied of a log from `from` to `to`.
+    pub async fn jump(&self, log: u8, from: u64, to: u64) -> ShipOutcome {
+        let asked = self.request(|reply| Request::Jump { log, from, to, reply });
+        asked.await.unwrap_or(ShipOutcome::Stopped)
+    }
+
+    /// Resolves the address of another node, given as host and port.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message with the cause.
+    pub async fn resolve(&self, name: String) -> Result<SocketAddr, String> {
+        let asked = self.request(|reply| Request::Resolve { name, reply });
+        asked
+            .await
+            .unwrap_or_else(|| Err("this node is stopping".to_owned()))
+    }
+
+    /// Returns true if a shard recently failed to reach the node, and none has reached it since.
+    #[must_use]
+    pub fn is_unreachable(&self, node: u64) -> bool {
+        let away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
+        away.get(&node).is_some_and(|until| clock::monotonic() < *until)
+    }
+
+    /// Sets the time before which no shard tries to reach a node; `None` if it was reached.
+    pub fn set_unreachable_until(&self, node: u64, until: Option<Instant>) {
+        let mut away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
+        match until {
+            Some(until) => away.insert(node, until),
+            None => away.remove(&node),
+        };
+    }
+
+    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.send(request(reply)).ok()?;
+        answer.await.ok()
+    }
+
+    fn progress(&self, log: u8) -> Option<Arc<ShipProgress>> {
+        self.logs().get(&log).cloned()
+    }
+
+    fn logs(&self) -> MutexGuard<'_, BTreeMap<u8, Arc<ShipProgress>>> {
+        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn running(&self) -> MutexGuard<'_, Option<Running>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn unavailable(cause: impl std::fmt::Display) -> Error {
+    Error::Unavailable {
+        detail: format!("the metadata cluster is unavailable: {cause}"),
+        retry_after: Duration::from_secs(LIST_RETRY_S),
+    }
+}
+
+/// Connects to the cluster, after starting the member if it is embedded.
+async fn open_backend(
+    place: &MetadataConfig,
+    node: u64,
+) -> Result<(Option<MemberServer>, MetadataBackend), String> {
+    match place {
+        MetadataConfig::Embedded(data) => {
+            let config = filegrid_meta::config::Config::embedded(data.clone());
+            let serving = MemberServer::start(&config).await?;
+            let way = MetadataBackend::Embedded(serving.nodes().clone());
+            Ok((Some(serving), way))
+        }
+        MetadataConfig::Members {
+            members,
+            cluster,
+            credentials,
+            ..
+        } => {
+            let identity = Identity::node(&format!("{node:016x}"));
+            let security = credentials.load(&identity)?;
+            let dialer = Dialer::new(cluster, identity, security);
+            Ok((
+                None,
+                MetadataBackend::External(Client::new(dialer, members.clone())),
+            ))
+        }
+    }
+}
+
+/// Works like [`open_backend`], but replaces an embedded member that cannot be opened.
+///
+/// The new member gets all data from this node.
+async fn open_or_replace(
+    place: &MetadataConfig,
+    node: u64,
+) -> Result<(Option<MemberServer>, MetadataBackend), String> {
+    match (open_backend(place, node).await, place) {
+        (Err(error), MetadataConfig::Embedded(data)) => {
+            set_aside(data, &error)?;
+            open_backend(place, node).await
+        }
+        (opened, _) => opened,
+    }
+}
+
+/// Moves the data of the embedded member aside, so that an operator can examine it.
+fn set_aside(data: &Path, cause: &str) -> Result<(), String> {
+    // The lock proves that no other process has the data open.
+    let lock = filegrid_common::data_dir::lock_data_dir(data)?;
+    let aside = atomic_file::set_aside(data)
+        .map_err(|error| format!("{cause}; cannot move {}: {error}", data.display()))?;
+    drop(lock);
+    tracing::error!(
+        error = cause,
+        path = %aside.display(),
+        "embedded metadata member is damaged: moved its data, a new member replaces it"
+    );
+    Ok(())
+}
+
+async fn live(
+    place: MetadataConfig,
+    node: u64,
+    session: impl FnOnce(MetadataBackend) -> Arc<Session>,
+    opened: &OnceLock<Arc<MetadataStore>>,
+    mut requests: mpsc::UnboundedReceiver<Request>,
+    mut stopped: tokio::sync::oneshot::Receiver<()>,
+) -> Result<(), String> {
+    let (serving, way) = open_or_replace(&place, node).await?;
+    if let Some(serving) = &serving {
+        let _ = opened.set(Arc::clone(serving.nodes().store()));
+    }
+    let session = session(way);
+    let mut tasks = JoinSet::new();
+    tasks.spawn(Arc::clone(&session).run());
+    tasks.spawn(Arc::clone(&session).run_inbox());
+    tasks.spawn(Arc::clone(&session).sync_login_throttle());
+    let ended = {
+        let failed = async {
+            match &serving {
+                Some(serving) => serving.member().failed().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::pin!(failed);
+        loop {
+            tokio::select! {
+                error = &mut failed => break Err(error),
+                _ = &mut stopped => break Ok(()),
+                Some(request) = requests.recv() => {
+                    tasks.spawn(Arc::clone(&session).answer(request));
+                }
+                Some(_) = tasks.join_next() => {}
+            }
+        }
+    };
+    // The member closes its log when the last reference to it is dropped.
+    tasks.shutdown().await;
+    drop(session);
+    if let Some(serving) = serving {
+        serving.stop().await;
+    }
+    ended
+}

@@ -1,0 +1,286 @@
+//! Synchronisation of the registry: follows it, proposes changes, and restores it after a loss.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::{RegistryBackend, waiting_changes};
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Row, RowChange};
+use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
+use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
+use filegrid_meta::raft::Client;
+use filegrid_meta::store::{self, MetadataStore, Registered, RegistryDelta, Reply};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use uuid::Uuid;
+
+use super::backend::{MetadataBackend, unreadable};
+use super::session::{Session, unexpected};
+use super::{MetadataClient, Request, unavailable};
+use crate::limits::{
+    REGISTRY_CHANGE_TIMEOUT_MS, REGISTRY_INBOX_INTERVAL_MS, REGISTRY_SIGN_MS, REGISTRY_WATCH_TIMEOUT_MS,
+    SHIP_RETRY_MAX_MS, SHIP_RETRY_MIN_MS,
+};
+
+impl RegistryBackend for MetadataClient {
+    fn register(&self, command: RegistryCommand) -> futures::future::BoxFuture<'_, Result<Outcome, Error>> {
+        Box::pin(async move {
+            let asked = self.request(|reply| Request::Register { command, reply });
+            asked
+                .await
+                .unwrap_or_else(|| Err(unavailable("this node is stopping")))
+        })
+    }
+}
+
+impl Session {
+    /// Follows the registry of the cluster. Never returns, and continues after failures.
+    pub(super) async fn follow(&self) {
+        let mut pause_ms = SHIP_RETRY_MIN_MS;
+        loop {
+            let before = self.known_revision();
+            let Err(why) = match self.backend() {
+                MetadataBackend::Embedded(nodes) => self.follow_here(nodes.store()).await,
+                #[cfg(feature = "simulation")]
+                MetadataBackend::Simulated(member) => self.follow_here(&member.0).await,
+                MetadataBackend::External(client) => self.follow_there(client).await,
+            };
+            let _ = self.note_unreachable(&why);
+            if self.known_revision() != before {
+                pause_ms = SHIP_RETRY_MIN_MS;
+            }
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            pause_ms = (pause_ms * 2).min(SHIP_RETRY_MAX_MS);
+        }
+    }
+
+    async fn follow_here(&self, store: &MetadataStore) -> Result<Infallible, String> {
+        let mut position = store.registry_position();
+        let mut sign = interval(Duration::from_millis(REGISTRY_SIGN_MS));
+        sign.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            position.mark_unchanged();
+            let known = self.context().registry.current();
+            let (registry, changes) = match store.registry_since(known.position()).0 {
+                RegistryDelta::Changes(changes) => {
+                    let mut registry = (*known).clone();
+                    changes.iter().for_each(|change| registry.put(change.clone()));
+                    (Arc::new(registry), Some(changes))
+                }
+                RegistryDelta::All(registry) => (registry, None),
+            };
+            self.observe(registry, changes, true).await?;
+            tokio::select! {
+                biased;
+                changed = position.changed() => changed.map_err(|error| error.to_string())?,
+                _ = sign.tick() => {}
+            }
+        }
+    }
+
+    async fn follow_there(&self, client: &Client) -> Result<Infallible, String> {
+        let known = self.context().registry.current();
+        let mut following = if known.is_taken_over(self.context().node) {
+            RegistryFollower::from((*known).clone())
+        } else {
+            RegistryFollower::default()
+        };
+        drop(known);
+        let from = write_position(following.registry().position());
+        let (mut items, member) = client
+            .watch(REGISTRY, from)
+            .await
+            .map_err(|error| error.to_string())?;
+        let silent = Duration::from_millis(REGISTRY_WATCH_TIMEOUT_MS);
+        let cause = loop {
+            let item = match timeout(silent, items.next()).await {
+                Ok(Some(Ok(item))) => item,
+                Ok(Some(Err(error))) => break error.to_string(),
+                Ok(None) => break "it has closed the registry stream".to_owned(),
+                Err(_) => break "it has sent nothing for too long".to_owned(),
+            };
+            let Some(item) = RegistryItem::read(item) else {
+                break unreadable();
+            };
+            let before = following.registry().position();
+            let (changes, is_all) = match following.apply(item) {
+                None => continue,
+                Some(RegistryUpdate::UpToDate) => (None, true),
+                // A node that is not admitted yet still has a registry of its own, to which these changes do not
+                // apply.
+                Some(RegistryUpdate::Changes(changes))
+                    if before == self.context().registry.current().position() =>
+                {
+                    (Some(changes), false)
+                }
+                Some(RegistryUpdate::Changes(_) | RegistryUpdate::Replaced) => (None, false),
+            };
+            let registry = Arc::new(following.registry().clone());
+            self.observe(registry, changes, is_all).await?;
+        };
+        client.avoid_member(&member);
+        Err(format!("member {}: {cause}", member.member))
+    }
+
+    /// Stores a new state of the registry, or hands over this node's rows if the cluster lacks them.
+    ///
+    /// `changes` lead from the stored state to the new one, if they are known. `is_all` means that the state is
+    /// current.
+    async fn observe(
+        &self,
+        registry: Arc<Registry>,
+        changes: Option<Vec<RowChange>>,
+        is_all: bool,
+    ) -> Result<(), String> {
+        let us = self.context();
+        if !registry.is_taken_over(us.node) {
+            return if is_all {
+                self.hand_over(&registry).await
+            } else {
+                Ok(())
+            };
+        }
+        let revision = registry.revision();
+        if us.registry.current().position() != registry.position() {
+            let file = Arc::clone(&us.registry);
+            let kept = uring::spawn_blocking(move || file.put(registry, changes));
+            kept.await.map_err(|error| error.to_string())?;
+        }
+        self.knows(revision);
+        if is_all {
+            us.registry.confirm();
+            self.note_reachable();
+            self.allow_shipping().await;
+        }
+        Ok(())
+    }
+
+    /// Sends this node's registry to the cluster: its own one, or the copy of what the cluster has lost.
+    async fn hand_over(&self, known: &Registry) -> Result<(), String> {
+        let us = self.context();
+        let ours = us.registry.current();
+        let mut foreign = HashSet::new();
+        if ours.is_taken_over(us.node) {
+            tracing::warn!("the metadata cluster has lost its registry: sending the copy of this node");
+        } else {
+            for key in ours.associations().map(|tenant| tenant.association().key) {
+                let home = known
+                    .association_state(key)
+                    .and_then(|tenant| tenant.association().home);
+                if home.is_some_and(|home| home.node != us.node) {
+                    tracing::error!(association = %key, "association has another home node");
+                    foreign.insert(key);
+                }
+            }
+        }
+        let rows = ours
+            .rows()
+            .filter(|row| !foreign.contains(&association_of(row)) && *row != Row::TakenOver(us.node))
+            .map(|row| us.secrets.reseal(row));
+        take_over(self.backend(), us.node, rows, false).await
+    }
+
+    /// Proposes a change of the registry, and waits until this node has received the result.
+    pub(super) async fn register(&self, command: RegistryCommand) -> Result<Outcome, Error> {
+        let patience = Duration::from_millis(REGISTRY_CHANGE_TIMEOUT_MS);
+        let entered = timeout(patience, self.entered()).await;
+        entered.map_err(|_| unavailable("it has not admitted this node yet"))?;
+        let Registered { outcome, revision } = match self
+            .backend()
+            .propose(&store::StoreCommand::Registry(command))
+            .await
+        {
+            Ok(Reply::Registry(done)) => done?,
+            Ok(other) => return Err(Error::Internal(unexpected(&other))),
+            Err(error) => return Err(unavailable(error)),
+        };
+        let known = timeout(patience, self.wait_known(revision)).await;
+        known.map_err(|_| unavailable("the change is committed, but this node has not received it yet"))?;
+        Ok(outcome)
+    }
+
+    /// Proposes the changes that the command line has requested. Never returns.
+    pub(super) async fn run_inbox(self: Arc<Self>) {
+        let mut look = interval(Duration::from_millis(REGISTRY_INBOX_INTERVAL_MS));
+        let _ = self.entered().await;
+        loop {
+            look.tick().await;
+            for change in waiting_changes(&self.context().data) {
+                let done = match change.command.clone() {
+                    Ok(command) => self.register(command).await.map(drop),
+                    Err(error) => Err(Error::BadRequest(error)),
+                };
+                match done {
+                    Err(error) if error.retry_helps() => break,
+                    Err(error) => {
+                        tracing::warn!(%error, "rejected a change from the command line")
+                    }
+                    Ok(()) => {}
+                }
+                change.finish();
+            }
+        }
+    }
+}
+
+/// Sends rows of a node to the cluster, which admits the node with the last of them.
+///
+/// See [`RegistryCommand::TakeOver`] for `if_empty`.
+pub(super) async fn take_over(
+    way: &MetadataBackend,
+    node: u64,
+    rows: impl Iterator<Item = Row>,
+    if_empty: bool,
+) -> Result<(), String> {
+    let (mut piece, mut bytes) = (Vec::new(), 0);
+    for row in rows {
+        bytes += serde_json::to_vec(&row).map_or(0, |json| json.len());
+        piece.push(row);
+        if bytes > TAKE_OVER_MAX_BYTES {
+            bytes = 0;
+            let piece = std::mem::take(&mut piece);
+            take_over_piece(way, node, piece, (false, if_empty)).await?;
+        }
+    }
+    take_over_piece(way, node, piece, (true, if_empty)).await
+}
+
+async fn take_over_piece(
+    way: &MetadataBackend,
+    node: u64,
+    rows: Vec<Row>,
+    (is_all, if_empty): (bool, bool),
+) -> Result<(), String> {
+    let command = RegistryCommand::TakeOver {
+        node,
+        rows,
+        is_all,
+        if_empty,
+    };
+    match way.propose(&store::StoreCommand::Registry(command)).await? {
+        Reply::Registry(Ok(_)) => Ok(()),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns the association of a row, or the nil ID if it has none.
+fn association_of(row: &Row) -> Uuid {
+    match row {
+        Row::Association(association) => association.key,
+        Row::User(user) => user.association,
+        Row::Account(account) => account.association,
+        Row::Webhook(webhook) => webhook.association,
+        Row::Resource(resource) => resource.association,
+        Row::BareName { association, .. } | Row::Handle { association, .. } => *association,
+        Row::Revision(_)
+        | Row::Chain(_)
+        | Row::Key(_)
+        | Row::Operator(_)
+        | Row::NamedOperator(_)
+        | Row::TakenOver(_)
+        | Row::Node(_)
+        | Row::Compare { .. } => Uuid::nil(),
+    }
+}

@@ -1,0 +1,228 @@
+//! Pool of connections to other nodes, one for each shard.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use filegrid_auth::RegistryCache;
+use filegrid_auth::client_limits::has_rate;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::uring::{self, Socket};
+use filegrid_net::tls::NodeTls;
+use filegrid_net::{
+    ConnectionTimer, Phase, Stream, StreamReader, StreamWriter, TimeoutSweeper, Timeouts, connect_tls,
+};
+use futures::future::{Either, select};
+
+use super::relay_address;
+use crate::limits::{
+    RELAY_CONNECT_MS, RELAY_IDLE_MAX_COUNT, RELAY_IDLE_S, RELAY_RETRY_S, RELAY_UNREACHABLE_PAUSE_MS,
+};
+use crate::metadata::MetadataClient;
+
+/// Connection to another node.
+///
+/// Each direction has its own timeouts, since one may wait for the client while the other does not.
+pub struct NodeConnection {
+    stream: Rc<Stream>,
+    /// Enforces the timeouts for received data.
+    pub receiving: Rc<ConnectionTimer>,
+    /// Enforces the timeouts for sent data.
+    pub sending: Rc<ConnectionTimer>,
+    /// Receiving direction.
+    pub inbound: StreamReader,
+    /// Sending direction.
+    pub outbound: StreamWriter,
+    idle_since: Instant,
+}
+
+/// Connections of a shard to other nodes.
+pub struct NodeConnectionPool {
+    registry: Arc<RegistryCache>,
+    cluster: Arc<MetadataClient>,
+    tls: Option<Arc<NodeTls>>,
+    sweeper: Rc<TimeoutSweeper>,
+    idle: RefCell<HashMap<u64, Vec<NodeConnection>>>,
+}
+
+impl NodeConnectionPool {
+    /// Creates an empty pool. Without `tls`, only nodes on loopback can be reached.
+    ///
+    /// `timeout` is the maximum time without progress, such as a response or more bytes.
+    #[must_use]
+    pub fn new(
+        registry: Arc<RegistryCache>,
+        cluster: Arc<MetadataClient>,
+        tls: Option<Arc<NodeTls>>,
+        timeout: Duration,
+    ) -> Rc<Self> {
+        let sweeper = TimeoutSweeper::new(Timeouts {
+            idle: timeout,
+            handshake: Duration::from_millis(RELAY_CONNECT_MS),
+            head: timeout,
+            stall: timeout,
+            stall_min_bytes: 1,
+        });
+        uring::spawn(TimeoutSweeper::run(Rc::downgrade(&sweeper)));
+        let pool = Rc::new(Self {
+            registry,
+            cluster,
+            tls,
+            sweeper,
+            idle: RefCell::default(),
+        });
+        uring::spawn(Self::close_idle(Rc::downgrade(&pool)));
+        pool
+    }
+
+    /// Closes connections that were idle for too long, until the pool is dropped.
+    async fn close_idle(pool: Weak<Self>) {
+        loop {
+            uring::sleep(Duration::from_secs(RELAY_IDLE_S)).await;
+            let Some(pool) = pool.upgrade() else { return };
+            pool.idle.borrow_mut().retain(|_, connections| {
+                connections.retain(NodeConnection::is_reusable);
+                !connections.is_empty()
+            });
+        }
+    }
+
+    /// Returns an idle connection to a node and true, or a new one and false.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if the node cannot be reached.
+    pub async fn get(&self, node: u64) -> Result<(NodeConnection, bool), Error> {
+        while let Some(connection) = self.take_idle(node) {
+            if connection.is_reusable() {
+                return Ok((connection, true));
+            }
+        }
+        self.connect(node).await.map(|connection| (connection, false))
+    }
+
+    /// Opens a connection to a node.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if the node cannot be reached.
+    pub async fn connect(&self, node: u64) -> Result<NodeConnection, Error> {
+        if self.cluster.is_unreachable(node) {
+            return Err(unavailable(node, "it could not be reached a moment ago"));
+        }
+        match self.dial(node).await {
+            Ok(connection) => {
+                self.cluster.set_unreachable_until(node, None);
+                Ok(connection)
+            }
+            Err(why) => {
+                tracing::info!(node = format!("{node:016x}"), why, "a node cannot be reached");
+                let until = clock::monotonic() + Duration::from_millis(RELAY_UNREACHABLE_PAUSE_MS);
+                self.cluster.set_unreachable_until(node, Some(until));
+                Err(unavailable(node, "it cannot be reached"))
+            }
+        }
+    }
+
+    /// Returns the phase in which a node reads the last bytes of an upload and responds.
+    ///
+    /// It has no timeout if the bandwidth of the user is limited: the node then reads them slowly.
+    #[must_use]
+    pub fn phase_after_upload(&self, association: &[u8; 16], account: Option<u64>) -> Phase {
+        if has_rate(&self.registry.user_limits(association, account)) {
+            Phase::Busy
+        } else {
+            Phase::Head
+        }
+    }
+
+    /// Returns a connection to the pool. No request may be running on it.
+    pub fn put(&self, node: u64, mut connection: NodeConnection) {
+        connection.idle_since = clock::monotonic();
+        connection.receiving.enter(Phase::Idle);
+        connection.inbound.rest();
+        let mut idle = self.idle.borrow_mut();
+        let connections = idle.entry(node).or_default();
+        if connections.len() < RELAY_IDLE_MAX_COUNT {
+            connections.push(connection);
+        }
+    }
+
+    fn take_idle(&self, node: u64) -> Option<NodeConnection> {
+        self.idle.borrow_mut().get_mut(&node)?.pop()
+    }
+
+    async fn dial(&self, node: u64) -> Result<NodeConnection, String> {
+        let name = relay_address(&self.registry, node)?;
+        let opened = async {
+            let address = match name.parse() {
+                Ok(address) => address,
+                Err(_) => self.cluster.resolve(name.clone()).await?,
+            };
+            self.open(node, address).await
+        };
+        let timeout = uring::sleep(Duration::from_millis(RELAY_CONNECT_MS));
+        match select(pin!(opened), pin!(timeout)).await {
+            Either::Left((opened, _)) => opened.map_err(|why| format!("{name}: {why}")),
+            Either::Right(_) => Err(format!("{name}: no answer")),
+        }
+    }
+
+    async fn open(&self, node: u64, address: SocketAddr) -> Result<NodeConnection, String> {
+        if self.tls.is_none() && !address.ip().to_canonical().is_loopback() {
+            return Err("plain text is for loopback only, set certificates".to_owned());
+        }
+        let local: IpAddr = if address.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = Socket::connect(local, address).await;
+        let socket = Rc::new(socket.map_err(|error| error.to_string())?);
+        socket.notice_loss();
+        let (receiving, sending) = (
+            self.sweeper.watch(Rc::clone(&socket)),
+            self.sweeper.watch(Rc::clone(&socket)),
+        );
+        let session = match &self.tls {
+            None => None,
+            Some(tls) => {
+                let handshake = tls.begin_handshake(node).map_err(|error| error.to_string())?;
+                let connected = connect_tls(handshake, &socket, &receiving).await;
+                Some(connected.map_err(|error| error.to_string())?.session)
+            }
+        };
+        let stream = Stream::new(socket, session);
+        sending.enter(Phase::Reply);
+        Ok(NodeConnection {
+            inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&receiving), Vec::new()),
+            outbound: StreamWriter::new(Rc::clone(&stream), Rc::clone(&sending)),
+            stream,
+            receiving,
+            sending,
+            idle_since: clock::monotonic(),
+        })
+    }
+}
+
+impl NodeConnection {
+    /// Returns true if the connection is open and not too old, and the node has sent nothing unexpected.
+    fn is_reusable(&self) -> bool {
+        let age = clock::monotonic().duration_since(self.idle_since);
+        let is_quiet = matches!(self.stream.try_recv(&mut [0]), Ok(None));
+        is_quiet && self.receiving.expired().is_none() && age < Duration::from_secs(RELAY_IDLE_S)
+    }
+}
+
+/// Returns the error for requests to a node that cannot be reached.
+fn unavailable(node: u64, why: &str) -> Error {
+    Error::Unavailable {
+        detail: format!("the files of this association are on node {node:016x}, and {why}: try again"),
+        retry_after: Duration::from_secs(RELAY_RETRY_S),
+    }
+}

@@ -1,0 +1,215 @@
+//! Formats directory entries as lines: like `ls -l` for FTP and SFTP, or with the facts of MLSD.
+
+use filegrid_base::calendar as time;
+use filegrid_tree::{Row, RowRef};
+
+/// Properties of a directory entry that listings show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListingEntry<'a> {
+    /// Name without its directory.
+    pub name: &'a str,
+    /// True for a directory.
+    pub directory: bool,
+    /// Size in bytes.
+    pub size: u64,
+    /// Time of modification in Unix milliseconds.
+    pub modified: i64,
+    /// Time of creation in Unix milliseconds.
+    pub created: i64,
+}
+
+impl<'a> ListingEntry<'a> {
+    /// Creates the entry of a row. A root that has no row yet (`None`) is an empty directory.
+    #[must_use]
+    pub fn of(name: &'a str, row: Option<&Row>) -> Self {
+        let (directory, size, modified, created) = match row {
+            Some(Row::File(row)) => (false, row.size, row.mtime, row.created_at),
+            Some(Row::Dir(row)) => (true, 0, row.mtime, row.created_at),
+            None => (true, 0, 0, 0),
+        };
+        Self {
+            name,
+            directory,
+            size,
+            modified,
+            created,
+        }
+    }
+
+    /// Creates the entry of a row that is read in place.
+    #[must_use]
+    pub fn of_ref(name: &'a str, row: &RowRef<'_>) -> Self {
+        Self {
+            name,
+            directory: row.is_dir(),
+            size: row.size(),
+            modified: row.mtime(),
+            created: row.created_at(),
+        }
+    }
+}
+
+/// Fact of MLSD and MLST (RFC 3659 §7.5).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fact {
+    /// `file` or `dir`.
+    Type,
+    /// Size in bytes, for files only.
+    Size,
+    /// Time of modification.
+    Modify,
+    /// Time of creation.
+    Create,
+    /// Operations that the account may do.
+    Perm,
+}
+
+/// All supported facts, in the order in which they are sent.
+pub const FACTS: [Fact; 5] = [Fact::Type, Fact::Size, Fact::Modify, Fact::Create, Fact::Perm];
+
+impl Fact {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Type => "type",
+            Self::Size => "size",
+            Self::Modify => "modify",
+            Self::Create => "create",
+            Self::Perm => "perm",
+        }
+    }
+}
+
+/// Facts that a client has selected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Facts(Vec<Fact>);
+
+impl Default for Facts {
+    fn default() -> Self {
+        Self(FACTS.to_vec())
+    }
+}
+
+impl Facts {
+    /// Parses a list like `type;size;`. Unknown names are ignored.
+    #[must_use]
+    pub fn parse(list: &str) -> Self {
+        let wanted: Vec<_> = list
+            .split(';')
+            .map(|name| name.trim().to_ascii_lowercase())
+            .collect();
+        let chosen = FACTS
+            .into_iter()
+            .filter(|fact| wanted.iter().any(|name| name == fact.name()));
+        Self(chosen.collect())
+    }
+
+    /// Formats the selected facts for the reply to OPTS MLST.
+    #[must_use]
+    pub fn shown(&self) -> String {
+        self.0.iter().map(|fact| format!("{};", fact.name())).collect()
+    }
+
+    /// Formats all facts for the reply to FEAT, with a star after each selected one.
+    #[must_use]
+    pub fn offered(&self) -> String {
+        let star = |fact: &Fact| if self.0.contains(fact) { "*" } else { "" };
+        FACTS
+            .iter()
+            .map(|fact| format!("{}{};", fact.name(), star(fact)))
+            .collect()
+    }
+
+    /// Formats an entry as its facts, a space and its name.
+    #[must_use]
+    pub fn line(&self, entry: &ListingEntry<'_>, writable: bool) -> String {
+        let mut line = String::new();
+        for fact in &self.0 {
+            let value = match fact {
+                Fact::Type if entry.directory => "dir".to_owned(),
+                Fact::Type => "file".to_owned(),
+                Fact::Size if entry.directory => continue,
+                Fact::Size => entry.size.to_string(),
+                Fact::Modify => time::format(entry.modified),
+                Fact::Create => time::format(entry.created),
+                Fact::Perm => perm(entry.directory, writable).to_owned(),
+            };
+            line += &format!("{}={value};", fact.name());
+        }
+        line + " " + &printable(entry.name)
+    }
+}
+
+/// Returns the value of the `perm` fact (RFC 3659 §7.5.5).
+fn perm(directory: bool, writable: bool) -> &'static str {
+    match (directory, writable) {
+        (true, true) => "cdeflmp",
+        (true, false) => "el",
+        (false, true) => "adfrw",
+        (false, false) => "r",
+    }
+}
+
+/// Formats an entry like `ls -l`.
+#[must_use]
+pub fn long(entry: &ListingEntry<'_>, writable: bool, now_ms: i64) -> String {
+    let mode = match (entry.directory, writable) {
+        (true, true) => "drwxr-xr-x",
+        (true, false) => "dr-xr-xr-x",
+        (false, true) => "-rw-r--r--",
+        (false, false) => "-r--r--r--",
+    };
+    format!(
+        "{mode}   1 ftp      ftp      {:>12} {} {}",
+        entry.size,
+        time::listed(entry.modified, now_ms),
+        printable(entry.name)
+    )
+}
+
+/// Replaces control characters by `?`.
+///
+/// A name with a line break would look like two entries or replies.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    text.chars()
+        .map(|character| if character.is_control() { '?' } else { character })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENTRY: ListingEntry<'_> = ListingEntry {
+        name: "a b\n.txt",
+        directory: false,
+        size: 1234,
+        modified: 1000,
+        created: 0,
+    };
+
+    #[test]
+    fn lines_hold_one_entry_each() {
+        assert_eq!(
+            long(&ENTRY, true, 1_700_000_000_000),
+            "-rw-r--r--   1 ftp      ftp              1234 Jan  1  1970 a b?.txt"
+        );
+        assert_eq!(
+            Facts::default().line(&ENTRY, false),
+            "type=file;size=1234;modify=19700101000001;create=19700101000000;perm=r; a b?.txt"
+        );
+    }
+
+    #[test]
+    fn facts_are_chosen() {
+        let facts = Facts::parse("Size;nope;TYPE;");
+        assert_eq!(facts.shown(), "type;size;");
+        assert_eq!(facts.offered(), "type*;size*;modify;create;perm;");
+        assert_eq!(facts.line(&ENTRY, true), "type=file;size=1234; a b?.txt");
+        let directory = ListingEntry {
+            directory: true,
+            ..ENTRY
+        };
+        assert_eq!(facts.line(&directory, true), "type=dir; a b?.txt");
+    }
+}

@@ -1,0 +1,185 @@
+//! Receives a single file from a byte stream, such as an FTP upload, and stores it as a blob.
+
+use std::future::Future;
+use std::pin::pin;
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
+use filegrid_base::metrics::{self, ClientProtocol};
+use filegrid_base::uring::{self, AlignedBuf};
+use filegrid_store::limits::INLINE_MAX_BYTES;
+use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
+use filegrid_tree::{Extent, FileContent};
+use futures::FutureExt as _;
+use futures::future::{Either, select};
+
+/// Size of the first buffer, enough for a small file.
+const SMALL_BYTES: usize = 16 << 10;
+/// Size of the second buffer: the largest inline blob, and one block to detect that more follows.
+const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
+/// Time after which a client counts as slow if it has not filled a buffer.
+pub(super) const SLOW_AFTER: Duration = Duration::from_millis(500);
+
+/// Source of the bytes of a file.
+pub trait Source {
+    /// Returns the protocol for metrics, or `None` if the bytes do not come from a client.
+    fn via(&self) -> Option<ClientProtocol> {
+        None
+    }
+
+    /// Reads some bytes. Returns 0 at the end.
+    fn read_into(&mut self, out: &mut [u8]) -> impl Future<Output = Result<usize, Error>>;
+
+    /// Works like [`Source::read_into`], but may return `None` if the client has paused.
+    ///
+    /// The caller should then release the memory of `out` until more arrives.
+    fn read_unless_paused(&mut self, out: &mut [u8]) -> impl Future<Output = Result<Option<usize>, Error>> {
+        self.read_into(out).map(|read| read.map(Some))
+    }
+}
+
+/// File that is stored but not published.
+pub struct StoredFile {
+    /// Content of the file.
+    pub content: FileContent,
+    /// Small blob that will be written to the log together with the change.
+    pub inline_blobs: Vec<InlineBlob>,
+    /// Pin that keeps a large blob.
+    _pin: PinSet,
+}
+
+/// Result of a transfer, which may be incomplete.
+pub struct ReceivedFile {
+    /// Bytes that were received.
+    pub stored: StoredFile,
+    /// Error that ended the transfer early; `None` if the file is complete.
+    pub broken: Option<Error>,
+}
+
+/// Receives a file until it ends or its source fails.
+///
+/// Fills one buffer while the disk writes others. A slow disk so slows down the client instead of filling the
+/// memory.
+///
+/// # Errors
+///
+/// Fails if the disk fails. An error of the source is in the result.
+pub async fn receive(
+    source: &mut impl Source,
+    store: &Store,
+    association: &[u8; 16],
+) -> Result<ReceivedFile, Error> {
+    let mut buffer = AlignedBuf::with_capacity(SMALL_BYTES);
+    let mut filled = fill(source, &mut buffer).await;
+    if matches!(filled, Filled::Full) {
+        let mut larger = AlignedBuf::with_capacity(MIDDLE_BYTES);
+        larger.append(&buffer);
+        buffer = larger;
+        filled = fill(source, &mut buffer).await;
+    }
+    if !matches!(filled, Filled::Full) && buffer.len() <= INLINE_MAX_BYTES {
+        let (content, blob) = store.small_content(buffer.to_vec())?;
+        let stored = StoredFile {
+            content,
+            inline_blobs: blob.into_iter().collect(),
+            _pin: PinSet::default(),
+        };
+        return Ok(ReceivedFile {
+            stored,
+            broken: filled.broken(),
+        });
+    }
+    let mut writer = store.blob_writer(association).await?;
+    let broken = large(source, &mut writer, buffer, filled).await?;
+    let (extent, pin) = writer.finish().await?;
+    let stored = StoredFile {
+        _pin: pin,
+        content: content_of(extent, None),
+        inline_blobs: Vec::new(),
+    };
+    Ok(ReceivedFile { stored, broken })
+}
+
+/// Returns the content that consists of some extents.
+#[must_use]
+pub(super) fn content_of_extents(extents: Vec<Extent>) -> FileContent {
+    let mut sum = crc32fast::Hasher::new();
+    for extent in &extents {
+        sum.combine(&crc32fast::Hasher::new_with_initial_len(
+            extent.crc32,
+            extent.length,
+        ));
+    }
+    FileContent {
+        size: extents.iter().map(|extent| extent.length).sum(),
+        crc32: sum.finalize(),
+        sha256: None,
+        extents,
+    }
+}
+
+/// Writes `buffer` and all following bytes. Returns the error if the source failed.
+async fn large(
+    source: &mut impl Source,
+    writer: &mut BlobWriter,
+    mut buffer: AlignedBuf,
+    mut filled: Filled,
+) -> Result<Option<Error>, Error> {
+    while matches!(filled, Filled::Full) {
+        writer.write(buffer).await?;
+        let is_large = writer.length() >= TRANSFER_BUFFER_MAX_BYTES as u64;
+        buffer = AlignedBuf::with_capacity(if is_large {
+            TRANSFER_BUFFER_MAX_BYTES
+        } else {
+            MIDDLE_BYTES
+        });
+        let mut filling = pin!(fill(source, &mut buffer));
+        filled = match select(filling.as_mut(), pin!(uring::sleep(SLOW_AFTER))).await {
+            Either::Left((filled, _)) => filled,
+            Either::Right(_) => {
+                writer.settle().await?;
+                filling.await
+            }
+        };
+    }
+    if !buffer.is_empty() {
+        writer.write(buffer).await?;
+    }
+    Ok(filled.broken())
+}
+
+/// Reason why [`fill`] has stopped.
+enum Filled {
+    /// The buffer is full.
+    Full,
+    /// The source has ended.
+    Ended,
+    /// The source has failed.
+    Broken(Error),
+}
+
+impl Filled {
+    fn broken(self) -> Option<Error> {
+        match self {
+            Self::Broken(error) => Some(error),
+            Self::Full | Self::Ended => None,
+        }
+    }
+}
+
+async fn fill(source: &mut impl Source, buffer: &mut AlignedBuf) -> Filled {
+    while buffer.len() < buffer.capacity() {
+        match source.read_into(buffer.spare_mut()).await {
+            Ok(0) => return Filled::Ended,
+            Ok(n) => {
+                buffer.advance(n);
+                if let Some(via) = source.via() {
+                    metrics::mine().via(via).received.add(n as u64);
+                }
+            }
+            Err(error) => return Filled::Broken(error),
+        }
+    }
+    Filled::Full
+}

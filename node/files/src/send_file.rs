@@ -1,0 +1,115 @@
+//! Sends bytes of files over any protocol.
+
+use std::future::Future;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+
+use filegrid_auth::client_limits::Throttle;
+use filegrid_base::error::Error;
+use filegrid_base::limits::COLD_READ_BYTES;
+use filegrid_base::metrics::{self, ClientProtocol};
+use filegrid_base::uring::{self, AlignedBuf};
+use filegrid_store::limits::SEND_SLICE_BYTES;
+use filegrid_store::{BlobRange, FileChunk, FileReader};
+
+/// Receiver of file bytes, such as a connection.
+pub trait Sink {
+    /// Returns the protocol whose sent bytes are counted; `None` if no client receives them.
+    fn via(&self) -> Option<ClientProtocol> {
+        None
+    }
+
+    /// Returns the limit of the bandwidth; `None` if the receiver has none.
+    fn throttle(&self) -> Option<&Throttle> {
+        None
+    }
+
+    /// Returns true if [`Sink::send_file`] can be used. It cannot encrypt.
+    fn takes_files(&self) -> bool;
+
+    /// Sends bytes.
+    fn write(&mut self, bytes: &[u8]) -> impl Future<Output = Result<(), Error>>;
+
+    /// Sends `length` bytes of a file from `offset`, without copying them to user space.
+    fn send_file(
+        &mut self,
+        file: BorrowedFd<'_>,
+        offset: u64,
+        length: u64,
+    ) -> impl Future<Output = Result<(), Error>>;
+}
+
+/// Sends a range of a file.
+///
+/// `sendfile` is used only for bytes in the page cache, since it would block the shard while it reads from the
+/// disk. Other bytes are read through io_uring, and only those are verified.
+///
+/// # Errors
+///
+/// Fails if the peer is gone or too slow, the disk fails, or the file is damaged.
+pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>) -> Result<(), Error> {
+    let mut at = range.start;
+    let mut buffer = None;
+    while at < range.end {
+        let mut slice_bytes = (range.end - at).min(SEND_SLICE_BYTES);
+        if let Some(throttle) = sink.throttle() {
+            slice_bytes = throttle.admit(slice_bytes).await?;
+        }
+        if sink.takes_files()
+            && let Some(fd) = content.memory_file()
+        {
+            count(sink, slice_bytes);
+            sink.send_file(fd, at, slice_bytes).await?;
+            at += slice_bytes;
+            continue;
+        }
+        let chunk = content.read_chunk(at, slice_bytes).await?;
+        let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
+        at += chunk.length();
+        count(sink, chunk.length());
+        match &chunk {
+            FileChunk::Bytes(bytes) => {
+                for piece in bytes.chunks(COLD_READ_BYTES) {
+                    sink.write(piece).await?;
+                }
+            }
+            FileChunk::File(range) => match range.descriptor().filter(|_| sink.takes_files()) {
+                Some((fd, offset)) if uring::is_cached(fd, offset, chunk.length()) => {
+                    sink.send_file(fd, offset, chunk.length()).await?;
+                }
+                _ => send_read(sink, range, &mut buffer).await?,
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Counts bytes for the bandwidth limit and the metrics of a receiver.
+fn count(sink: &impl Sink, bytes: u64) {
+    if let Some(throttle) = sink.throttle() {
+        throttle.count(bytes);
+    }
+    if let Some(via) = sink.via() {
+        metrics::mine().via(via).sent.add(bytes);
+    }
+}
+
+/// Reads bytes of a large blob and sends them. `buffer` is kept for the next call.
+async fn send_read(
+    sink: &mut impl Sink,
+    range: &BlobRange,
+    buffer: &mut Option<AlignedBuf>,
+) -> Result<(), Error> {
+    for sent in (0..range.length()).step_by(COLD_READ_BYTES) {
+        let mut bytes = buffer
+            .take()
+            .unwrap_or_else(|| AlignedBuf::with_capacity(COLD_READ_BYTES));
+        bytes.resize_to_fill((range.length() - sent).min(COLD_READ_BYTES));
+        if !range.try_read_cached(&mut bytes, sent)? {
+            bytes = range.read_exact(bytes, sent).await?;
+        }
+        sink.write(&bytes).await?;
+        *buffer = Some(bytes);
+    }
+    Ok(())
+}

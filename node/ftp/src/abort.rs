@@ -1,0 +1,114 @@
+//! Early end of a transfer, caused by ABOR, a lost control connection, or a changed account.
+
+use std::cell::{Cell, RefCell};
+use std::net::Shutdown;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use filegrid_base::clock;
+use filegrid_base::uring::{self, Socket};
+use futures::channel::oneshot;
+
+use crate::limits::FTP_CLIENT_DEATH_MAX;
+
+/// Flag that aborts a transfer by shutting its sockets down.
+///
+/// It is raised once, which also wakes all waiters. The transfer's task is not cancelled: it fails at the
+/// closed socket.
+#[derive(Default)]
+pub(super) struct Abort {
+    raised_at: Cell<Option<Instant>>,
+    /// Time at which the control connection ended without QUIT.
+    lost_at: Cell<Option<Instant>>,
+    /// True once the account may not transfer any more.
+    is_revoked: Cell<bool>,
+    /// True if the client had sent all of its file long before the control connection ended.
+    is_complete: Cell<bool>,
+    sockets: RefCell<Vec<Rc<Socket>>>,
+    waiters: RefCell<Vec<oneshot::Sender<()>>>,
+}
+
+impl Abort {
+    /// Aborts the transfer.
+    pub(super) fn raise(&self) {
+        self.raised_at
+            .set(self.raised_at.get().or_else(|| Some(clock::monotonic())));
+        for socket in self.sockets.borrow_mut().drain(..) {
+            socket.shutdown(Shutdown::Both);
+        }
+        for waiter in self.waiters.borrow_mut().drain(..) {
+            // The receiver may have been dropped.
+            let _ = waiter.send(());
+        }
+    }
+
+    /// Aborts the transfer because the account has changed.
+    ///
+    /// Nothing is published after this, even if the whole file has arrived.
+    pub(super) fn revoke(&self) {
+        self.is_revoked.set(true);
+        self.raise();
+    }
+
+    /// Notes the end of the control connection. Returns true if the client had sent its file long before.
+    ///
+    /// This tells a client that does not wait for the reply from one that was killed. The times are those at
+    /// which the kernel received the packets, so a busy shard does not distort them.
+    pub(super) fn note_loss(&self, control: &Socket) -> bool {
+        let packet = control.last_packet();
+        let age = packet.map_or(Duration::ZERO, |packet| packet.age);
+        let now = clock::monotonic();
+        let lost_at = now.checked_sub(age).unwrap_or(now);
+        self.lost_at.set(self.lost_at.get().or(Some(lost_at)));
+        let least = age + FTP_CLIENT_DEATH_MAX + 2 * uring::tick();
+        let is_sent = |data: &Rc<Socket>| {
+            let last = data.last_packet();
+            last.is_some_and(|last| last.is_end && last.age > least)
+        };
+        let is_complete = packet.is_some() && self.sockets.borrow().iter().any(is_sent);
+        self.is_complete.set(self.is_complete.get() || is_complete);
+        self.is_complete.get()
+    }
+
+    /// Returns true if the client had sent all of its file long before the control connection ended.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete.get()
+    }
+
+    pub(super) fn is_raised(&self) -> bool {
+        self.raised_at.get().is_some()
+    }
+
+    pub(super) fn is_revoked(&self) -> bool {
+        self.is_revoked.get()
+    }
+
+    /// Returns true if the transfer was aborted at or before `time`.
+    pub(super) fn was_raised_by(&self, time: Instant) -> bool {
+        self.raised_at.get().is_some_and(|at| at <= time)
+    }
+
+    /// Returns true if the control connection ended at or before `time`.
+    pub(super) fn was_lost_by(&self, time: Instant) -> bool {
+        self.lost_at.get().is_some_and(|at| at <= time)
+    }
+
+    /// Adds a socket to shut down when the transfer is aborted.
+    pub(super) fn attach(&self, socket: &Rc<Socket>) {
+        if self.is_raised() {
+            socket.shutdown(Shutdown::Both);
+        } else {
+            self.sockets.borrow_mut().push(Rc::clone(socket));
+        }
+    }
+
+    /// Waits until the transfer is aborted.
+    pub(super) async fn raised(&self) {
+        if self.is_raised() {
+            return;
+        }
+        let (sender, raised) = oneshot::channel();
+        self.waiters.borrow_mut().push(sender);
+        let _ = raised.await;
+    }
+}

@@ -1,0 +1,379 @@
+//! Data connections: opened to or from the client's own address only, within a timeout.
+
+use std::cell::Cell;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::BorrowedFd;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use filegrid_auth::client_limits::Throttle;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_base::open_sessions::OpenSession;
+use filegrid_base::uring::{self, Listener, Socket};
+use filegrid_files::{Sink, Source};
+use filegrid_net::{
+    HandshakeError, HandshakeLimiter, Phase, Proxies, Stream, StreamReader, StreamWriter, TimeoutSweeper,
+    accept_tls,
+};
+use futures::channel::mpsc;
+use futures::future::{Either, select};
+use rustls::server::ServerConfig;
+
+use super::abort::Abort;
+use super::reply::FtpReply;
+use super::server::FtpSettings;
+use crate::limits::FTP_CLIENT_DEATH_MAX;
+
+/// Way in which the next data connection will be opened.
+#[derive(Default)]
+pub(super) enum DataMode {
+    /// The client has not chosen one yet.
+    #[default]
+    None,
+    /// Passive mode: the client connects to this listener.
+    Passive(Listener),
+    /// Active mode: the node connects to this address of the client.
+    Active(SocketAddr),
+}
+
+/// Addresses of both ends of the control connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ControlAddresses {
+    pub(super) peer: IpAddr,
+    pub(super) local: IpAddr,
+}
+
+/// Opens the data connection.
+///
+/// # Errors
+///
+/// The reply to the client, 425 or 426.
+pub(super) async fn open(
+    plan: DataMode,
+    ends: ControlAddresses,
+    settings: &FtpSettings,
+    abort: &Abort,
+) -> Result<Rc<Socket>, FtpReply> {
+    let connected = async {
+        match plan {
+            DataMode::None => Err(no_data_mode()),
+            DataMode::Passive(listener) => accept(&listener, ends.peer, &settings.proxies).await,
+            // The reply hides the cause, or clients could use the node as a port scanner.
+            DataMode::Active(address) => Socket::connect(ends.local, address)
+                .await
+                .map_err(|_| FtpReply::new(425, "The data connection cannot be opened")),
+        }
+    };
+    let (connected, too_late, raised) = (
+        pin!(connected),
+        pin!(uring::sleep(settings.data_timeout)),
+        pin!(abort.raised()),
+    );
+    let socket = match select(connected, select(too_late, raised)).await {
+        Either::Left((socket, _)) => Rc::new(socket?),
+        Either::Right((Either::Left(_), _)) => {
+            return Err(FtpReply::new(425, "Nobody has opened the data connection"));
+        }
+        Either::Right((Either::Right(_), _)) => return Err(aborted()),
+    };
+    abort.attach(&socket);
+    Ok(socket)
+}
+
+/// Accepts the first connection from the client's address. Connections from other addresses are closed.
+async fn accept(listener: &Listener, peer: IpAddr, proxies: &Proxies) -> Result<Socket, FtpReply> {
+    let failed = |error: std::io::Error| {
+        tracing::debug!(%error, "cannot accept a data connection");
+        FtpReply::new(425, "The data connection cannot be opened")
+    };
+    loop {
+        let mut connected = listener.try_accept().map_err(failed)?;
+        if let Some(socket) = &mut connected
+            && !proxies.read_proxy_header(socket).await
+        {
+            continue;
+        }
+        match connected {
+            Some(socket) if socket.peer().ip().to_canonical() == peer => return Ok(socket),
+            Some(stranger) => {
+                tracing::info!(from = %stranger.peer(), client = %peer, "foreign data connection rejected");
+            }
+            None => listener.readable().await.map_err(failed)?,
+        }
+    }
+}
+
+pub(super) fn no_data_mode() -> FtpReply {
+    FtpReply::new(425, "Send EPSV, PASV, EPRT or PORT first")
+}
+
+/// Returns the reply to a transfer whose data connection ended too early.
+pub(super) fn broken(data: &DataConnection, abort: &Abort) -> FtpReply {
+    if matches!(data.way, TransferDirection::In { .. }) && abort.was_lost_by(clock::monotonic()) {
+        // The client is gone, but the access log shows the text of this reply.
+        let text = "The client closed both connections at once, as if it had been killed: PublishUnconfirmed of its \
+                    account publishes such uploads";
+        FtpReply::new(426, text)
+    } else if abort.is_raised() {
+        aborted()
+    } else if data.was_cut_off() {
+        tracing::warn!(
+            "refused an FTPS upload that ended without close_notify: \
+             ftp_close_notify_required = false accepts such clients"
+        );
+        let text = "The data connection ended without close_notify: it may have been cut off";
+        FtpReply::new(426, text)
+    } else {
+        FtpReply::new(426, "The data connection broke")
+    }
+}
+
+pub(super) fn aborted() -> FtpReply {
+    FtpReply::new(426, "The transfer was aborted")
+}
+
+/// TLS settings of a data connection.
+pub(super) struct Security {
+    pub(super) config: Arc<ServerConfig>,
+    /// Refuses a client that does not resume the TLS session of the control connection.
+    pub(super) resumption_required: bool,
+}
+
+/// Opens data connections of a session whose client is connected to another node.
+///
+/// Each is a socket pair. The other end goes to the relay, which passes its bytes to that node.
+pub(super) struct DataSocketSender(pub(super) mpsc::UnboundedSender<RelayedDataSocket>);
+
+/// Relay's end of a data connection, with the abort flag of the transfer.
+pub(super) struct RelayedDataSocket {
+    pub(super) socket: Socket,
+    pub(super) abort: Rc<Abort>,
+}
+
+impl DataSocketSender {
+    /// Opens a data connection.
+    pub(super) fn open(&self, ends: ControlAddresses, abort: &Rc<Abort>) -> Result<Rc<Socket>, FtpReply> {
+        let failed = |_| FtpReply::new(425, "The data connection cannot be opened");
+        let (ours, socket) = Socket::pair(SocketAddr::new(ends.peer, 0)).map_err(failed)?;
+        let opened = RelayedDataSocket {
+            socket,
+            abort: Rc::clone(abort),
+        };
+        // If the relay is gone, the other end is dropped, and the transfer fails.
+        let _ = self.0.unbounded_send(opened);
+        let ours = Rc::new(ours);
+        abort.attach(&ours);
+        Ok(ours)
+    }
+}
+
+/// Direction of a transfer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TransferDirection {
+    /// From the client to the node.
+    In {
+        /// Accepts an end of TLS without `close_notify` as the end of the file.
+        lenient: bool,
+    },
+    /// From the node to the client.
+    Out,
+}
+
+/// Open data connection.
+pub(super) struct DataConnection {
+    inbound: StreamReader,
+    outbound: StreamWriter,
+    /// Protocol that metrics count the transfer under: that of the control connection.
+    pub(super) via: ClientProtocol,
+    /// Entry of the session in the operator's list, which counts the transferred bytes too.
+    pub(super) listed: Option<Arc<OpenSession>>,
+    /// Share of the account in the bandwidth; `None` if the home node limits the transfer.
+    pub(super) throttle: Option<Throttle>,
+    is_tls: bool,
+    /// Number of bytes transferred so far.
+    pub(super) moved: u64,
+    way: TransferDirection,
+    started: Instant,
+    /// Time at which the client had sent everything.
+    ended: Option<Instant>,
+    /// True once the node has sent everything.
+    is_shut: Cell<bool>,
+}
+
+impl DataConnection {
+    /// Prepares a new connection for the transfer, with a TLS handshake if `security` is given.
+    ///
+    /// # Errors
+    ///
+    /// The reply to the client: 425, or 522 if it has not resumed the TLS session of the control connection.
+    pub(super) async fn start(
+        socket: Rc<Socket>,
+        sweeper: &TimeoutSweeper,
+        handshakes: &HandshakeLimiter,
+        security: Option<Security>,
+        way: TransferDirection,
+    ) -> Result<Self, FtpReply> {
+        let watch = sweeper.watch(Rc::clone(&socket));
+        let session = match security {
+            None => None,
+            Some(security) => {
+                let shaken = accept_tls(handshakes, security.config, &socket, &watch, &[]).await;
+                let shaken = shaken.map_err(|error| handshake_failed(&error))?;
+                if security.resumption_required && !shaken.resumed {
+                    return Err(FtpReply::new(
+                        522,
+                        "The data connection has to resume the control connection's session",
+                    ));
+                }
+                Some(shaken.session)
+            }
+        };
+        let via = if session.is_some() {
+            ClientProtocol::Ftps
+        } else {
+            ClientProtocol::Ftp
+        };
+        let is_tls = session.is_some();
+        let stream = Stream::new(socket, session);
+        watch.enter(match way {
+            TransferDirection::In { .. } => Phase::Body,
+            TransferDirection::Out => Phase::Reply,
+        });
+        Ok(Self {
+            inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&watch), Vec::new()),
+            outbound: StreamWriter::new(stream, watch),
+            via,
+            listed: None,
+            throttle: None,
+            is_tls,
+            moved: 0,
+            way,
+            started: clock::monotonic(),
+            ended: None,
+            is_shut: Cell::new(false),
+        })
+    }
+
+    fn count(&mut self, bytes: u64) {
+        self.moved += bytes;
+        if let Some(listed) = &self.listed {
+            listed.add_bytes(bytes);
+        }
+    }
+
+    /// Returns true if the connection used TLS and ended without `close_notify`.
+    pub(super) fn was_cut_off(&self) -> bool {
+        self.inbound.was_cut_off()
+    }
+
+    /// Returns true if the transfer was aborted before the client had sent everything.
+    pub(super) fn was_aborted(&self, abort: &Abort) -> bool {
+        abort.is_revoked() || abort.was_raised_by(self.ended.unwrap_or_else(clock::monotonic))
+    }
+
+    /// Returns true if a received upload is all that the client wanted to send.
+    ///
+    /// Plain FTP marks the end of a file by closing the data connection. If a client is killed, both
+    /// connections end, in any order and some milliseconds apart. So this may wait for `FTP_CLIENT_DEATH_MAX`
+    /// to see if the control connection ends too. Uploads that took less time than that are trusted, and so
+    /// is `close_notify` of TLS.
+    pub(super) async fn is_confirmed(&self, abort: &Abort) -> bool {
+        let ended = self.ended.unwrap_or_else(clock::monotonic);
+        if self.was_aborted(abort) {
+            return false;
+        }
+        let has_notified = self.is_tls && !self.was_cut_off();
+        if has_notified || abort.is_complete() || ended.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX {
+            return true;
+        }
+        let decided = ended + FTP_CLIENT_DEATH_MAX;
+        if let Some(rest) = decided.checked_duration_since(clock::monotonic()) {
+            uring::sleep(rest).await;
+        }
+        // On a busy shard the end of the control connection may not have been read yet.
+        for _ in 0..2 {
+            uring::yield_now().await;
+        }
+        (abort.is_complete() || !abort.was_lost_by(decided)) && !abort.is_revoked()
+    }
+
+    /// Sends what is buffered and shuts the connection down for writing.
+    pub(super) async fn end(&self) {
+        if !self.is_shut.replace(true) {
+            self.outbound.end().await;
+        }
+    }
+}
+
+fn handshake_failed(error: &HandshakeError) -> FtpReply {
+    tracing::debug!(%error, "TLS handshake of a data connection failed");
+    match error {
+        HandshakeError::TooMany => FtpReply::new(425, "Too many handshakes at once"),
+        _ => FtpReply::new(425, "The data connection's TLS handshake failed"),
+    }
+}
+
+impl Source for DataConnection {
+    fn via(&self) -> Option<ClientProtocol> {
+        Some(self.via)
+    }
+
+    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+        let out = match &self.throttle {
+            Some(throttle) => throttle.admit_into(out).await?,
+            None => out,
+        };
+        loop {
+            match self.inbound.receive_into(out, u64::MAX).await {
+                Ok(Some(n)) => {
+                    self.count(n as u64);
+                    if let Some(throttle) = &self.throttle {
+                        throttle.count(n as u64);
+                    }
+                    if n == 0 {
+                        self.ended.get_or_insert_with(clock::monotonic);
+                    }
+                    return Ok(n);
+                }
+                // The client pauses. `out` stays allocated meanwhile, which is little memory.
+                Ok(None) => {}
+                Err(Error::Disconnected)
+                    if self.inbound.was_cut_off()
+                        && self.way == (TransferDirection::In { lenient: true }) =>
+                {
+                    self.ended.get_or_insert_with(clock::monotonic);
+                    return Ok(0);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+impl Sink for DataConnection {
+    fn via(&self) -> Option<ClientProtocol> {
+        Some(self.via)
+    }
+
+    fn throttle(&self) -> Option<&Throttle> {
+        self.throttle.as_ref()
+    }
+
+    fn takes_files(&self) -> bool {
+        self.outbound.takes_files()
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.count(bytes.len() as u64);
+        self.outbound.send(bytes, b"").await
+    }
+
+    async fn send_file(&mut self, file: BorrowedFd<'_>, offset: u64, length: u64) -> Result<(), Error> {
+        self.count(length);
+        self.outbound.send_file(file, offset, length).await
+    }
+}

@@ -1,0 +1,40 @@
+//! FTP and FTPS server on the shards: parses commands, calls `files` and formats replies.
+//!
+//! It must not know HTTP or SSH, and decides no rights.
+//!
+//! | modules | contents |
+//! |---|---|
+//! | `line_reader`, `command`, `session_state` | pure: bytes to lines to commands to decisions |
+//! | `address`, `reply` | pure: formats of arguments and replies |
+//! | `server`, `session`, `control_connection`, `data_connection`, `abort`, `public_address` | connections |
+//! | `transfer_commands`, `upload`, `resume`, `list_commands`, `file_commands` | execution of commands |
+//! | `relay_client` | sessions whose files are on another node |
+//! | `relay_server` | sessions whose client is connected to another node |
+//!
+//! A session is one task, which also watches the control connection during a transfer. No transfer is ever
+//! cancelled: to abort one, its socket is shut down, and the transfer fails by itself.
+
+mod abort;
+pub mod address;
+pub mod command;
+mod control_connection;
+mod data_connection;
+mod file_commands;
+pub mod limits;
+pub mod line_reader;
+mod list_commands;
+pub mod public_address;
+mod relay_client;
+mod relay_server;
+pub mod reply;
+mod resume;
+mod server;
+mod session;
+pub mod session_state;
+mod transfer_commands;
+mod upload;
+
+pub use self::public_address::{PublicAddresses, Rule};
+pub use self::relay_server::serve_relayed;
+pub use self::server::{FtpService, FtpSettings, Sessions};
+pub use self::session::{TOO_MANY, serve};

@@ -1,0 +1,31 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+use std::time::Duration;
+
+use filegrid_base::limits::PATH_MAX_BYTES;
+
+/// Longest line of an FTP control connection: a command with a path of `PATH_MAX_BYTES`.
+pub const FTP_LINE_MAX_BYTES: usize = PATH_MAX_BYTES + 1024;
+/// Bytes discarded of an overlong FTP line before the connection is closed.
+pub(crate) const FTP_LINE_DROPPED_MAX_BYTES: usize = 64 << 10;
+/// Lines of an FTP control connection that are read ahead during a transfer.
+pub(crate) const FTP_PIPELINE_MAX_COUNT: usize = 16;
+/// Attempts to append to a file while other clients append to it too.
+pub(crate) const FTP_APPEND_TRIES_MAX_COUNT: u64 = 200;
+/// Passive ports tried in one attempt before all count as used.
+pub(crate) const FTP_PORTS_SOUGHT_MAX_COUNT: usize = 2048;
+/// Maximum bytes of a relayed FTP reply that are buffered.
+pub(crate) const FTP_RELAY_REPLY_MAX_BYTES: usize = 64 << 10;
+/// Bytes of a relayed FTP upload that are passed on at a time.
+pub(crate) const FTP_RELAY_BUFFER_BYTES: usize = 60 << 10;
+/// Attempts to find a free passive port.
+pub(crate) const FTP_PORT_TRIES_MAX_COUNT: usize = 5;
+/// Pause between attempts to find a free passive port.
+pub(crate) const FTP_PORT_RETRY_MS: u64 = 20;
+
+/// Names that `STOU` tries.
+pub(crate) const FTP_UNIQUE_TRIES_MAX_COUNT: usize = 1000;
+/// Longest time between the closing of the control and data connections of a killed FTP client.
+///
+/// Measured: 0.02 to 6 ms.
+pub(crate) const FTP_CLIENT_DEATH_MAX: Duration = Duration::from_millis(10);

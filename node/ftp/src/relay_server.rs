@@ -1,0 +1,255 @@
+//! Serves FTP sessions whose client is connected to another node, which relays them here.
+//!
+//! The session is an ordinary one, but its control and data connections are socket pairs. A [`Pump`] moves
+//! their bytes to and from the other node in frames.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+
+use filegrid_auth::AccountPrincipal;
+use filegrid_auth::client_limits::LimitedUser;
+use filegrid_auth::session_log::SessionLog;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_base::uring::Socket;
+use filegrid_cluster::relay::RelayedFtpSession;
+use filegrid_net::relay_frames::{
+    FRAME_MAX_BYTES, FrameKind, consume_frame, next_frame, payload, send_frames,
+};
+use filegrid_net::{ConnectionTimer, Phase, Stream, StreamReader, StreamWriter};
+use futures::channel::mpsc;
+use futures::future::{join, select};
+
+use super::control_connection::ControlConnection;
+use super::data_connection::{ControlAddresses, DataMode, DataSocketSender, RelayedDataSocket};
+use super::reply::FtpReply;
+use super::server::FtpService;
+use super::session::Session;
+use super::session_state::{Policy, SessionState, TlsPolicy};
+
+/// Serves a relayed session to its end.
+pub async fn serve_relayed(
+    ftp: Rc<FtpService>,
+    arrived: RelayedFtpSession,
+    (stream, watch, inbound): (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
+) {
+    // The other node has the client's connection, and with it the idle timeout.
+    watch.enter(Phase::Busy);
+    let mut outbound = StreamWriter::new(stream, watch);
+    let (session, pump) = match begin(&ftp, arrived).await {
+        Ok(begun) => begun,
+        Err(error) => {
+            tracing::info!(%error, client = %arrived.log.client, "relayed FTP session refused");
+            let mut refusal = Vec::new();
+            // The other node shows the text of this code to the client.
+            let code = if matches!(error, Error::TooManyRequests { .. }) {
+                530
+            } else {
+                421
+            };
+            FtpReply::new(code, error.to_string()).write(&mut refusal);
+            // Fails only if the other node is gone.
+            let _ = send_frames(&mut outbound, FrameKind::Reply, &refusal).await;
+            return;
+        }
+    };
+    join(run(session), pump.run(inbound, outbound)).await;
+}
+
+async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Session, Pump), Error> {
+    let RelayedFtpSession {
+        account,
+        log,
+        is_secure,
+    } = arrived;
+    let account = ftp
+        .login
+        .account_by_id(account.association, account.account, log.client)?;
+    // A relayed session must not be relayed again, or two nodes could send it back and forth.
+    ftp.login.registry().check_home(&account.association)?;
+    let permit = ftp.limits.begin_session(&LimitedUser::from(&account)).await?;
+    let failed = |error: std::io::Error| Error::Internal(error.to_string());
+    let (theirs, control) = Socket::pair(SocketAddr::new(log.client, 0)).map_err(failed)?;
+    let (door, opened) = mpsc::unbounded();
+    let session = session(
+        Rc::clone(ftp),
+        account,
+        (theirs, DataSocketSender(door)),
+        log,
+        is_secure,
+    );
+    session.handle.count(permit);
+    let pump = Pump {
+        control,
+        data: RefCell::default(),
+        opened: RefCell::new(opened),
+    };
+    Ok((session, pump))
+}
+
+fn session(
+    ftp: Rc<FtpService>,
+    account: AccountPrincipal,
+    (control, door): (Socket, DataSocketSender),
+    log: SessionLog,
+    secure: bool,
+) -> Session {
+    let peer = log.client;
+    let control = Rc::new(control);
+    let watch = ftp.sweeper.watch(Rc::clone(&control));
+    let handle = ftp.sessions.open();
+    handle.is_on(Rc::clone(&watch));
+    handle.belongs_to(Some(account.clone()));
+    let protocol = if secure {
+        ClientProtocol::Ftps
+    } else {
+        ClientProtocol::Ftp
+    };
+    handle.list(&log, protocol);
+    // The other node enforces TLS. The socket pairs of this session never use it.
+    let policy = match ftp.settings.policy.tls {
+        TlsPolicy::Required => Policy {
+            tls: TlsPolicy::Optional,
+            ..ftp.settings.policy
+        },
+        _ => ftp.settings.policy,
+    };
+    let mut state = SessionState::new(policy, secure);
+    state.set_logged_in(account.may_write);
+    Session {
+        state,
+        control: ControlConnection::for_relayed_client(Stream::plain(control), watch, secure),
+        data_mode: DataMode::None,
+        ends: ControlAddresses { peer, local: peer },
+        account: Some(account),
+        handle,
+        handshakes: None,
+        relay: None,
+        data_sockets: Some(door),
+        failures: 0,
+        since: clock::monotonic(),
+        log,
+        operation: None,
+        attempted_user: None,
+        ftp,
+    }
+}
+
+async fn run(mut session: Session) {
+    let hello = FtpReply::new(230, "Logged in");
+    if session.control.reply(&hello).await.is_ok() {
+        session.run_commands().await;
+    }
+    session.control.end().await;
+}
+
+/// Moves bytes between the session's socket pairs and the other node.
+struct Pump {
+    /// Other end of the session's control connection.
+    control: Socket,
+    /// Other end of its data connection, during a transfer.
+    data: RefCell<Option<Rc<RelayedDataSocket>>>,
+    opened: RefCell<mpsc::UnboundedReceiver<RelayedDataSocket>>,
+}
+
+impl Pump {
+    async fn run(self, inbound: StreamReader, outbound: StreamWriter) {
+        let (up, down) = (pin!(self.up(inbound)), pin!(self.down(outbound)));
+        // If one direction has ended, the other one has no use any more.
+        select(up, down).await;
+        if let Some(opened) = self.data.borrow().as_ref() {
+            opened.abort.raise();
+        }
+        self.control.shutdown(std::net::Shutdown::Both);
+    }
+
+    /// Passes frames of the other node to the session, until the connection ends.
+    async fn up(&self, mut inbound: StreamReader) {
+        while let Ok(Some((kind, length))) = next_frame(&mut inbound).await {
+            let data = self.data.borrow().clone();
+            let bytes = payload(&inbound, length);
+            match (kind, data) {
+                (FrameKind::Line, _) => match self.control.send_all(bytes).await {
+                    Ok(()) => {}
+                    Err(_) => return,
+                },
+                // Writing fails if the transfer has ended early, which its reply reports.
+                (FrameKind::Data, Some(data)) => drop(data.socket.send_all(bytes).await),
+                (FrameKind::End, Some(data)) => data.socket.shutdown(std::net::Shutdown::Write),
+                (FrameKind::Abort, Some(data)) => data.abort.raise(),
+                _ => {}
+            }
+            consume_frame(&mut inbound, length);
+        }
+    }
+
+    /// Sends the session's replies and data to the other node, until the session ends.
+    ///
+    /// The first reply to a transfer must precede its data, and the last one must follow the end of the data.
+    async fn down(&self, mut outbound: StreamWriter) -> Result<(), Error> {
+        let mut buffer = vec![0; FRAME_MAX_BYTES];
+        let mut is_announced = false;
+        // Replies since the first one to the running transfer. They must wait for the end of its data.
+        let mut held = Vec::new();
+        let gone = |_| Error::Disconnected;
+        loop {
+            if let Ok(opened) = self.opened.borrow_mut().try_recv() {
+                self.data.replace(Some(Rc::new(opened)));
+                is_announced = false;
+            }
+            let data = self.data.borrow().clone();
+            if let Some(data) = data.as_ref().filter(|_| is_announced) {
+                match data.socket.try_recv(&mut buffer) {
+                    Ok(Some(n @ 1..)) => {
+                        let bytes = buffer.get(..n).unwrap_or_default();
+                        send_frames(&mut outbound, FrameKind::Data, bytes).await?;
+                        continue;
+                    }
+                    Ok(None) => {}
+                    Ok(Some(_)) | Err(_) => {
+                        self.data.replace(None);
+                        send_frames(&mut outbound, FrameKind::End, b"").await?;
+                        continue;
+                    }
+                }
+            }
+            if data.is_none() && !held.is_empty() {
+                let said = std::mem::take(&mut held);
+                send_frames(&mut outbound, FrameKind::Reply, &said).await?;
+                continue;
+            }
+            match self.control.try_recv(&mut buffer).map_err(gone)? {
+                Some(0) => {
+                    outbound.end().await;
+                    return Ok(());
+                }
+                Some(n) => {
+                    let said = buffer.get(..n).unwrap_or_default();
+                    let announces = data.is_some() && !is_announced;
+                    // After a short transfer the last reply may be in the same buffer as the first one.
+                    let first = FtpReply::read(said).filter(|_| announces);
+                    let (now, later) = said.split_at(first.map_or(n, |(_, length)| length));
+                    is_announced |= announces;
+                    held.extend_from_slice(later);
+                    send_frames(&mut outbound, FrameKind::Reply, now).await?;
+                }
+                None => self.wait(data.filter(|_| is_announced).as_deref()).await,
+            }
+        }
+    }
+
+    /// Waits until the session has sent a reply or data.
+    async fn wait(&self, data: Option<&RelayedDataSocket>) {
+        let more = async {
+            match data {
+                Some(data) => drop(data.socket.readable().await),
+                None => std::future::pending().await,
+            }
+        };
+        // A new data connection needs no watching: a reply follows it.
+        select(pin!(self.control.readable()), pin!(more)).await;
+    }
+}

@@ -1,0 +1,590 @@
+//! FTP session: runs commands from the greeting to the end of the control connection.
+
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use filegrid_auth::AccountPrincipal;
+use filegrid_auth::session_log::{Operation, SessionLog};
+use filegrid_base::access_log::{RequestId, report_error};
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{self, Party};
+use filegrid_base::network::network;
+use filegrid_base::uring::{self, Socket};
+use filegrid_base::{clock, metrics};
+use filegrid_files::limits::{LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
+use filegrid_files::{UserFiles, hide_root};
+use filegrid_net::tls::FtpTlsConfigs;
+use filegrid_net::{ConnectionPermit, ConnectionTimer, HandshakeError, Phase, Stream, accept_tls};
+use filegrid_tree::{Protocol, TreePath};
+use futures::future::{Either, select};
+
+use super::abort::Abort;
+use super::address::six_numbers;
+use super::command::{Epsv, FtpCommand};
+use super::control_connection::ControlConnection;
+use super::data_connection::{ControlAddresses, DataMode, DataSocketSender};
+use super::line_reader::LineEvent;
+use super::list_commands::without_options;
+use super::relay_client::{FtpRelay, is_local_command};
+use super::reply::FtpReply;
+use super::server::{FtpService, SessionHandle};
+use super::session_state::{CommandOutcome, Context, SessionState};
+use crate::limits::FTP_CLIENT_DEATH_MAX;
+
+/// Reply to a client that exceeds the limit of connections.
+pub const TOO_MANY: &[u8] = b"421 Too many connections\r\n";
+/// Reply to a client that sends plain text instead of a TLS handshake.
+const TLS_EXPECTED: &[u8] = b"421 TLS is expected here\r\n";
+
+/// FTP session of one client.
+pub(super) struct Session {
+    pub(super) ftp: Rc<FtpService>,
+    pub(super) control: ControlConnection,
+    pub(super) state: SessionState,
+    pub(super) data_mode: DataMode,
+    pub(super) ends: ControlAddresses,
+    pub(super) account: Option<AccountPrincipal>,
+    pub(super) handle: Rc<SessionHandle>,
+    pub(super) handshakes: Option<FtpTlsConfigs>,
+    /// Relay to the node that has the files, if that is another one.
+    pub(super) relay: Option<FtpRelay>,
+    /// Opens data connections if the client is connected to another node.
+    pub(super) data_sockets: Option<DataSocketSender>,
+    pub(super) failures: u32,
+    pub(super) since: Instant,
+    pub(super) log: SessionLog,
+    /// Running command, for its line in the access log.
+    pub(super) operation: Option<Operation>,
+    /// User name of the last login attempt.
+    pub(super) attempted_user: Option<String>,
+}
+
+/// Result of a command.
+pub(super) enum CommandResult {
+    /// The reply, still to be sent.
+    Reply(FtpReply),
+    /// An error. [`Session::refusal`] turns it into a reply that hides the path above the account's root.
+    Failed(Error),
+    /// The reply was sent already.
+    Replied,
+    /// No reply: the outcome is unknown, and the connection is closed.
+    Disconnect,
+}
+
+impl From<FtpReply> for CommandResult {
+    fn from(reply: FtpReply) -> Self {
+        Self::Reply(reply)
+    }
+}
+
+impl From<Error> for CommandResult {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Serves a connection to its end. If `implicit`, a TLS handshake comes before the greeting.
+pub async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: ConnectionPermit, implicit: bool) {
+    let _permit = permit;
+    let Ok(local) = socket.local() else { return };
+    socket.keep_for_long();
+    fair_queue::turn(Party::Network(network(socket.peer().ip()))).await;
+    let ends = ControlAddresses {
+        peer: socket.peer().ip().to_canonical(),
+        local: local.ip().to_canonical(),
+    };
+    let socket = Rc::new(socket);
+    let watch = ftp.sweeper.watch(Rc::clone(&socket));
+    let handle = ftp.sessions.open();
+    handle.is_on(Rc::clone(&watch));
+    let (control, handshakes) = if implicit {
+        let Some((stream, handshakes)) = secure(&ftp, &socket, &watch, &[]).await else {
+            return;
+        };
+        (ControlConnection::new(stream, watch), Some(handshakes))
+    } else {
+        (ControlConnection::new(Stream::plain(socket), watch), None)
+    };
+    let mut session = Session {
+        state: SessionState::new(ftp.settings.policy, implicit),
+        ftp,
+        control,
+        data_mode: DataMode::None,
+        ends,
+        account: None,
+        handle,
+        handshakes,
+        relay: None,
+        data_sockets: None,
+        failures: 0,
+        since: clock::monotonic(),
+        log: SessionLog {
+            id: RequestId::new(),
+            client: ends.peer,
+        },
+        operation: None,
+        attempted_user: None,
+    };
+    session.run().await;
+    session.control.end().await;
+}
+
+/// Switches the control connection to TLS. `early` is the received beginning of the handshake.
+async fn secure(
+    ftp: &FtpService,
+    socket: &Rc<Socket>,
+    watch: &ConnectionTimer,
+    early: &[u8],
+) -> Option<(Rc<Stream>, FtpTlsConfigs)> {
+    let handshakes = ftp.tls.as_ref()?.ftp().ok()?;
+    match accept_tls(&ftp.handshakes, handshakes.control.clone(), socket, watch, early).await {
+        Ok(shaken) => Some((Stream::new(Rc::clone(socket), Some(shaken.session)), handshakes)),
+        Err(error) => {
+            tracing::debug!(%error, peer = %socket.peer(), "TLS handshake of a control connection failed");
+            if matches!(error, HandshakeError::Plain(_)) {
+                // Best effort: the reply is lost if the socket's buffer is full.
+                drop(socket.try_send(TLS_EXPECTED, false));
+            }
+            None
+        }
+    }
+}
+
+impl Session {
+    async fn run(&mut self) {
+        let greeting = FtpReply::new(220, "filegrid");
+        if self.control.reply(&greeting).await.is_err() {
+            return;
+        }
+        self.run_commands().await;
+    }
+
+    /// Executes commands until the session ends.
+    pub(super) async fn run_commands(&mut self) {
+        loop {
+            let (reply, failure) = match self.execute_next().await {
+                CommandResult::Reply(reply) => {
+                    let failure = reply.failure();
+                    (Some(reply), failure)
+                }
+                CommandResult::Failed(error) => {
+                    let failure = error.to_string();
+                    (self.refusal(error), Some(failure))
+                }
+                CommandResult::Replied => {
+                    self.log_operation(None, None);
+                    continue;
+                }
+                CommandResult::Disconnect => (
+                    None,
+                    Some("the client disconnected, or the outcome is unknown".to_owned()),
+                ),
+            };
+            self.log_operation(reply.as_ref().map(FtpReply::code), failure.as_deref());
+            let Some(reply) = reply else { return };
+            if self.control.reply(&reply).await.is_err() || reply.closes() {
+                return;
+            }
+        }
+    }
+
+    /// Writes the running command to the access log, unless it neither transfers nor changes anything.
+    fn log_operation(&mut self, status: Option<u16>, failure: Option<&str>) {
+        let (protocol, operation) = (self.protocol().into(), self.operation.take());
+        let Some(operation) = operation else { return };
+        match &self.account {
+            Some(account) => self.log.write(protocol, account, &operation, status, failure),
+            None => {
+                let name = self.attempted_user.take().unwrap_or_default();
+                self.log.write_login(protocol, &name, &operation, status, failure);
+            }
+        }
+    }
+
+    /// Returns a command as an operation of the access log; `None` if it transfers and changes nothing.
+    fn operation_of(&self, command: &FtpCommand) -> Option<Operation> {
+        let (name, text) = match command {
+            FtpCommand::Pass(_) => return Some(Operation::new("login", &[])),
+            _ if self.account.is_none() => return None,
+            FtpCommand::Retr(path) => ("download", path.as_str()),
+            FtpCommand::Stor(path) | FtpCommand::Appe(path) => ("upload", path.as_str()),
+            FtpCommand::Stou(path) => ("upload", path.as_deref().unwrap_or_default()),
+            FtpCommand::List(path) | FtpCommand::Nlst(path) | FtpCommand::Mlsd(path) => {
+                ("list", without_options(path.as_deref().unwrap_or_default()))
+            }
+            FtpCommand::Mkd(path) => ("mkdir", path.as_str()),
+            FtpCommand::Rmd(path) | FtpCommand::Dele(path) => ("delete", path.as_str()),
+            FtpCommand::Rnto(path) => ("move", path.as_str()),
+            FtpCommand::Mfmt(_, path) => ("attributes", path.as_str()),
+            _ => return None,
+        };
+        let mut operation = Operation::new(name, &[]);
+        operation.command = command.transfer_verb().map(|verb| (verb, text.to_owned()));
+        let path = self
+            .path(text)
+            .map_or_else(|_| text.to_owned(), |path| path.to_string());
+        match self.state.rename_source() {
+            Some(from) if name == "move" => (operation.path, operation.to) = (from.to_string(), path),
+            _ => operation.path = path,
+        }
+        Some(operation)
+    }
+
+    /// Waits for the next command and executes it.
+    async fn execute_next(&mut self) -> CommandResult {
+        if let Some(last) = self.final_reply() {
+            return last.into();
+        }
+        let phase = if self.state.is_logged_in() {
+            Phase::Command
+        } else {
+            Phase::Login
+        };
+        let next = match &mut self.relay {
+            None => self.control.next(phase).await,
+            Some(away) => {
+                let (next, unasked) = (pin!(self.control.next(phase)), pin!(away.wait_for_end()));
+                match select(next, unasked).await {
+                    Either::Left((next, _)) => next,
+                    Either::Right((last, _)) => return last.into(),
+                }
+            }
+        };
+        let party = match &self.account {
+            Some(account) => Party::of(&account.association),
+            None => Party::Network(network(self.log.client)),
+        };
+        fair_queue::turn(party).await;
+        let event = match next {
+            Ok(Some(event)) => event,
+            Err(Error::Timeout(_)) => {
+                return FtpReply::new(421, "You were idle for too long")
+                    .and_close()
+                    .into();
+            }
+            // The session may have been woken to end it, and then the client gets the reason.
+            Ok(None) | Err(_) => {
+                return self
+                    .final_reply()
+                    .map_or(CommandResult::Disconnect, CommandResult::from);
+            }
+        };
+        let line = match event {
+            LineEvent::Line(line) => line,
+            LineEvent::TooLong => return FtpReply::new(500, "The line is too long").into(),
+            LineEvent::Endless => return FtpReply::new(421, "The line has no end").and_close().into(),
+        };
+        let step = match FtpCommand::parse(&line) {
+            Ok(command) if self.relay.is_some() && !is_local_command(&command) => {
+                return self.relay_command(&command, &line).await;
+            }
+            Ok(command) => {
+                if let Some(away) = &mut self.relay {
+                    away.note(&command);
+                }
+                self.operation = self.operation_of(&command);
+                self.state.handle_command(command)
+            }
+            Err(reply) => CommandOutcome::Reply(reply),
+        };
+        match step {
+            CommandOutcome::Reply(reply) => {
+                if !self.state.is_logged_in() && self.account.take().is_some() {
+                    self.handle.belongs_to(None);
+                    self.relay = None;
+                }
+                reply.into()
+            }
+            CommandOutcome::Execute(command, context) => self.work(command, context).await,
+        }
+    }
+
+    /// Returns the last reply if the session has to end now.
+    fn final_reply(&self) -> Option<FtpReply> {
+        let waited = clock::monotonic().duration_since(self.since);
+        let text = if let Some(reason) = self.handle.end_reason() {
+            reason
+        } else if self.ftp.drain.is_draining() {
+            "The server is stopping"
+        } else if !self.state.is_logged_in() && waited > self.ftp.settings.login_timeout {
+            "The login took too long"
+        } else {
+            return None;
+        };
+        Some(FtpReply::new(421, text).and_close())
+    }
+
+    async fn work(&mut self, command: FtpCommand, context: Context) -> CommandResult {
+        match command {
+            FtpCommand::Quit => FtpReply::new(221, "Goodbye").and_close().into(),
+            FtpCommand::Pass(password) => self.pass(password).await,
+            FtpCommand::Auth(mechanism) => self.auth(&mechanism).await,
+            FtpCommand::Pasv => self.passive(None).await,
+            FtpCommand::Epsv(which) => self.passive(Some(which)).await,
+            FtpCommand::Active(address) => self.active(address),
+            FtpCommand::Stat(None) => self.status().into(),
+            FtpCommand::Retr(path) => self.retrieve(&path, context.offset).await,
+            FtpCommand::Stor(path) => self.store(&path, &context).await,
+            FtpCommand::Appe(path) => self.append(&path).await,
+            FtpCommand::Stou(name) => self.store_unique(name.as_deref(), context.announced).await,
+            FtpCommand::List(argument) => {
+                self.list(argument.as_deref(), super::list_commands::Form::Long)
+                    .await
+            }
+            FtpCommand::Nlst(argument) => {
+                self.list(argument.as_deref(), super::list_commands::Form::Names)
+                    .await
+            }
+            FtpCommand::Mlsd(path) => self.list_facts(path.as_deref()).await,
+            FtpCommand::Stat(Some(path)) => self.stat(&path).await,
+            other => self
+                .execute_file_command(other, context)
+                .await
+                .unwrap_or_else(CommandResult::from),
+        }
+    }
+
+    async fn pass(&mut self, password: String) -> CommandResult {
+        let name = self.state.pending_username().unwrap_or_default().to_owned();
+        self.attempted_user = Some(name.clone());
+        let peer: IpAddr = self.ends.peer;
+        let answer = self.ftp.login.account(&name, password, peer).await;
+        metrics::logged_in(self.protocol().into(), &answer);
+        match answer {
+            Ok(account) => {
+                if let Err(refusal) = self.begin_session(&account).await {
+                    self.state.login_failed();
+                    return refusal;
+                }
+                self.state.set_logged_in(account.may_write);
+                self.handle.belongs_to(Some(account.clone()));
+                if self.relay.is_none() {
+                    self.handle.list(&self.log, self.protocol().into());
+                }
+                self.account = Some(account);
+                FtpReply::new(230, "Logged in").into()
+            }
+            Err(error @ Error::Unavailable { .. }) => {
+                self.state.login_failed();
+                CommandResult::from(error)
+            }
+            Err(error) => {
+                self.state.login_failed();
+                self.failures += 1;
+                uring::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
+                let reply = match error {
+                    Error::Unauthorized(text) => FtpReply::new(530, text),
+                    Error::TooManyRequests { detail, .. } => FtpReply::new(421, detail).and_close(),
+                    other => return CommandResult::from(other),
+                };
+                if self.failures >= LOGIN_FAILURES_MAX_COUNT {
+                    return FtpReply::new(421, "Too many failed logins").and_close().into();
+                }
+                reply.into()
+            }
+        }
+    }
+
+    async fn auth(&mut self, mechanism: &str) -> CommandResult {
+        if self
+            .control
+            .reply(&FtpReply::new(234, "Shake hands"))
+            .await
+            .is_err()
+        {
+            return CommandResult::Disconnect;
+        }
+        let (stream, watch, unread) = self.control.parts();
+        let socket = Rc::clone(stream.socket());
+        match secure(&self.ftp, &socket, &watch, &unread).await {
+            Some((stream, handshakes)) => {
+                self.control = ControlConnection::new(stream, watch);
+                self.handshakes = Some(handshakes);
+                self.state.set_secure(mechanism);
+                self.account = None;
+                self.relay = None;
+                self.handle.belongs_to(None);
+                // The handshake follows the reply 234; there is no second reply.
+                CommandResult::Replied
+            }
+            None => CommandResult::Disconnect,
+        }
+    }
+
+    async fn passive(&mut self, epsv: Option<Epsv>) -> CommandResult {
+        let local = self.ends.local;
+        match epsv {
+            Some(Epsv::V4) if !local.is_ipv4() => return FtpReply::new(522, "Use (2)").into(),
+            Some(Epsv::V6) if !local.is_ipv6() => return FtpReply::new(522, "Use (1)").into(),
+            None if !local.is_ipv4() => return FtpReply::new(425, "Use EPSV: PASV knows IPv4 only").into(),
+            _ => {}
+        }
+        // Closes the previous listener, which frees its port.
+        self.data_mode = DataMode::None;
+        let listener = match self.ftp.listen(local).await {
+            Ok(listener) => listener,
+            Err(error) => {
+                tracing::warn!(%error, "cannot open a port for a data connection");
+                return FtpReply::new(425, "No port is free for a data connection").into();
+            }
+        };
+        let port = listener.local().port();
+        self.data_mode = DataMode::Passive(listener);
+        if epsv.is_some() {
+            return FtpReply::new(229, format!("Entering Extended Passive Mode (|||{port}|)")).into();
+        }
+        let address = match (self.ftp.public.address_for(self.ends.peer), local) {
+            (Some(public), _) => public,
+            (None, IpAddr::V4(own)) => own,
+            (None, IpAddr::V6(_)) => return FtpReply::new(425, "Use EPSV: PASV knows IPv4 only").into(),
+        };
+        FtpReply::new(
+            227,
+            format!("Entering Passive Mode ({})", six_numbers(address, port)),
+        )
+        .into()
+    }
+
+    fn active(&mut self, address: SocketAddr) -> CommandResult {
+        self.data_mode = DataMode::None;
+        // Any other address would let clients attack third parties through this node (RFC 2577, "bounce
+        // attack").
+        if address.ip().to_canonical() != self.ends.peer || address.port() < 1024 {
+            return FtpReply::new(
+                501,
+                "Data connections go to your own address, to a port above 1023",
+            )
+            .into();
+        }
+        self.data_mode = DataMode::Active(SocketAddr::new(self.ends.peer, address.port()));
+        FtpReply::new(200, "OK").into()
+    }
+
+    fn status(&self) -> FtpReply {
+        let name = self
+            .account
+            .as_ref()
+            .map_or("nobody", |account| account.username.as_str());
+        let security = |is_tls: bool| if is_tls { "TLS" } else { "plain" };
+        FtpReply::lines(
+            211,
+            vec![
+                "filegrid".to_owned(),
+                format!("Connected from {}", self.ends.peer),
+                format!("Logged in as {name}"),
+                format!("Control connection: {}", security(self.state.is_secure())),
+                format!("Data connections: {}", security(self.state.is_protected())),
+                "End".to_owned(),
+            ],
+        )
+    }
+
+    /// Runs a transfer and watches the control connection meanwhile.
+    ///
+    /// ABOR or the loss of the control connection aborts the transfer; STAT gets a reply at once.
+    pub(super) async fn watch_control<T>(&mut self, work: impl Future<Output = T>, abort: &Abort) -> T {
+        let mut work = pin!(work);
+        while !abort.is_raised() {
+            let lost = {
+                let ahead = pin!(self.control.look_ahead());
+                match select(work.as_mut(), ahead).await {
+                    Either::Left((done, _)) => return done,
+                    Either::Right((looked, _)) => looked.is_err(),
+                }
+            };
+            if lost || (self.control.has_ended() && !self.control.has(|event| is(event, "QUIT"))) {
+                let is_complete = abort.note_loss(self.control.socket());
+                let account = self.account.as_ref();
+                if is_complete || account.is_some_and(|account| account.publish_unconfirmed) {
+                    return work.await;
+                }
+                // A small file may have arrived whole: the transfer gets a moment to finish.
+                match select(work.as_mut(), pin!(uring::sleep(FTP_CLIENT_DEATH_MAX))).await {
+                    Either::Left((done, _)) => return done,
+                    Either::Right(_) => abort.raise(),
+                }
+            } else if self.control.has(|event| is(event, "ABOR")) {
+                // ABOR stays in the queue and gets its reply after that of the transfer.
+                abort.raise();
+            } else if self.control.take(|event| is(event, "STAT")).is_some() {
+                let reply = FtpReply::new(213, "A transfer is under way");
+                if self.control.reply(&reply).await.is_err() {
+                    abort.raise();
+                }
+            }
+        }
+        work.await
+    }
+
+    /// Returns the protocol that changes are recorded with.
+    pub(super) fn protocol(&self) -> Protocol {
+        if self.state.is_secure() {
+            Protocol::Ftps
+        } else {
+            Protocol::Ftp
+        }
+    }
+
+    /// Returns the account that is logged in.
+    pub(super) fn user(&self) -> Result<&AccountPrincipal, Error> {
+        self.account
+            .as_ref()
+            .ok_or_else(|| Error::Unauthorized("log in with USER and PASS".to_owned()))
+    }
+
+    /// Returns the files of the account that is logged in.
+    pub(super) fn files(&self) -> Result<UserFiles, Error> {
+        let user = self.user()?;
+        Ok(UserFiles {
+            store: self.ftp.store.clone(),
+            association: user.association,
+            root: user.root.clone(),
+            may_write: user.may_write,
+            own_uploads: user.own_uploads.clone(),
+            protocol: self.protocol(),
+            origin: Some(self.log.origin(&user.username)),
+            registry: Arc::clone(self.ftp.login.registry()),
+            account: Some(user.id),
+        })
+    }
+
+    /// Resolves a path of the client to a path in the association's tree.
+    pub(super) fn path(&self, text: &str) -> Result<TreePath, Error> {
+        self.tree_path(&self.state.current.resolve(text)?)
+    }
+
+    /// Resolves a path like [`Session::path`], for commands that need a file.
+    pub(super) fn file_path(&self, text: &str) -> Result<TreePath, Error> {
+        self.tree_path(&self.state.current.resolve_file(text)?)
+    }
+
+    fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
+        let user = self.user()?;
+        self.ftp.login.registry().check_home(&user.association)?;
+        user.path(below_root)
+    }
+
+    /// Returns the reply to a failed command; `None` if the connection has to end without one.
+    pub(super) fn refusal(&self, error: Error) -> Option<FtpReply> {
+        report_error(&error, self.log.id);
+        FtpReply::of(&match &self.account {
+            Some(account) => hide_root(error, &account.root),
+            None => error,
+        })
+    }
+
+    /// Returns a path of the tree as the client sees it, relative to its root.
+    pub(super) fn shown(&self, path: &TreePath) -> String {
+        match &self.account {
+            Some(account) => account.shown(path),
+            None => path.to_string(),
+        }
+    }
+}
+
+fn is(event: &LineEvent, verb: &str) -> bool {
+    matches!(event, LineEvent::Line(line) if line.eq_ignore_ascii_case(verb.as_bytes()))
+}

@@ -1,0 +1,251 @@
+//! Transfers of files: RETR, STOR, APPE and STOU.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::client_limits::{Direction, Throttle};
+use filegrid_base::error::Error;
+use filegrid_files::{UploadTarget, send};
+use filegrid_tree::TreePath;
+
+use super::abort::Abort;
+use super::data_connection::{self, DataConnection, DataMode, Security, TransferDirection};
+use super::reply::FtpReply;
+use super::session::{CommandResult, Session};
+use super::session_state::Context;
+use super::upload::{Upload, UploadBase, find_unique_name};
+
+impl Session {
+    /// Executes RETR.
+    pub(super) async fn retrieve(&mut self, text: &str, offset: u64) -> CommandResult {
+        let opened = self
+            .files()
+            .and_then(|files| files.open_to_read(&self.file_path(text)?));
+        let opened = match opened {
+            Ok(opened) => opened,
+            Err(error) => return self.refuse_transfer(error.into()),
+        };
+        let size = opened.row.size;
+        if offset > size {
+            return self.refuse_transfer(FtpReply::new(554, format!("The file has {size} bytes")).into());
+        }
+        let intro = format!("Sending {} bytes", size - offset);
+        let content = opened.content;
+        if let Err(error) = content.open_at(offset).await {
+            return self.refuse_transfer(Error::from(error).into());
+        }
+        let end = self
+            .transfer(&intro, TransferDirection::Out, async |data, _| {
+                send(data, &content, offset..size).await
+            })
+            .await;
+        transfer_reply(end, "Sent")
+    }
+
+    /// Executes STOR, which continues a file or an interrupted upload if REST has set an offset.
+    pub(super) async fn store(&mut self, text: &str, context: &Context) -> CommandResult {
+        let base = |target: &UploadTarget| UploadBase::at_offset(target, context.offset);
+        self.upload(text, "Go on", context.announced, base).await
+    }
+
+    /// Executes APPE.
+    pub(super) async fn append(&mut self, text: &str) -> CommandResult {
+        // Some clients announce the length of the whole file, and others that of the added bytes.
+        self.upload(text, "Go on", None, UploadBase::at_end).await
+    }
+
+    /// Executes STOU: stores a file under the suggested name, or with the first free number appended to it.
+    pub(super) async fn store_unique(
+        &mut self,
+        wanted: Option<&str>,
+        announced: Option<u64>,
+    ) -> CommandResult {
+        let name = match wanted {
+            None => Ok(format!("ftp-{}", uuid::Uuid::new_v4().simple())),
+            Some(wanted) => find_unique_name(wanted, async |name: &str| self.is_free(name)).await,
+        };
+        let name = match name {
+            Ok(name) => name,
+            Err(error) => return self.refuse_transfer(error.into()),
+        };
+        let path = self.file_path(&name).map(|path| path.to_string());
+        if let (Some(operation), Ok(path)) = (&mut self.operation, path) {
+            operation.path = path;
+            operation.command = Some(("STOU", name.clone()));
+        }
+        // Clients read the name from this reply (RFC 1123 §4.1.2.9).
+        let intro = format!("FILE: {name}");
+        self.upload(&name, &intro, announced, |_| Ok(UploadBase::NewName))
+            .await
+    }
+
+    fn is_free(&self, text: &str) -> Result<bool, Error> {
+        self.files()?.is_free(&self.file_path(text)?)
+    }
+
+    /// Receives a file and publishes it. `base` returns the content that the upload continues.
+    ///
+    /// `announced` is the length of the file after the upload, if the client has sent it.
+    async fn upload(
+        &mut self,
+        text: &str,
+        intro: &str,
+        announced: Option<u64>,
+        base: impl FnOnce(&UploadTarget) -> Result<UploadBase, CommandResult>,
+    ) -> CommandResult {
+        let (mut upload, base) = match self.begin_upload(text, announced, base) {
+            Ok(begun) => begun,
+            Err(refusal) => return self.refuse_transfer(refusal),
+        };
+        let way = self.upload_direction();
+        let wanted = upload.target.path.clone();
+        let end = self
+            .transfer(intro, way, async |data, abort| {
+                upload.run(data, base, abort).await
+            })
+            .await;
+        let path = &upload.target.path;
+        if *path == wanted {
+            return transfer_reply(end, "Stored");
+        }
+        // STOU: another client has taken the name meanwhile.
+        if let Some(operation) = &mut self.operation {
+            operation.path = path.to_string();
+        }
+        transfer_reply(end, &format!("Stored as {}", path.name().unwrap_or_default()))
+    }
+
+    fn begin_upload(
+        &self,
+        text: &str,
+        announced: Option<u64>,
+        base: impl FnOnce(&UploadTarget) -> Result<UploadBase, CommandResult>,
+    ) -> Result<(Upload, UploadBase), CommandResult> {
+        let target = self.upload_target(self.file_path(text)?)?;
+        let base = base(&target)?;
+        let upload = Upload {
+            replaced: target.files.check_target(&target.path)?,
+            room: target.check_room(announced)?,
+            target,
+            publishes_unconfirmed: self.user()?.publish_unconfirmed,
+        };
+        Ok((upload, base))
+    }
+
+    /// Returns a path as the target of the account's uploads.
+    pub(super) fn upload_target(&self, path: TreePath) -> Result<UploadTarget, Error> {
+        Ok(UploadTarget {
+            files: self.files()?,
+            account: self.user()?.id,
+            path,
+            keeps_interrupted: self.ftp.settings.keeps_interrupted,
+        })
+    }
+
+    /// Returns the direction of an upload, with its rule for the end of TLS.
+    pub(super) fn upload_direction(&self) -> TransferDirection {
+        TransferDirection::In {
+            lenient: self.ftp.settings.accepts_missing_close_notify,
+        }
+    }
+
+    /// Drops the planned data connection of a refused transfer; returns `done` unchanged.
+    pub(super) fn refuse_transfer(&mut self, done: CommandResult) -> CommandResult {
+        self.data_mode = DataMode::None;
+        done
+    }
+
+    /// Runs a transfer over a new data connection, with the first reply in front of it.
+    ///
+    /// Watches the control connection meanwhile, see [`Session::watch_control`].
+    pub(super) async fn transfer(
+        &mut self,
+        intro: &str,
+        way: TransferDirection,
+        work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
+    ) -> Result<(), CommandResult> {
+        let abort = Rc::new(Abort::default());
+        self.handle.transfers(Some(Rc::clone(&abort)));
+        self.handle.show(self.operation.as_ref());
+        let mut moved = 0;
+        let end = self.run_transfer(intro, way, &abort, &mut moved, work).await;
+        self.handle.transfers(None);
+        self.handle.show(None);
+        if let Some(operation) = &mut self.operation {
+            operation.bytes = moved;
+            operation.has_transferred = true;
+        }
+        end
+    }
+
+    async fn run_transfer(
+        &mut self,
+        intro: &str,
+        way: TransferDirection,
+        abort: &Rc<Abort>,
+        moved: &mut u64,
+        work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
+    ) -> Result<(), CommandResult> {
+        let plan = std::mem::take(&mut self.data_mode);
+        let security = self.security(way)?;
+        let ftp = Rc::clone(&self.ftp);
+        let socket = match &self.data_sockets {
+            Some(door) => door.open(self.ends, abort)?,
+            None => {
+                let opening = data_connection::open(plan, self.ends, &ftp.settings, abort);
+                self.watch_control(opening, abort).await?
+            }
+        };
+        let (via, listed, throttle) = (self.protocol().into(), self.handle.listed(), self.throttle(way));
+        if self.control.reply(&FtpReply::new(150, intro)).await.is_err() {
+            return Err(CommandResult::Disconnect);
+        }
+        let working = async {
+            let started = DataConnection::start(socket, &ftp.sweeper, &ftp.handshakes, security, way).await;
+            let mut data = started?;
+            data.via = via;
+            data.listed = listed;
+            data.throttle = throttle;
+            let worked = work(&mut data, abort).await;
+            data.end().await;
+            *moved = data.moved;
+            match worked {
+                Ok(()) => Ok(()),
+                Err(Error::Disconnected) => Err(data_connection::broken(&data, abort).into()),
+                Err(error) => Err(error.into()),
+            }
+        };
+        self.watch_control(working, abort).await
+    }
+
+    /// Returns the share of a transfer in the bandwidth of its account.
+    fn throttle(&self, way: TransferDirection) -> Option<Throttle> {
+        let direction = match way {
+            TransferDirection::In { .. } => Direction::Upload,
+            TransferDirection::Out => Direction::Download,
+        };
+        let account = self.account.as_ref()?;
+        Some(self.ftp.limits.throttle(account.into(), direction))
+    }
+
+    /// Returns the TLS settings of a data connection; `None` if it does not use TLS.
+    pub(super) fn security(&self, way: TransferDirection) -> Result<Option<Security>, CommandResult> {
+        if !self.state.is_protected() || self.data_sockets.is_some() {
+            return Ok(None);
+        }
+        let config = self.handshakes.as_ref().map(|handshakes| match way {
+            TransferDirection::In { .. } => Arc::clone(&handshakes.upload),
+            TransferDirection::Out => Arc::clone(&handshakes.download),
+        });
+        let config = config.ok_or_else(|| CommandResult::from(FtpReply::new(425, "Send AUTH TLS first")))?;
+        Ok(Some(Security {
+            config,
+            resumption_required: self.ftp.settings.resumption_required,
+        }))
+    }
+}
+
+/// Returns the last reply to a transfer: 226 with `text` if it succeeded.
+pub(super) fn transfer_reply(end: Result<(), CommandResult>, text: &str) -> CommandResult {
+    end.map_or_else(|done| done, |()| FtpReply::new(226, text).into())
+}

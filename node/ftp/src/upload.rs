@@ -1,0 +1,289 @@
+//! Uploads by FTP.
+//!
+//! Only FTP has restart offsets (REST), APPE, unique names (STOU), and data without a length.
+
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_files::{
+    ContinuedUpload, LimitedSource, NewContent, ReceivedFile, UploadRoom, UploadTarget, log_unless_kept,
+    receive,
+};
+use filegrid_store::{InlineBlob, OpenFile, StoreError};
+use filegrid_tree::{Precondition, TreeError, TreePath};
+
+use super::abort::Abort;
+use super::data_connection::DataConnection;
+use super::reply::FtpReply;
+use super::resume::{Chained, Prefix};
+use super::session::CommandResult;
+use crate::limits::{FTP_APPEND_TRIES_MAX_COUNT, FTP_UNIQUE_TRIES_MAX_COUNT};
+
+/// Upload of one file.
+pub(super) struct Upload {
+    /// Target of the upload. STOU changes its path if another client takes the name.
+    pub(super) target: UploadTarget,
+    /// Version of the file at the path when the upload began; `None` if there was none.
+    pub(super) replaced: Option<u64>,
+    /// Room for the file when the upload began.
+    pub(super) room: UploadRoom,
+    /// Publishes the file even if the client may have been killed before it had sent everything.
+    pub(super) publishes_unconfirmed: bool,
+}
+
+/// Content that an upload continues.
+pub(super) enum UploadBase {
+    /// None: the upload replaces any file at the path (STOR).
+    Nothing,
+    /// None: the upload replaces no file, but gets another name (STOU).
+    NewName,
+    /// Content that is fixed when the upload begins (STOR after REST, and APPE to an interrupted upload).
+    ResumePoint(Box<ResumePoint>),
+    /// The file as it is when all data has arrived (APPE).
+    End,
+}
+
+/// Offset in a file or an interrupted upload at which the data of the client continues.
+pub(super) struct ResumePoint {
+    opened: OpenFile,
+    offset: u64,
+    /// The interrupted upload; `None` for a file.
+    continued: Option<ContinuedUpload>,
+}
+
+impl ResumePoint {
+    /// Returns the end of the account's interrupted upload, or else of the file.
+    fn at_end(target: &UploadTarget) -> Result<Self, Error> {
+        let (continued, opened) = match target.open_resumable()? {
+            Some((upload, opened)) => (Some(upload), opened),
+            None => (None, target.files.open(&target.path)?),
+        };
+        Ok(Self {
+            offset: opened.row.size,
+            opened,
+            continued,
+        })
+    }
+}
+
+impl UploadBase {
+    /// Returns the base of STOR with the offset of REST.
+    ///
+    /// # Errors
+    ///
+    /// Reply 554 if there are fewer bytes than `offset`.
+    pub(super) fn at_offset(target: &UploadTarget, offset: u64) -> Result<Self, CommandResult> {
+        if offset == 0 {
+            return Ok(Self::Nothing);
+        }
+        let end = ResumePoint::at_end(target)?;
+        if offset > end.offset {
+            return Err(FtpReply::new(554, format!("The file has {} bytes", end.offset)).into());
+        }
+        Ok(Self::ResumePoint(Box::new(ResumePoint { offset, ..end })))
+    }
+
+    /// Returns the base of APPE.
+    pub(super) fn at_end(target: &UploadTarget) -> Result<Self, CommandResult> {
+        match ResumePoint::at_end(target) {
+            // Copying a file during the upload needs a fixed version.
+            Ok(end) if end.continued.is_some() || end.opened.must_be_copied() => {
+                Ok(Self::ResumePoint(Box::new(end)))
+            }
+            // A directory is refused by `UserFiles::check_target`, which follows.
+            Ok(_) | Err(Error::NotFound(_) | Error::Conflict(_)) => Ok(Self::End),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Upload {
+    /// Receives the file and publishes it. Keeps an interrupted upload if the account can resume it.
+    pub(super) async fn run(
+        &mut self,
+        data: &mut DataConnection,
+        base: UploadBase,
+        abort: &Abort,
+    ) -> Result<(), Error> {
+        if matches!(base, UploadBase::Nothing) {
+            self.target.end_interrupted().await?;
+        }
+        let ReceivedFile { stored, broken } = self.receive(data, &base).await?;
+        data.end().await;
+        let is_complete = match &broken {
+            None if self.publishes_unconfirmed => !data.was_aborted(abort),
+            None => data.is_confirmed(abort).await,
+            Some(_) => false,
+        };
+        // The rest of `stored` pins the received blob until this function returns.
+        let new = NewContent {
+            content: stored.content,
+            inline_blobs: stored.inline_blobs,
+        };
+        if is_complete {
+            return self.publish(new, &base, abort).await;
+        }
+        let error = broken.unwrap_or(Error::Disconnected);
+        if matches!(error, Error::Disconnected | Error::Timeout(_)) && data.moved > 0 {
+            self.keep(new, &base).await;
+        }
+        Err(error)
+    }
+
+    /// Receives the data of the client. The result begins with the content that the upload continues.
+    async fn receive(&self, data: &mut DataConnection, base: &UploadBase) -> Result<ReceivedFile, Error> {
+        let (store, association) = (&self.target.files.store, &self.target.files.association);
+        let UploadBase::ResumePoint(point) = base else {
+            let mut limited = LimitedSource::new(data, self.room, self.appended_to(base)?);
+            return receive(&mut limited, store, association).await;
+        };
+        let ResumePoint { opened, offset, .. } = point.as_ref();
+        if opened.must_be_copied() {
+            let mut whole = Chained::new(&opened.content, *offset, data);
+            let mut limited = LimitedSource::new(&mut whole, self.room, 0);
+            return receive(&mut limited, store, association).await;
+        }
+        let prefix = Prefix::of(opened, *offset).await?;
+        let mut limited = LimitedSource::new(data, self.room, *offset);
+        let mut received = receive(&mut limited, store, association).await?;
+        received.stored.content = prefix.and_then(&received.stored.content);
+        Ok(received)
+    }
+
+    /// Returns the length of the file to which the received data is appended; 0 for a new file.
+    fn appended_to(&self, base: &UploadBase) -> Result<u64, Error> {
+        if !matches!(base, UploadBase::End) || self.room.is_unlimited() {
+            return Ok(0);
+        }
+        match self.target.files.file(&self.target.path) {
+            Ok(row) => Ok(row.size),
+            Err(Error::NotFound(_)) => Ok(0),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn publish(&mut self, new: NewContent, base: &UploadBase, abort: &Abort) -> Result<(), Error> {
+        let published = match base {
+            UploadBase::Nothing => self.target.publish(new, Precondition::Any, None).await,
+            UploadBase::NewName => return self.publish_unique(&new).await,
+            UploadBase::ResumePoint(point) => match point.continued {
+                Some(upload) => self.target.publish_continued(new, upload, None).await,
+                None => {
+                    let version = Precondition::Version(point.opened.row.version);
+                    self.target.publish(new, version, None).await
+                }
+            },
+            UploadBase::End => return self.append(&new, abort).await,
+        };
+        published.map_err(Error::from)
+    }
+
+    /// Publishes a file under its name, or under the next free one.
+    ///
+    /// Another client may have taken the name since the upload began.
+    async fn publish_unique(&mut self, new: &NewContent) -> Result<(), Error> {
+        let wanted = self.target.path.to_string();
+        let published = find_unique_name(&wanted, async |path: &str| -> Result<bool, Error> {
+            self.target.path = TreePath::parse(path).map_err(|error| Error::BadRequest(error.to_string()))?;
+            let published = self.target.publish(copy_of(new), Precondition::Absent, None);
+            match published.await {
+                Ok(()) => Ok(true),
+                Err(StoreError::Tree(
+                    TreeError::Stale(_) | TreeError::Exists(_) | TreeError::IsDirectory(_),
+                )) => Ok(false),
+                Err(error) => Err(error.into()),
+            }
+        });
+        published.await.map(drop)
+    }
+
+    /// Appends to the current version of the file, again if another client changes it at the same time.
+    async fn append(&self, added: &NewContent, abort: &Abort) -> Result<(), Error> {
+        for turn in 0..FTP_APPEND_TRIES_MAX_COUNT {
+            if abort.is_revoked() {
+                return Err(Error::Disconnected);
+            }
+            let mut new = copy_of(added);
+            // The open file pins its blobs until the new version refers to them.
+            let opened = match self.target.files.open(&self.target.path) {
+                Ok(opened) if opened.row.is_remote() => return Err(archived_meanwhile()),
+                Ok(opened) => Some(opened),
+                Err(Error::NotFound(_)) => None,
+                Err(error) => return Err(error),
+            };
+            let base = match &opened {
+                Some(opened) => {
+                    new.content = Prefix::whole(opened).and_then(&added.content);
+                    Precondition::Version(opened.row.version)
+                }
+                None => Precondition::Absent,
+            };
+            match self.target.publish(new, base, None).await {
+                // The other change is decided, but cannot be read before it is durable.
+                Err(StoreError::Tree(TreeError::Stale(_) | TreeError::Exists(_))) => {
+                    uring::sleep(Duration::from_millis(1 + turn / 8)).await;
+                }
+                published => return published.map_err(Error::from),
+            }
+        }
+        Err(Error::Conflict("the file changes all the time".to_owned()))
+    }
+
+    /// Keeps the received content if the account can resume the upload.
+    async fn keep(&self, received: NewContent, base: &UploadBase) {
+        let (replaced, continued) = match base {
+            // The next STOU gets another name.
+            UploadBase::NewName => return,
+            UploadBase::Nothing | UploadBase::End => (self.replaced, None),
+            UploadBase::ResumePoint(point) => match point.continued {
+                Some(upload) => (upload.base, Some(upload)),
+                None => (Some(point.opened.row.version), None),
+            },
+        };
+        if self.target.can_resume(replaced) {
+            let kept = self.target.keep(received, replaced, continued).await;
+            log_unless_kept(&self.target.path, kept);
+        }
+    }
+}
+
+fn archived_meanwhile() -> Error {
+    Error::Unavailable {
+        detail: "the file was archived during the upload: send the data again".to_owned(),
+        retry_after: Duration::ZERO,
+    }
+}
+
+/// Returns the first of `wanted`, `wanted.1`, `wanted.2` and so on that `accept` accepts.
+///
+/// # Errors
+///
+/// Those of `accept`; [`Error::Conflict`] after `FTP_UNIQUE_TRIES_MAX_COUNT` names.
+pub(super) async fn find_unique_name(
+    wanted: &str,
+    mut accept: impl AsyncFnMut(&str) -> Result<bool, Error>,
+) -> Result<String, Error> {
+    for number in 0..FTP_UNIQUE_TRIES_MAX_COUNT {
+        let name = match number {
+            0 => wanted.to_owned(),
+            _ => format!("{wanted}.{number}"),
+        };
+        if accept(&name).await? {
+            return Ok(name);
+        }
+    }
+    Err(Error::Conflict(format!("all names like {wanted} are taken")))
+}
+
+/// Copies content for one attempt to publish it: the next attempt needs it again.
+fn copy_of(new: &NewContent) -> NewContent {
+    let blobs = new.inline_blobs.iter().map(|blob| InlineBlob {
+        id: blob.id,
+        bytes: blob.bytes.clone(),
+    });
+    NewContent {
+        content: new.content.clone(),
+        inline_blobs: blobs.collect(),
+    }
+}

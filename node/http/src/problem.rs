@@ -1,0 +1,160 @@
+//! HTTP responses for errors: `application/problem+json` (RFC 9457), with `rslt` for older clients.
+//!
+//! No other module maps errors to HTTP statuses.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use filegrid_base::access_log::RequestId;
+use filegrid_base::error::Error;
+use serde::Serialize;
+
+use super::exchange::{Exchange, Response, ResponseHead};
+
+#[derive(Serialize)]
+struct Problem<'a> {
+    r#type: &'a str,
+    title: &'a str,
+    status: u16,
+    detail: &'a str,
+    rslt: &'a str,
+    #[serde(rename = "requestId")]
+    request_id: RequestId,
+}
+
+/// Sends an error as the response, if none has begun.
+///
+/// # Errors
+///
+/// Returns the error itself if it cannot be sent, or an error of the connection.
+pub async fn send_error(exchange: &mut Exchange, error: Error) -> Result<(), Error> {
+    exchange.log().fail(&error);
+    match error_response(&error, exchange.log().request_id) {
+        Some(reply) if !exchange.is_started() => exchange.reply(reply).await,
+        _ => Err(error),
+    }
+}
+
+/// Returns the status for an error, or `None` if the connection is to be closed without a response.
+#[must_use]
+pub fn status(error: &Error) -> Option<u16> {
+    Some(match error {
+        Error::BadRequest(_) => 400,
+        Error::Unauthorized(_) | Error::InvalidToken(_) => 401,
+        Error::Forbidden(_) => 403,
+        Error::NotFound(_) => 404,
+        Error::MethodNotAllowed { .. } => 405,
+        Error::Timeout(_) => 408,
+        Error::Conflict(_) => 409,
+        Error::CursorExpired | Error::Gone(_) => 410,
+        Error::LengthRequired => 411,
+        Error::PreconditionFailed | Error::UnsupportedVersion(_) => 412,
+        Error::TooLarge(_) => 413,
+        Error::UriTooLong { .. } => 414,
+        Error::UnsupportedMedia(_) | Error::UnsupportedEncoding(_) => 415,
+        Error::RangeNotSatisfiable { .. } => 416,
+        Error::Locked(_) => 423,
+        Error::TooManyRequests { .. } => 429,
+        Error::HeadTooLarge(_) => 431,
+        Error::ChecksumMismatch => 460,
+        Error::Damaged(_) | Error::Disk(_) | Error::Internal(_) => 500,
+        Error::Gateway(_) => 502,
+        Error::Unavailable { .. } | Error::Restoring { .. } => 503,
+        Error::StorageFull | Error::QuotaExceeded(_) => 507,
+        Error::Fenced | Error::Disconnected => return None,
+    })
+}
+
+/// Returns the response for an error, or `None` if the connection is to be closed without one.
+#[must_use]
+pub fn error_response(error: &Error, request_id: RequestId) -> Option<Response> {
+    let status = status(error)?;
+    let shown = error.to_string();
+    // The log has the details of internal errors; clients must not see them.
+    let detail = if status == 500 {
+        "the server could not process the request; its log has the reason"
+    } else {
+        &shown
+    };
+    let problem = Problem {
+        r#type: match error {
+            // Clients must tell these errors from others: they have to read the tree again, to wait for hours, or to
+            // delete files.
+            Error::CursorExpired => "cursor-expired",
+            Error::Restoring { .. } => "restoring",
+            Error::QuotaExceeded(_) => "quota-exceeded",
+            _ => "about:blank",
+        },
+        title: reason(status),
+        status,
+        detail,
+        rslt: "ERROR",
+        request_id,
+    };
+    let body = serde_json::to_vec(&problem).unwrap_or_default();
+    let head = ResponseHead::new(status).field("Content-Type", "application/problem+json");
+    Some(Response {
+        head: with_fields(head, error),
+        body: Cow::Owned(body),
+    })
+}
+
+fn with_fields(head: ResponseHead, error: &Error) -> ResponseHead {
+    let seconds = |after: &Duration| after.as_secs().max(1).to_string();
+    match error {
+        // Clients renew a token if they see the error code. A request without a token gets none (RFC 6750 §3.1).
+        Error::Unauthorized(_) => head.field("WWW-Authenticate", "Bearer"),
+        Error::InvalidToken(detail) => {
+            let challenge = format!("Bearer error=\"invalid_token\", error_description=\"{detail}\"");
+            head.field("WWW-Authenticate", &challenge)
+        }
+        Error::Forbidden(_) => head.field("WWW-Authenticate", "Bearer error=\"insufficient_scope\""),
+        Error::UnsupportedEncoding(_) => head.field("Accept-Encoding", "identity"),
+        Error::MethodNotAllowed { allow } => head.field("Allow", allow),
+        Error::RangeNotSatisfiable { len } => head.field("Content-Range", &format!("bytes */{len}")),
+        Error::TooManyRequests { retry_after, .. }
+        | Error::Unavailable { retry_after, .. }
+        | Error::Restoring { retry_after } => head.field("Retry-After", &seconds(retry_after)),
+        _ => head,
+    }
+}
+
+/// Returns the reason phrase of a status (RFC 9110 §15).
+#[must_use]
+pub fn reason(status: u16) -> &'static str {
+    match status {
+        100 => "Continue",
+        200 => "OK",
+        201 => "Created",
+        202 => "Accepted",
+        204 => "No Content",
+        206 => "Partial Content",
+        207 => "Multi-Status",
+        304 => "Not Modified",
+        307 => "Temporary Redirect",
+        400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "Not Found",
+        405 => "Method Not Allowed",
+        408 => "Request Timeout",
+        409 => "Conflict",
+        410 => "Gone",
+        411 => "Length Required",
+        412 => "Precondition Failed",
+        413 => "Content Too Large",
+        414 => "URI Too Long",
+        415 => "Unsupported Media Type",
+        416 => "Range Not Satisfiable",
+        423 => "Locked",
+        424 => "Failed Dependency",
+        429 => "Too Many Requests",
+        431 => "Request Header Fields Too Large",
+        460 => "Checksum Mismatch",
+        500 => "Internal Server Error",
+        502 => "Bad Gateway",
+        503 => "Service Unavailable",
+        507 => "Insufficient Storage",
+        _ => "",
+    }
+}

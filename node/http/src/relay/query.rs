@@ -1,0 +1,119 @@
+//! Requests that a node sends to others on behalf of a client, to reply for the whole cluster.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
+use filegrid_net::{Phase, RelayHeader, RelayPayload};
+use futures::future::{Either, select};
+
+use super::request::next_head;
+use crate::exchange::{Exchange, Framing};
+
+/// Maximum time for the response of one node. The client waits for all of them.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest response: a page of sessions with the longest paths fits.
+const RESPONSE_MAX_BYTES: u64 = 16 << 20;
+
+/// Request without a body for other nodes.
+///
+/// It has the credentials of the original request, which each node verifies.
+pub struct NodeQuery(Vec<u8>);
+
+/// Response of another node.
+pub struct NodeResponse {
+    /// Status.
+    pub status: u16,
+    /// Body; empty if there is none.
+    pub body: Vec<u8>,
+}
+
+impl NodeQuery {
+    /// Creates a request on behalf of the client of `exchange`. `target` has a path and perhaps a query.
+    #[must_use]
+    pub fn new(exchange: &mut Exchange, method: &str, target: &str) -> Self {
+        let header = RelayHeader {
+            peer: exchange.client(),
+            request_id: exchange.log().request_id,
+            what: RelayPayload::Http {
+                secure: exchange.is_encrypted(),
+            },
+        };
+        let mut request = header.write().unwrap_or_default();
+        request.extend_from_slice(format!("{method} {target} HTTP/1.1\r\nHost: relay\r\n").as_bytes());
+        for name in ["authorization", "cookie"] {
+            if let Some(value) = exchange.head().header(name) {
+                for part in [name.as_bytes(), b": ", value, b"\r\n"] {
+                    request.extend_from_slice(part);
+                }
+            }
+        }
+        request.extend_from_slice(b"\r\n");
+        Self(request)
+    }
+
+    /// Adds a header field. `value` must have no line break.
+    #[must_use]
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        self.0.truncate(self.0.len().saturating_sub(2));
+        self.0
+            .extend_from_slice(format!("{name}: {value}\r\n\r\n").as_bytes());
+        self
+    }
+
+    /// Sends the request to a node, and returns its response; `None` if it does not reply in time.
+    pub async fn send(&self, pool: &NodeConnectionPool, node: u64) -> Option<NodeResponse> {
+        let timeout = uring::sleep(TIMEOUT);
+        match select(pin!(self.exchange(pool, node)), pin!(timeout)).await {
+            Either::Left((response, _)) => response.ok(),
+            Either::Right(_) => None,
+        }
+    }
+
+    async fn exchange(&self, pool: &NodeConnectionPool, node: u64) -> Result<NodeResponse, Error> {
+        let (connection, was_idle) = pool.get(node).await?;
+        match self.exchange_on(connection, pool, node).await {
+            // The node may have closed the idle connection just then.
+            Err(_) if was_idle => self.exchange_on(pool.connect(node).await?, pool, node).await,
+            result => result,
+        }
+    }
+
+    async fn exchange_on(
+        &self,
+        mut connection: NodeConnection,
+        pool: &NodeConnectionPool,
+        node: u64,
+    ) -> Result<NodeResponse, Error> {
+        connection.outbound.send(&self.0, b"").await?;
+        connection.receiving.enter(Phase::Head);
+        let head = next_head(&mut connection.inbound, None, false).await?;
+        let length = match head.framing() {
+            Some(Framing::None) => 0,
+            Some(Framing::Length(length)) if length <= RESPONSE_MAX_BYTES => length,
+            _ => return Err(Error::Disconnected),
+        };
+        connection.receiving.enter(Phase::Body);
+        let (mut body, mut left) = (Vec::new(), length);
+        while left > 0 {
+            if connection.inbound.bytes().is_empty() && connection.inbound.receive(left).await? == 0 {
+                return Err(Error::Disconnected);
+            }
+            let bytes = connection.inbound.bytes();
+            let bytes = bytes
+                .get(..usize::try_from(left).unwrap_or(usize::MAX))
+                .unwrap_or(bytes);
+            body.extend_from_slice(bytes);
+            let n = bytes.len();
+            connection.inbound.consume(n);
+            left -= n as u64;
+        }
+        let status = head.status();
+        if head.is_keep_alive() && connection.inbound.bytes().is_empty() {
+            pool.put(node, connection);
+        }
+        Ok(NodeResponse { status, body })
+    }
+}

@@ -1,0 +1,291 @@
+//! Request body that is the content of a file, with the digests that the client sends (RFC 9530).
+
+use aws_lc_rs::digest::{Algorithm, Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_files::{ReceivedFile, Source, StoredFile, UploadRoom, receive};
+use filegrid_store::Store;
+
+use super::exchange::{Exchange, Framing, RequestHead};
+
+/// Length of a body from which the free space is checked before the body is read.
+///
+/// The store refuses smaller uploads early enough.
+const SPACE_CHECK_MIN_BYTES: u64 = 1 << 20;
+
+/// Refuses a large upload for which the disk has no room, before its body arrives.
+///
+/// # Errors
+///
+/// [`Error::StorageFull`].
+pub async fn check_space(exchange: &Exchange, store: &Store) -> Result<(), Error> {
+    match exchange.head().framing() {
+        Framing::Length(bytes) if bytes >= SPACE_CHECK_MIN_BYTES || exchange.awaits_continue() => {
+            check_room(store, bytes).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a file of `bytes` bytes if the disk has no room for it.
+///
+/// # Errors
+///
+/// [`Error::StorageFull`].
+pub async fn check_room(store: &Store, bytes: u64) -> Result<(), Error> {
+    let needed = store.low_water_bytes().saturating_add(bytes);
+    match store.disk_space().await {
+        Some(disk) if disk.free_bytes < needed => Err(Error::StorageFull),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a file that is longer than a maximum.
+///
+/// # Errors
+///
+/// [`Error::TooLarge`].
+pub fn check_file_length(bytes: u64, max_bytes: u64) -> Result<(), Error> {
+    if bytes <= max_bytes {
+        return Ok(());
+    }
+    Err(Error::TooLarge(format!(
+        "the file is longer than {max_bytes} bytes, which is the maximum here"
+    )))
+}
+
+/// Limits of the bytes that a body may store.
+#[derive(Debug, Clone, Copy)]
+pub struct BodyLimit {
+    /// Maximum length that a signed link sets; [`u64::MAX`] without one.
+    pub max_bytes: u64,
+    /// Room that the quotas leave.
+    pub room: UploadRoom,
+}
+
+impl From<UploadRoom> for BodyLimit {
+    fn from(room: UploadRoom) -> Self {
+        Self {
+            max_bytes: u64::MAX,
+            room,
+        }
+    }
+}
+
+impl BodyLimit {
+    /// Refuses more bytes than may be stored.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TooLarge`] or [`Error::QuotaExceeded`].
+    pub fn check(&self, bytes: u64) -> Result<(), Error> {
+        check_file_length(bytes, self.max_bytes)?;
+        self.room.check(bytes)
+    }
+}
+
+/// Receives a body that is the content of a file, and verifies its digests.
+///
+/// # Errors
+///
+/// Those of [`BodyLimit::check`], [`Error::BadRequest`] if a digest differs, or if the body is only a part of the file.
+/// Otherwise if the client disconnects or the disk fails.
+pub async fn receive_body(
+    exchange: &mut Exchange,
+    store: &Store,
+    association: &[u8; 16],
+    limit: BodyLimit,
+) -> Result<StoredFile, Error> {
+    if exchange.head().header("content-range").is_some() {
+        let detail = "Content-Range is not accepted: send the whole file, or use /api/uploads";
+        return Err(Error::BadRequest(detail.to_owned()));
+    }
+    limit.check(exchange.body_remaining().unwrap_or(0))?;
+    let mut body = UploadBody {
+        digests: expected_digests(exchange.head())?,
+        exchange,
+        received_bytes: 0,
+        limit,
+    };
+    let ReceivedFile { mut stored, broken } = receive(&mut body, store, association).await?;
+    if let Some(error) = broken {
+        return Err(error);
+    }
+    if let Some(sha256) = body.verify()? {
+        stored.content.sha256 = Some(sha256);
+    }
+    Ok(stored)
+}
+
+/// Body of an upload. Computes only the digests that the client has sent.
+struct UploadBody<'e> {
+    exchange: &'e mut Exchange,
+    digests: Vec<ExpectedDigest>,
+    received_bytes: u64,
+    limit: BodyLimit,
+}
+
+/// Digest that the body must have.
+struct ExpectedDigest {
+    computed: Context,
+    expected: Vec<u8>,
+}
+
+impl UploadBody<'_> {
+    /// Compares the digests after the last byte. Returns the SHA-256 if the client has sent it.
+    fn verify(self) -> Result<Option<[u8; 32]>, Error> {
+        let mut sha256 = None;
+        for ExpectedDigest { computed, expected } in self.digests {
+            let digest = computed.finish();
+            if digest.as_ref() != expected {
+                let detail = "the received bytes do not match their digest: send them again";
+                return Err(Error::BadRequest(detail.to_owned()));
+            }
+            if *digest.algorithm() == SHA256 {
+                sha256 = digest.as_ref().try_into().ok();
+            }
+        }
+        Ok(sha256)
+    }
+}
+
+impl Source for UploadBody<'_> {
+    fn via(&self) -> Option<ClientProtocol> {
+        Some(self.exchange.via())
+    }
+
+    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+        loop {
+            if let Some(read) = self.read_unless_paused(out).await? {
+                return Ok(read);
+            }
+        }
+    }
+
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
+        let read = self.exchange.read_into(out).await?;
+        let bytes = out.get(..read.unwrap_or(0)).unwrap_or_default();
+        self.received_bytes += bytes.len() as u64;
+        self.limit.check(self.received_bytes)?;
+        for digest in &mut self.digests {
+            digest.computed.update(bytes);
+        }
+        self.exchange.log().bytes += bytes.len() as u64;
+        Ok(read)
+    }
+}
+
+/// Returns the digests that a request names.
+///
+/// Those of unknown algorithms are ignored, as the standard allows.
+fn expected_digests(head: &RequestHead) -> Result<Vec<ExpectedDigest>, Error> {
+    let mut digests: Vec<ExpectedDigest> = Vec::new();
+    let mut add = |algorithm: &'static Algorithm, expected: Option<Vec<u8>>| -> Result<(), Error> {
+        let malformed = || Error::BadRequest("a digest of the body is malformed".to_owned());
+        let expected = expected.filter(|digest| digest.len() == algorithm.output_len());
+        let expected = expected.ok_or_else(malformed)?;
+        // Both fields usually have the same one. No body has two different ones of a kind.
+        let known = digests
+            .iter()
+            .find(|known| known.computed.algorithm() == algorithm);
+        match known {
+            Some(known) if known.expected == expected => {}
+            Some(_) => return Err(malformed()),
+            None => digests.push(ExpectedDigest {
+                computed: Context::new(algorithm),
+                expected,
+            }),
+        }
+        Ok(())
+    };
+    let standard = head.headers("content-digest").chain(head.headers("repr-digest"));
+    for digest in standard.flat_map(|field| field.split(|byte| *byte == b',')) {
+        let Some((name, value)) = split_at(digest, b'=') else {
+            continue;
+        };
+        let algorithm = match name {
+            b"sha-256" => &SHA256,
+            b"sha-512" => &SHA512,
+            _ => continue,
+        };
+        let encoded = value
+            .strip_prefix(b":")
+            .and_then(|value| value.strip_suffix(b":"));
+        add(
+            algorithm,
+            encoded.and_then(|encoded| STANDARD.decode(encoded).ok()),
+        )?;
+    }
+    // Clients of ownCloud and Nextcloud, such as rclone, send one in hexadecimal.
+    for field in head.headers("oc-checksum") {
+        match split_at(field, b':') {
+            Some((name, value)) if name.eq_ignore_ascii_case(b"sha1") => {
+                add(&SHA1_FOR_LEGACY_USE_ONLY, decode_hex(value))?;
+            }
+            Some((name, value)) if name.eq_ignore_ascii_case(b"sha256") => add(&SHA256, decode_hex(value))?,
+            _ => {}
+        }
+    }
+    Ok(digests)
+}
+
+/// Splits a text at a byte, and removes white space around both parts.
+fn split_at(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
+    let at = text.iter().position(|byte| *byte == separator)?;
+    let (name, value) = text.split_at_checked(at)?;
+    Some((name.trim_ascii(), value.get(1..)?.trim_ascii()))
+}
+
+fn decode_hex(text: &[u8]) -> Option<Vec<u8>> {
+    let text = std::str::from_utf8(text).ok()?;
+    let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let pairs = (0..text.len()).step_by(2).map(|at| text.get(at..at + 2));
+    let byte = |pair: Option<&str>| u8::from_str_radix(pair?, 16).ok();
+    digits.then(|| pairs.map(byte).collect::<Option<Vec<_>>>())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exchange::parse_head;
+
+    /// Returns true if the fields fit a body; `None` if they are refused.
+    fn fits(fields: &str, body: &[u8]) -> Option<bool> {
+        let text = format!("PUT /a HTTP/1.1\r\nHost: a\r\n{fields}\r\n");
+        let (head, _) = parse_head(text.as_bytes()).unwrap().unwrap();
+        let digests = expected_digests(&head).ok()?;
+        let fits = digests.into_iter().all(|mut digest| {
+            digest.computed.update(body);
+            digest.computed.finish().as_ref() == digest.expected
+        });
+        Some(fits)
+    }
+
+    #[test]
+    fn digests_of_all_kinds_are_verified() {
+        let sha256 = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
+        for fields in [
+            format!("Content-Digest: sha-256=:{sha256}:\r\n"),
+            format!("Repr-Digest: md5=:YQ==:, sha-256=:{sha256}:\r\nContent-Digest: sha-256=:{sha256}:\r\n"),
+            "OC-Checksum: SHA1:a9993e364706816aba3e25717850c26c9cd0d89d\r\n".to_owned(),
+        ] {
+            assert_eq!(fits(&fields, b"abc"), Some(true), "{fields}");
+            assert_eq!(fits(&fields, b"abd"), Some(false), "{fields}");
+        }
+        for ignored in ["", "Content-Digest: md5=:YQ==:\r\n", "OC-Checksum: MD5:00\r\n"] {
+            assert_eq!(fits(ignored, b"abc"), Some(true), "{ignored}");
+        }
+        for malformed in [
+            "Content-Digest: sha-256=YQ==\r\n",
+            "Content-Digest: sha-256=:YQ==:\r\n",
+            "OC-Checksum: SHA1:xyz\r\n",
+            "OC-Checksum: SHA1:é\r\n",
+            "OC-Checksum: SHA1:a9993e364706816aba3e25717850c26c9cd0d89d\r\n\
+             OC-Checksum: SHA1:b9993e364706816aba3e25717850c26c9cd0d89d\r\n",
+        ] {
+            assert_eq!(fits(malformed, b"abc"), None, "{malformed}");
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Objects that stay as they are until a user decides: newer ones, and those of other owners.
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::registry::ResourceKind;
+use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
+use filegrid_tree::FileRow;
+use uuid::Uuid;
+
+use super::holders::{awaits_search, has_lost_tree, search_key};
+use super::metadata::ObjectInfo;
+use super::mirror::Mirror;
+use super::rows::{ConflictKind, MirrorKey, ObjectRow, read_conflicts, read_progress};
+use super::settings::stopped_reason;
+use crate::context::StorageContext;
+
+/// Conflicts that are given up at a time.
+const OVERWRITTEN_MAX_COUNT: usize = 250;
+/// Time after the start for which rules wait for the mirrors to compare.
+///
+/// A target that is down must not fill the disk.
+const COMPARISON_MAX_US: u64 = 3_600_000_000;
+
+impl Mirror {
+    /// Returns the conflict of a path.
+    pub(super) fn conflict(&self, path: &str) -> Result<Option<ConflictKind>, Error> {
+        if self.progress.conflicts == 0 {
+            return Ok(None);
+        }
+        let row = self.rows.get(&self.key.conflict(path))?;
+        Ok(row.map(|row| ConflictKind::decode(&row)))
+    }
+
+    /// Notes an object that stays as it is.
+    pub(super) fn put_conflict(
+        &mut self,
+        (path, file): (&str, Option<&FileRow>),
+        found: &ObjectInfo,
+        kind: ConflictKind,
+    ) -> Result<(), Error> {
+        let known = self.conflict(path)?;
+        // A file that is uploaded after this start is newer than an object that names no version.
+        let version = found.version.unwrap_or(self.context.jobs.started);
+        let object = ObjectRow {
+            // Only a later file ends the conflict.
+            version: version.max(file.map_or(0, |file| file.version)),
+            size: found.size,
+            listing: self.progress.listing,
+            etag: found.etag.clone(),
+        };
+        if known.is_none() && self.progress.conflicts == 0 {
+            tracing::warn!(
+                association = %self.key.association,
+                mirror = %self.key.id,
+                example = ?self.files.full_path(path),
+                reason = kind.reason(),
+                "a mirror leaves objects as they are until a user decides: see GET /mirrors/ID/conflicts"
+            );
+        }
+        // That stops the rules and ends the links of all users, so one with a root of its own must not cause it.
+        let (from_ms, to_ms) = found.modification_period();
+        let is_of_gap = match found.version {
+            Some(version) => self.history.is_in_gap(version),
+            None => self.history.has_gap_between(from_ms, to_ms),
+        };
+        let shows_backup = kind == ConflictKind::Newer && self.progress.root == "/" && is_of_gap;
+        if shows_backup && known.is_none() && self.progress.newer == 0 {
+            self.end_links()?;
+        }
+        self.put_object(path, &object)?;
+        self.rows.put(self.key.conflict(path), kind.encode(shows_backup));
+        self.progress.conflicts += 1;
+        self.progress.newer += u64::from(shows_backup);
+        Ok(())
+    }
+
+    /// Ends the links whose use an older `DATA` has forgotten.
+    fn end_links(&mut self) -> Result<(), Error> {
+        let association = self.key.association.as_bytes();
+        let started_ms = i64::try_from(self.context.jobs.started / 1000).unwrap_or(i64::MAX);
+        if uses_forgotten_at(self.context.client.view().as_ref(), association)? < started_ms {
+            let (key, value) = forgotten_uses_row(association, started_ms);
+            self.rows.put(key, value.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// Ends the conflict of a path, if it has one.
+    pub(super) fn remove_conflict(&mut self, path: &str) -> Result<(), Error> {
+        if self.progress.conflicts > 0
+            && let Some(row) = self.rows.get(&self.key.conflict(path))?
+        {
+            self.rows.remove(self.key.conflict(path))?;
+            self.progress.conflicts -= 1;
+            let newer = u64::from(ConflictKind::shows_backup(&row));
+            self.progress.newer = self.progress.newer.saturating_sub(newer);
+        }
+        Ok(())
+    }
+
+    /// Makes some objects in conflicts the mirror's own, if a user has requested that.
+    ///
+    /// Returns true if more follow.
+    pub(super) fn overwrite_next(&mut self) -> Result<bool, Error> {
+        let Some(after) = self.progress.overwriting.clone() else {
+            return Ok(false);
+        };
+        // The scan sees only written rows.
+        if after.is_empty() && !self.rows.is_written() {
+            return Ok(false);
+        }
+        let view = self.context.client.view();
+        let conflicts = read_conflicts(view.as_ref(), self.key, Some(&after), OVERWRITTEN_MAX_COUNT)?;
+        for (path, _) in &conflicts {
+            // Its version was only the limit for the files that end the conflict.
+            if self.conflict(path)?.is_some()
+                && let Some(object) = self.object(path)?
+            {
+                self.put_object(path, &ObjectRow { version: 0, ..object })?;
+            }
+        }
+        self.progress.overwriting = conflicts.last().map(|(path, _)| path.clone());
+        if conflicts.is_empty() {
+            self.progress.compare_again();
+        }
+        Ok(true)
+    }
+
+    /// Lets the recovery take the newer objects into the tree.
+    pub(super) fn request_search(&mut self) -> Result<(), Error> {
+        let key = search_key(self.key.association, self.key.id);
+        if self.rows.get(&key)?.is_none() {
+            self.rows.put(key, Vec::new());
+        }
+        Ok(())
+    }
+
+    /// Returns true while the recovery has to search the target.
+    ///
+    /// Afterwards the mirror lists it, and adopts the objects.
+    pub(super) fn follow_search(&mut self) -> Result<bool, Error> {
+        let MirrorKey { association, id } = self.key;
+        let is_waiting = !self.rows.is_row_written(&search_key(association, id))
+            || awaits_search(self.context.client.view().as_ref(), association, id)?;
+        if is_waiting != self.progress.awaits_search {
+            self.listing = None;
+            if is_waiting {
+                self.progress.awaits_search = true;
+            } else {
+                // A search before this start knows nothing of the time for which `DATA` may have been a backup.
+                let until = if self.context.jobs.has_searched(association) {
+                    clock::now_us()
+                } else {
+                    self.history.last_gap_start()
+                };
+                self.progress.finish_search(until);
+            }
+        }
+        Ok(is_waiting)
+    }
+}
+
+/// Returns the reason why rules must delete and move nothing: they may be from a backup.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn older_data_reason(context: &StorageContext, association: Uuid) -> Result<Option<String>, Error> {
+    let view = context.client.view();
+    if has_lost_tree(view.as_ref(), association)? {
+        return Ok(Some("the node is recovering its lost files".to_owned()));
+    }
+    for key in running_mirrors(context, association) {
+        if read_progress(view.as_ref(), key)?.is_some_and(|progress| progress.newer > 0) {
+            let id = key.id;
+            return Ok(Some(format!(
+                "the mirror {id} has objects that are newer than the data of the node: decide its conflicts first"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns true after a start, until the mirrors have shown if it was from a backup.
+#[must_use]
+pub fn is_checking_age(context: &StorageContext, association: Uuid) -> bool {
+    let (view, started) = (context.client.view(), context.jobs.started);
+    let is_checked = |key| {
+        let progress = read_progress(view.as_ref(), key).ok().flatten();
+        progress.is_some_and(|progress| progress.checked_start == started && !progress.is_inspecting)
+    };
+    clock::now_us().abs_diff(started) < COMPARISON_MAX_US
+        && !running_mirrors(context, association).into_iter().all(is_checked)
+}
+
+fn running_mirrors(context: &StorageContext, association: Uuid) -> Vec<MirrorKey> {
+    let registry = context.registrar.current();
+    let mirrors = registry.resources_of(association, ResourceKind::Mirror);
+    let running = mirrors.filter(|mirror| stopped_reason(&registry, mirror).is_none());
+    running.map(|mirror| MirrorKey::of(mirror)).collect()
+}

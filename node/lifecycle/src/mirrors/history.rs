@@ -1,0 +1,151 @@
+//! Periods of which `DATA` knows nothing, by which a node recognizes newer objects.
+//!
+//! A single node cannot tell if it starts from its last state or from a backup. But versions of files are times. An
+//! object with a version between the last change that `DATA` has and the start was written by another copy of it.
+//!
+//! # Layout
+//!
+//! `wyh`, log (1): [`DataHistory`] as JSON.
+
+use std::ops::Range;
+
+use filegrid_base::error::Error;
+use filegrid_tree::View;
+use serde::{Deserialize, Serialize};
+
+use super::rows::{parse, unreadable};
+
+const KEY: &[u8] = b"wyh";
+/// Gaps that are remembered. A start without a change since the one before adds none.
+const GAPS_MAX_COUNT: usize = 200;
+/// Largest difference between the clocks of a target and this node. Stores refuse requests beyond it.
+pub const CLOCK_OFFSET_MAX_MS: i64 = 900_000;
+
+/// Versions that a log cannot have created. All are in Unix microseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DataHistory {
+    /// Version from which on the log has seen all files, except for those of the gaps.
+    known_since: u64,
+    /// Periods between a last change and the next start, in order.
+    gaps: Vec<Range<u64>>,
+}
+
+impl DataHistory {
+    /// Reads the history of a log; `None` before its first start with this version.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
+        let mut history = None;
+        view.get(&[KEY, &[log]].concat(), &mut |value| history = Some(parse(value)))
+            .map_err(unreadable)?;
+        history.transpose()
+    }
+
+    /// Returns the row that stores the history of a log.
+    #[must_use]
+    pub fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
+        // The type always serialises.
+        ([KEY, &[log]].concat(), serde_json::to_vec(self).ok())
+    }
+
+    /// Returns the history of a log that begins now.
+    ///
+    /// `known_until` is the time of the last change that the metadata cluster has of a lost log before it.
+    #[must_use]
+    pub fn begin(now: u64, known_until: Option<u64>) -> Self {
+        Self {
+            known_since: now,
+            gaps: known_until.map(|from| from..now).into_iter().collect(),
+        }
+    }
+
+    /// Notes a start of the node. `latest` is the highest version that the log has created.
+    pub fn note_start(&mut self, latest: u64, now: u64) {
+        match self.gaps.last_mut() {
+            Some(last) if latest < last.end => last.end = last.end.max(now),
+            _ => self.gaps.push(self.known_since.max(latest + 1)..now),
+        }
+        if self.gaps.len() > GAPS_MAX_COUNT {
+            self.known_since = self.known_since.max(self.gaps.remove(0).end);
+        }
+    }
+
+    /// Drops the gaps up to a time, whose objects a recovery has taken.
+    pub(super) fn fill_until(&mut self, time: u64) {
+        for gap in &mut self.gaps {
+            gap.start = gap.start.max(time);
+        }
+        self.gaps.retain(|gap| !gap.is_empty());
+    }
+
+    /// Returns true if only another copy of `DATA` can have created a version.
+    #[must_use]
+    pub fn is_in_gap(&self, version: u64) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(&version))
+    }
+
+    /// Returns true if a gap overlaps the times from `from_ms` to `to_ms`, in Unix milliseconds.
+    #[must_use]
+    pub fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {
+        let in_us = |time_ms: i64| u64::try_from(time_ms).unwrap_or(0).saturating_mul(1000);
+        let (from, to) = (in_us(from_ms), in_us(to_ms).saturating_add(999));
+        self.gaps.iter().any(|gap| gap.start <= to && from < gap.end)
+    }
+
+    /// Returns true if an object that has arrived at this time, by the clock of its store, may be of a gap.
+    #[must_use]
+    pub fn may_be_of_gap(&self, arrived_ms: i64) -> bool {
+        self.has_gap_between(
+            arrived_ms.saturating_sub(CLOCK_OFFSET_MAX_MS),
+            arrived_ms.saturating_add(CLOCK_OFFSET_MAX_MS),
+        )
+    }
+
+    /// Returns the version from which on the log may lack files of the time before its last start.
+    pub(super) fn last_gap_start(&self) -> u64 {
+        self.gaps.last().map_or(self.known_since, |gap| gap.start)
+    }
+
+    /// Returns true if the log has seen no file up to a time in Unix milliseconds.
+    pub(super) fn begins_after(&self, time_ms: i64) -> bool {
+        u64::try_from(time_ms).unwrap_or(0) < self.known_since / 1000
+    }
+
+    /// Returns true if the log has seen the file with a version, and so also its end.
+    pub(super) fn knows(&self, version: u64) -> bool {
+        version >= self.known_since && !self.is_in_gap(version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_between_the_last_change_and_a_start_are_unknown() {
+        let mut history = DataHistory::begin(100, None);
+        history.note_start(150, 200);
+        // Nothing has changed since the last start.
+        history.note_start(150, 300);
+        history.note_start(350, 400);
+        assert_eq!(history.gaps, [151..300, 351..400]);
+        let known = [99, 100, 150, 151, 299, 300, 350, 351, 400].map(|version| history.knows(version));
+        assert_eq!(known, [false, true, true, false, false, true, true, false, true]);
+        assert!(!history.is_in_gap(99));
+        history.fill_until(320);
+        assert!(history.knows(200) && history.is_in_gap(360));
+    }
+
+    #[test]
+    fn forgotten_gaps_do_not_become_known() {
+        let mut history = DataHistory::default();
+        for start in 1..=2 * GAPS_MAX_COUNT as u64 {
+            history.note_start(start * 10 + 1, start * 10 + 10);
+        }
+        assert_eq!(history.gaps.len(), GAPS_MAX_COUNT);
+        assert!(!history.knows(15) && !history.is_in_gap(15));
+    }
+}

@@ -1,0 +1,251 @@
+//! Mirrors: keep a copy of a directory at a storage target.
+//!
+//! A mirror compares states and does not repeat events: those only tell which paths have changed. So a first copy, an
+//! event, a moved directory and a verification lead to the same step, which makes the object of a path equal to its
+//! file. The home node of the association does the work.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `supervisor`, `started_with`, `context` | starts mirrors; their settings; state that all tasks share |
+//! | `mirror`, `reading`, `steps` | a running mirror: its loop, the search for changes, and the steps for each file |
+//! | `settings`, `object_key` | settings, the files that a mirror copies, and the names of their objects |
+//! | `event_effect`, `comparison`, `next_step` | decisions without I/O |
+//! | `ownership`, `history`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
+//! | `holders`, `target_jobs`, `target_change` | files and jobs that need an object or a target |
+//! | `missing_files`, `pace`, `shares` | order, speed, and fairness among associations |
+//! | `safety_stop` | limit of deletes |
+//! | `transfer`, `upload`, `part_upload`, `metadata` | requests to the target |
+//! | `rows`, `progress`, `status` | stored state, and what users see of it |
+
+mod comparison;
+mod conflicts;
+mod event_effect;
+mod history;
+mod holders;
+mod metadata;
+mod mirror;
+mod missing_files;
+mod next_step;
+mod object_key;
+mod ownership;
+mod pace;
+mod part_upload;
+mod progress;
+mod reading;
+mod rows;
+mod safety_stop;
+mod settings;
+mod shares;
+mod started_with;
+mod status;
+mod steps;
+mod supervisor;
+mod target_change;
+mod target_jobs;
+mod transfer;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use uuid::Uuid;
+
+use self::rows::{MirrorKey, read_conflicts, read_missing, read_object, read_progress};
+use self::settings::stopped_reason;
+use self::status::{SharedState, Snapshot};
+use self::supervisor::Supervisor;
+use crate::context::{StopSignal, StorageContext};
+
+pub use self::conflicts::{is_checking_age, older_data_reason};
+pub use self::history::{CLOCK_OFFSET_MAX_MS, DataHistory};
+pub use self::holders::{LOST_TREE, SEARCH, has_lost_tree, search_key};
+pub use self::metadata::{ObjectInfo, ObjectOwner};
+pub use self::object_key::{KeyError, archive_key, parse_archive_key};
+pub use self::rows::{ConflictKind, KnownObject, known_object};
+pub use self::settings::{MIRROR_SCOPES, MirrorMode, MirrorSettings, MirroredFiles, find_overlap};
+pub use self::status::{
+    ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject, ObjectPage,
+};
+pub use self::target_change::check_target_change;
+pub use self::target_jobs::{JobGuard, TargetJobs};
+pub use self::upload::{FileToUpload, Refusals, TransferError, UploadedObject, has_content_of, upload};
+
+/// Mirrors of this node. All shards share them.
+pub struct Mirrors {
+    context: Arc<StorageContext>,
+    running: Mutex<BTreeMap<MirrorKey, Arc<SharedState>>>,
+}
+
+impl Mirrors {
+    /// Prepares the mirrors. None runs before [`Mirrors::run`].
+    #[must_use]
+    pub fn new(context: &StorageContext) -> Arc<Self> {
+        Arc::new(Self {
+            context: Arc::new(context.clone()),
+            running: Mutex::default(),
+        })
+    }
+
+    /// Copies files until the signal. Must run on the storage thread, once all logs are recovered.
+    pub async fn run(self: Arc<Self>, stop: StopSignal) {
+        Supervisor::new(self).run(stop).await;
+    }
+
+    /// Returns the status of a mirror.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], or if the tree cannot be read.
+    pub fn status(&self, association: Uuid, id: Uuid) -> Result<MirrorStatus, Error> {
+        let (registry, key) = (self.context.registrar.current(), MirrorKey { association, id });
+        let mirror = registry.resource(association, id);
+        let mirror = mirror.ok_or_else(|| Error::NotFound(format!("the mirror {id} does not exist")))?;
+        let state = self.running().get(&key).cloned();
+        let running = state.as_ref().and_then(|state| state.snapshot());
+        // Otherwise the progress was made with other settings, other files or during another start.
+        let is_valid = state
+            .as_ref()
+            .zip(running.as_ref())
+            .is_some_and(|(state, snapshot)| {
+                state.started.are_present(&self.context)
+                    && state.recoveries.load(Ordering::Acquire) == snapshot.recoveries
+            });
+        let snapshot = match running {
+            Some(snapshot) => snapshot,
+            None => Snapshot {
+                progress: read_progress(self.context.client.view().as_ref(), key)?.unwrap_or_default(),
+                ..Snapshot::default()
+            },
+        };
+        let last_event = self.context.events.last(association.as_bytes())?;
+        let mut status = snapshot.status(stopped_reason(&registry, mirror), last_event, clock::now_ms());
+        status.is_current &= is_valid;
+        Ok(status)
+    }
+
+    /// Returns at most `max` files whose objects are missing or outdated.
+    ///
+    /// `cursor` is that of the page before. Paths are those in the association's tree.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn missing(
+        &self,
+        mirror: &Resource,
+        cursor: Option<&str>,
+        max: usize,
+    ) -> Result<ObjectPage<MissingObject>, Error> {
+        let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
+        let files = read_missing(view.as_ref(), MirrorKey::of(mirror), cursor, max)?;
+        page_of(files, max, |path, file| {
+            Ok(MissingObject {
+                path: mirrored.full_path(path),
+                reason: Some(file.reason).filter(|reason| !reason.is_empty()),
+                since: file.since,
+                attempts: file.attempts,
+            })
+        })
+    }
+
+    /// Works like [`Mirrors::missing`] for the objects that stay as they are until a user decides.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn conflicts(
+        &self,
+        mirror: &Resource,
+        cursor: Option<&str>,
+        max: usize,
+    ) -> Result<ObjectPage<ConflictingObject>, Error> {
+        let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
+        let key = MirrorKey::of(mirror);
+        page_of(
+            read_conflicts(view.as_ref(), key, cursor, max)?,
+            max,
+            |path, kind| {
+                Ok(ConflictingObject {
+                    path: mirrored.full_path(path),
+                    kind,
+                    reason: kind.reason(),
+                    size: read_object(view.as_ref(), key, path)?.map_or(0, |object| object.size),
+                })
+            },
+        )
+    }
+
+    /// Passes the request of a user to a mirror. Returns before the work begins.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`] if the mirror is stopped.
+    pub fn request(&self, association: Uuid, id: Uuid, request: MirrorRequest) -> Result<(), Error> {
+        self.find_running(association, id)?.request(request);
+        Ok(())
+    }
+
+    /// Lets the mirrors of an association compare all files, because recovered ones have no events.
+    pub fn note_recovered(&self, association: Uuid) {
+        self.for_each_of(association, |state| {
+            state.recoveries.fetch_add(1, Ordering::AcqRel);
+            state.wake.notify_one();
+        });
+    }
+
+    fn find_running(&self, association: Uuid, id: Uuid) -> Result<Arc<SharedState>, Error> {
+        let running = self.running().get(&MirrorKey { association, id }).cloned();
+        running.ok_or_else(|| {
+            let registry = self.context.registrar.current();
+            let mirror = registry.resource(association, id);
+            let reason = mirror.and_then(|mirror| stopped_reason(&registry, mirror));
+            let reason = reason.unwrap_or_else(|| "it is starting; try again".to_owned());
+            Error::Conflict(format!("the mirror is stopped: {reason}"))
+        })
+    }
+
+    /// Wakes the mirrors of an association, because it has new events.
+    fn wake(&self, association: Uuid) {
+        self.for_each_of(association, |state| state.wake.notify_one());
+    }
+
+    fn for_each_of(&self, association: Uuid, visit: impl Fn(&SharedState)) {
+        let key = |id| MirrorKey { association, id };
+        for (_, state) in self.running().range(key(Uuid::nil())..=key(Uuid::max())) {
+            visit(state);
+        }
+    }
+
+    fn add(&self, key: MirrorKey, state: Arc<SharedState>) {
+        self.running().insert(key, state);
+    }
+
+    fn remove(&self, key: MirrorKey) {
+        self.running().remove(&key);
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<MirrorKey, Arc<SharedState>>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the page for at most `max` rows with their paths.
+fn page_of<R, T>(
+    rows: Vec<(String, R)>,
+    max: usize,
+    describe: impl Fn(&str, R) -> Result<T, Error>,
+) -> Result<ObjectPage<T>, Error> {
+    let cursor = rows
+        .last()
+        .filter(|_| rows.len() == max)
+        .map(|(path, _)| path.clone());
+    let items = rows.into_iter().map(|(path, row)| describe(&path, row));
+    Ok(ObjectPage {
+        items: items.collect::<Result<_, _>>()?,
+        cursor,
+    })
+}

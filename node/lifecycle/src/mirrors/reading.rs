@@ -1,0 +1,392 @@
+//! Finds the files whose objects may differ: by events, by comparisons, and by listings of the target.
+
+use std::ops::ControlFlow;
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_files::events::directory_path;
+use filegrid_files::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_TIMEOUT};
+use filegrid_store::{StoreError, StoredEvent};
+use filegrid_targets::TargetError;
+use filegrid_tree::{FileRow, Row, TreePath, View, lookup, walk};
+use futures::StreamExt as _;
+use object_store::ObjectMeta;
+use uuid::Uuid;
+
+use super::comparison::{Comparison, Page, join};
+use super::event_effect::ChangedPaths;
+use super::history::CLOCK_OFFSET_MAX_MS;
+use super::metadata::plain_etag;
+use super::mirror::{Listed, Mirror};
+use super::missing_files::{Doubt, MissingFile};
+use super::rows::{ObjectRow, path_key, path_of, read_objects};
+use super::settings::MirrorMode;
+use super::upload::location_of;
+
+/// Changed directories that wait for their comparison. Beyond, the mirror reads no further events.
+const DIRECTORIES_MAX_COUNT: usize = 16;
+/// Length of the paths that are compared at a time. Moves can create very long ones.
+const COMPARED_MAX_BYTES: usize = 256 << 10;
+/// Objects of a listing that are read at a time.
+const LISTED_MAX_COUNT: usize = 250;
+
+/// A file as a comparison reads it.
+struct TreeFile {
+    version: u64,
+    /// False if the mirror does not copy the file.
+    is_mirrored: bool,
+}
+
+impl Mirror {
+    /// Reads some further changes. Returns true if there are more.
+    pub(super) fn read_changes(&mut self) -> Result<bool, Error> {
+        if self.progress.is_listing && self.listing.is_none() {
+            self.begin_listing();
+        }
+        let has_events = self.has_unread && self.read_events()?;
+        let has_conflicts = self.overwrite_next()?;
+        let has_files = self.compare_next()?;
+        Ok(has_events || has_conflicts || has_files)
+    }
+
+    fn read_events(&mut self) -> Result<bool, Error> {
+        let (association, cursor) = (self.key.association.as_bytes(), self.progress.cursor);
+        let page = self
+            .context
+            .events
+            .after(association, cursor, EVENTS_STEP_MAX_COUNT)?;
+        // The last sequence is smaller if `DATA` was replaced by an older copy.
+        if page.expired > 0 || page.last < cursor {
+            self.progress.compare_again();
+            self.progress.cursor = (cursor + page.expired).min(page.last);
+        }
+        for event in &page.events {
+            if self.progress.directories.len() >= DIRECTORIES_MAX_COUNT || self.is_behind() {
+                return Ok(true);
+            }
+            self.note_event(event)?;
+        }
+        self.has_unread = self.progress.cursor < page.last;
+        Ok(self.has_unread)
+    }
+
+    fn note_event(&mut self, event: &StoredEvent) -> Result<(), Error> {
+        let changed = ChangedPaths::of(&self.files, event);
+        // A recovered file has an object, which the mirror knows only after its listing.
+        let may_be_sent = self.progress.is_after_search;
+        let doubt = if event.sequence <= self.last_event_at_start || may_be_sent {
+            Doubt::Existence
+        } else {
+            Doubt::Nothing
+        };
+        for (path, from) in changed.files {
+            // If the first of two moves is not copied yet, the object is still at the first path.
+            let first = from.as_deref().and_then(|from| self.missing.get(from));
+            let from = first.and_then(|file| file.from.clone()).or(from);
+            let change = MissingFile {
+                since: event.time_ms,
+                from,
+                doubt,
+                may_be_sent,
+                ..MissingFile::default()
+            };
+            self.add_missing(&path, change)?;
+        }
+        for comparison in changed.directories {
+            self.progress.add_directory(comparison);
+        }
+        self.progress.cursor = event.sequence;
+        Ok(())
+    }
+
+    /// Compares a part of the next directory. Returns false if there is nothing to compare.
+    fn compare_next(&mut self) -> Result<bool, Error> {
+        let directory = self.progress.directories.front().cloned();
+        let is_full = directory.is_none();
+        let Some(comparison) = directory.or_else(|| self.progress.full.clone()) else {
+            return Ok(false);
+        };
+        let (comparison, is_complete) = self.compare(comparison)?;
+        match (is_full, is_complete) {
+            (true, true) => self
+                .progress
+                .finish_comparison(comparison.excluded, clock::now_ms()),
+            (true, false) => self.progress.full = Some(comparison),
+            (false, true) => drop(self.progress.directories.pop_front()),
+            (false, false) => {
+                if let Some(first) = self.progress.directories.front_mut() {
+                    *first = comparison;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Compares the next files of a directory with their objects. Returns true at its end.
+    fn compare(&mut self, mut comparison: Comparison) -> Result<(Comparison, bool), Error> {
+        let view = self.context.client.view();
+        let top = match comparison.directory {
+            Some(directory) => self.present_path(view.as_ref(), directory)?,
+            None => Some(comparison.path.clone()),
+        };
+        let Some(top) = top else {
+            return Ok((comparison, true));
+        };
+        let after = comparison.after.as_deref().map(|below| join_paths(&top, below));
+        let files = self.read_files(view.as_ref(), &top, after.as_deref())?;
+        let objects = read_objects(
+            view.as_ref(),
+            &self.rows,
+            self.key,
+            &top,
+            after.as_deref(),
+            EVENTS_STEP_MAX_COUNT,
+        )?;
+        let (pairs, end) = join(&files, &objects);
+        for (path, file, object) in pairs {
+            let path = path_of(path);
+            comparison.excluded += u64::from(file.is_some_and(|file| !file.is_mirrored));
+            let version = file.filter(|file| file.is_mirrored).map(|file| file.version);
+            self.compare_file(&comparison, &top, &path, version, object)?;
+        }
+        comparison.after = end.map(|end| below(&path_of(end), &top).to_owned());
+        let is_complete = comparison.after.is_none();
+        Ok((comparison, is_complete))
+    }
+
+    /// Notes a file whose object differs. `version` is that of the file that must be at the target.
+    fn compare_file(
+        &mut self,
+        comparison: &Comparison,
+        top: &str,
+        path: &str,
+        version: Option<u64>,
+        object: Option<&ObjectRow>,
+    ) -> Result<(), Error> {
+        let is_lost = comparison.is_after_listing && object.is_some() && self.forget_unlisted(path)?;
+        let is_kept = version.is_none() && self.settings.mode == MirrorMode::Copy;
+        let is_equal = version == object.map(|object| object.version) || is_kept;
+        let has_content = comparison.with_content && version.is_some() && object.is_some();
+        let is_done = if is_lost {
+            version.is_none()
+        } else {
+            is_equal && !has_content
+        };
+        // A step in progress may have been planned with the row of the lost object.
+        if is_done || (self.missing.get(path).is_some() && !is_lost) {
+            return Ok(());
+        }
+        let from = comparison.from.as_deref().filter(|_| version.is_some());
+        let change = MissingFile {
+            since: clock::now_ms(),
+            from: from.map(|from| join_paths(from, below(path, top))),
+            doubt: match (is_lost, has_content) {
+                // An object with other content may be there.
+                (true, _) => Doubt::Existence,
+                (false, true) => Doubt::Content,
+                (false, false) => Doubt::Nothing,
+            },
+            ..MissingFile::default()
+        };
+        self.add_missing(path, change)
+    }
+
+    /// Forgets an object that the last listing of the target did not have. Returns false if it had it.
+    fn forget_unlisted(&mut self, path: &str) -> Result<bool, Error> {
+        // It may have been stored since the comparison has read its row.
+        let object = self.object(path)?;
+        let is_lost = object.is_some_and(|object| object.listing != self.progress.listing);
+        if is_lost {
+            self.remove_object(path)?;
+        }
+        Ok(is_lost)
+    }
+
+    /// Returns the present path of a directory; `None` if it is gone, or outside of the mirror.
+    fn present_path(&self, view: &dyn View, directory: Uuid) -> Result<Option<String>, Error> {
+        let path = directory_path(view, self.key.association.as_bytes(), *directory.as_bytes())?;
+        Ok(path.and_then(|path| self.files.below(&path).map(str::to_owned)))
+    }
+
+    /// Returns the path in the mirror of a version that has left `path` with its directory.
+    pub(super) fn moved_path(
+        &self,
+        view: &dyn View,
+        path: &str,
+        version: u64,
+    ) -> Result<Option<String>, Error> {
+        for (from, directory) in &self.progress.moves {
+            let rest = path.strip_prefix(from).and_then(|rest| rest.strip_prefix('/'));
+            let Some(rest) = rest else { continue };
+            let Some(top) = self.present_path(view, *directory)? else {
+                continue;
+            };
+            let moved = join_paths(&top, rest);
+            let row = self.mirrored_row(view, &self.files.full_path(&moved))?;
+            if row.is_some_and(|row| row.version == version) {
+                return Ok(Some(moved));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the next files of a directory after a path.
+    fn read_files(&self, view: &dyn View, top: &str, after: Option<&str>) -> Result<Page<TreeFile>, Error> {
+        let full_path = |path: &str| TreePath::from_walk(&self.files.full_path(path));
+        let (mut page, mut count, mut bytes) = (Page::default(), 0, 0);
+        let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
+        let (association, after) = (*self.key.association.as_bytes(), after.map(full_path));
+        let walked = walk(
+            view,
+            association,
+            &full_path(top),
+            after.as_ref(),
+            &mut |path, row| {
+                let key = path_key(self.files.below(path).unwrap_or_default());
+                count += 1;
+                bytes += key.len();
+                let is_full = count >= EVENTS_STEP_MAX_COUNT || bytes >= COMPARED_MAX_BYTES;
+                let is_last = is_full || clock::monotonic() >= end;
+                page.end = is_last.then(|| key.clone());
+                if let Some(version) = row.version() {
+                    let is_mirrored = self.files.shows_file(path, row.is_placeholder());
+                    page.entries.push((key, TreeFile { version, is_mirrored }));
+                }
+                if is_last {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            },
+        );
+        walked.map_err(StoreError::from)?;
+        Ok(page)
+    }
+
+    /// Returns the file of a path in the tree, if the mirror copies it.
+    pub(super) fn mirrored_row(&self, view: &dyn View, full_path: &str) -> Result<Option<FileRow>, Error> {
+        let path = TreePath::from_walk(full_path);
+        let row = lookup(view, *self.key.association.as_bytes(), &path).map_err(StoreError::from)?;
+        Ok(match row {
+            Some(Row::File(row)) if self.files.shows_file(full_path, row.is_placeholder()) => Some(row),
+            _ => None,
+        })
+    }
+
+    /// Begins to list the target, to find the objects that exist already.
+    fn begin_listing(&mut self) {
+        let listing = self.context.targets.open(self.key.association, self.files.target);
+        let prefix = location_of(&self.files.prefix);
+        match (listing, prefix) {
+            (Ok(target), Ok(prefix)) => {
+                let prefix = Some(&prefix).filter(|prefix| !prefix.is_root());
+                self.listing = Some(target.store.list(prefix).ready_chunks(LISTED_MAX_COUNT).boxed());
+            }
+            (Err(error), _) => self.note_failure(&error),
+            // The settings were checked.
+            (_, Err(error)) => tracing::error!(%error, mirror = %self.key.id, "cannot list a target"),
+        }
+    }
+
+    /// Notes some objects that the target has, or the end of the listing.
+    pub(super) fn note_listed(&mut self, listed: Option<Listed>) -> Result<(), Error> {
+        let target = match self.context.targets.open(self.key.association, self.files.target) {
+            Ok(target) => target,
+            Err(error) => {
+                self.listing = None;
+                self.note_failure(&error);
+                return Ok(());
+            }
+        };
+        let Some(listed) = listed else {
+            self.listing = None;
+            self.note_success();
+            self.progress
+                .finish_listing(target.has_metadata(), self.context.jobs.started);
+            return Ok(());
+        };
+        for object in listed {
+            match object {
+                Ok(object) => self.note_object(&object, target.has_metadata())?,
+                Err(error) => {
+                    // It begins again after the pause.
+                    self.listing = None;
+                    self.note_failure(&TargetError::from(error));
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a listed object with its row. The mirror looks closer at one that it does not expect.
+    fn note_object(&mut self, listed: &ObjectMeta, has_metadata: bool) -> Result<(), Error> {
+        let Some(full_path) = self.files.path_of(listed.location.as_ref()) else {
+            return Ok(());
+        };
+        let path = self.files.below(&full_path).unwrap_or_default().to_owned();
+        let is_checked = self.progress.checked_start == self.context.jobs.started;
+        // Without metadata, a changed object is newer unless the start has found it unchanged.
+        let is_repair = self.progress.is_verification && (has_metadata || is_checked);
+        let is_unexpected = match self.object(&path)? {
+            // It was stored during this listing.
+            Some(object) if object.listing == self.progress.listing => false,
+            Some(object) => self.note_known(&path, object, listed)?,
+            None if self
+                .mirrored_row(self.context.client.view().as_ref(), &full_path)?
+                .is_some() =>
+            {
+                true
+            }
+            None => {
+                self.progress.foreign += 1;
+                self.progress.has_unknown_objects = true;
+                let arrived_ms = listed.last_modified.timestamp_millis();
+                let checked_ms = i64::try_from(self.progress.checked_start / 1000).unwrap_or(0);
+                let may_be_newer =
+                    arrived_ms > checked_ms - CLOCK_OFFSET_MAX_MS && self.history.may_be_of_gap(arrived_ms);
+                has_metadata && (may_be_newer || (is_repair && self.settings.mode == MirrorMode::Mirror))
+            }
+        };
+        if !is_unexpected {
+            return Ok(());
+        }
+        let pending = self.missing.get(&path).cloned();
+        let is_repair = is_repair && pending.as_ref().is_none_or(|file| file.doubt != Doubt::Version);
+        let change = MissingFile {
+            doubt: if is_repair { Doubt::Content } else { Doubt::Version },
+            ..pending.unwrap_or_else(|| MissingFile::doubted(clock::now_ms(), Doubt::Nothing))
+        };
+        self.add_missing(&path, change)
+    }
+
+    /// Notes that the target still has an object. Returns true if it has changed, or is in a conflict.
+    fn note_known(&mut self, path: &str, mut object: ObjectRow, listed: &ObjectMeta) -> Result<bool, Error> {
+        let etag = plain_etag(listed.e_tag.as_deref().unwrap_or_default());
+        let is_same = object.is_listed_as(listed);
+        let has_conflict = self.conflict(path)?.is_some();
+        if is_same && !etag.is_empty() {
+            etag.clone_into(&mut object.etag);
+        } else if !is_same && !has_conflict {
+            // Each comparison finds it, until the mirror has looked at it.
+            object.version = 0;
+        }
+        object.listing = self.progress.listing;
+        self.rows.put(self.key.object(path), object.encode());
+        Ok(!is_same || has_conflict)
+    }
+}
+
+/// Appends a path to a directory. Both may be empty.
+fn join_paths(directory: &str, below: &str) -> String {
+    match (directory, below) {
+        ("", path) | (path, "") => path.to_owned(),
+        _ => format!("{directory}/{below}"),
+    }
+}
+
+/// Returns the part of a path below a directory; empty for the directory itself.
+fn below<'p>(path: &'p str, directory: &str) -> &'p str {
+    let below = path.strip_prefix(directory).unwrap_or(path);
+    below.strip_prefix('/').unwrap_or(below)
+}

@@ -1,0 +1,528 @@
+//! Stored state of the mirrors, in rows of the local tree.
+//!
+//! # Layout
+//!
+//! Keys begin with `w`, `m`, the association (16 bytes), the ID of the mirror (16) and a letter. All changed rows of a
+//! mirror are written together, so they always agree.
+//!
+//! | letter | then | value |
+//! |---|---|---|
+//! | `c` | path | that object is in a conflict: the [`ConflictKind`] (1), then 1 if it shows that `DATA` is a backup |
+//! | `f` | path | an object at the target, see [`ObjectRow`] |
+//! | `m` | path | a file whose object is missing or outdated: the [`MissingFile`] as JSON |
+//! | `p` | | the [`Progress`] as JSON |
+//!
+//! Paths begin at the mirrored directory and have the byte 0 instead of `/`. So a directory comes directly before its
+//! contents, as in a walk over the tree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use filegrid_files::events::RowBuffer;
+use filegrid_store::{CONSUMER, StoreError};
+use filegrid_tree::{View, ViewError};
+use object_store::ObjectMeta;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use uuid::Uuid;
+
+use super::comparison::Page;
+use super::metadata::plain_etag;
+use super::missing_files::MissingFile;
+use super::progress::Progress;
+use super::settings::MirroredFiles;
+
+const MIRROR: u8 = b'm';
+const CONFLICT: u8 = b'c';
+const OBJECT: u8 = b'f';
+const MISSING: u8 = b'm';
+const PROGRESS: u8 = b'p';
+/// Bytes of a key before its letter.
+const PREFIX_BYTES: usize = 2 + 16 + 16;
+
+/// A mirror with its association.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct MirrorKey {
+    pub association: Uuid,
+    pub id: Uuid,
+}
+
+impl MirrorKey {
+    pub(super) fn of(mirror: &Resource) -> Self {
+        Self {
+            association: mirror.association,
+            id: mirror.id,
+        }
+    }
+
+    fn row(self, letter: u8, path: &[u8]) -> Vec<u8> {
+        let (association, id) = (self.association.as_bytes(), self.id.as_bytes());
+        [&[CONSUMER, MIRROR][..], association, id, &[letter], path].concat()
+    }
+
+    /// Returns the key of an object.
+    pub(super) fn object(self, path: &str) -> Vec<u8> {
+        self.row(OBJECT, &path_key(path))
+    }
+
+    /// Returns the key of a file whose object is missing or outdated.
+    pub(super) fn missing(self, path: &str) -> Vec<u8> {
+        self.row(MISSING, &path_key(path))
+    }
+
+    /// Returns the key of a conflict.
+    pub(super) fn conflict(self, path: &str) -> Vec<u8> {
+        self.row(CONFLICT, &path_key(path))
+    }
+
+    /// Returns the key of the progress.
+    pub(super) fn progress(self) -> Vec<u8> {
+        self.row(PROGRESS, &[])
+    }
+
+    /// Reads the mirror from the key of one of its rows.
+    fn of_row(row: &[u8]) -> Option<Self> {
+        let (association, rest) = row.get(2..)?.split_first_chunk()?;
+        let id = rest.first_chunk()?;
+        Some(Self {
+            association: Uuid::from_bytes(*association),
+            id: Uuid::from_bytes(*id),
+        })
+    }
+}
+
+/// Returns a path in the form in which a directory comes directly before its contents.
+pub(super) fn path_key(path: &str) -> Vec<u8> {
+    let byte = |byte| if byte == b'/' { 0 } else { byte };
+    path.bytes().map(byte).collect()
+}
+
+/// Reverses [`path_key`].
+pub(super) fn path_of(key: &[u8]) -> String {
+    String::from_utf8_lossy(key).replace('\0', "/")
+}
+
+/// An object at the target, as far as the mirror knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ObjectRow {
+    /// Version of the file that it contains; 0 if that is unknown.
+    pub version: u64,
+    /// Size in bytes.
+    pub size: u64,
+    /// Number of the last listing of the target that had the object, or during which it was stored.
+    pub listing: u32,
+    /// Entity tag by which the target identifies the content; empty until it is known.
+    pub etag: String,
+}
+
+impl ObjectRow {
+    /// Returns true unless a listing shows that the object has changed.
+    pub(super) fn is_listed_as(&self, listed: &ObjectMeta) -> bool {
+        let etag = plain_etag(listed.e_tag.as_deref().unwrap_or_default());
+        self.size == listed.size && (self.etag.is_empty() || etag.is_empty() || self.etag == etag)
+    }
+
+    /// Encodes the row: version (8, little endian), size (8), number of the listing (4), entity tag.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (version, size, listing) = (self.version.to_le_bytes(), self.size.to_le_bytes(), self.listing);
+        [&version[..], &size, &listing.to_le_bytes(), self.etag.as_bytes()].concat()
+    }
+
+    /// Decodes such a row; `None` if it is invalid.
+    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+        let (version, rest) = value.split_first_chunk()?;
+        let (size, rest) = rest.split_first_chunk()?;
+        let (listing, etag) = rest.split_first_chunk()?;
+        Some(Self {
+            version: u64::from_le_bytes(*version),
+            size: u64::from_le_bytes(*size),
+            listing: u32::from_le_bytes(*listing),
+            etag: std::str::from_utf8(etag).ok()?.to_owned(),
+        })
+    }
+}
+
+/// Reason why a mirror leaves an object as it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ConflictKind {
+    /// The object is newer than the data of the node.
+    Newer = 1,
+    /// Another association or mirror has written the object.
+    OtherOwner = 2,
+}
+
+impl ConflictKind {
+    pub(super) fn encode(self, shows_backup: bool) -> Vec<u8> {
+        vec![self as u8, shows_backup.into()]
+    }
+
+    /// Returns true if the conflict in a row shows that the node has started from a backup.
+    pub(super) fn shows_backup(value: &[u8]) -> bool {
+        value.get(1) == Some(&1)
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Self {
+        if value.first() == Some(&(Self::OtherOwner as u8)) {
+            Self::OtherOwner
+        } else {
+            Self::Newer
+        }
+    }
+
+    /// Returns the reason as a sentence.
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Self::Newer => {
+                "the object is newer than the data of the node, which may have started from a backup"
+            }
+            Self::OtherOwner => "another association or mirror has written the object",
+        }
+    }
+}
+
+pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(bytes).map_err(|error| damaged(&error))
+}
+
+pub(super) fn damaged(cause: &dyn std::fmt::Display) -> Error {
+    Error::Damaged(format!("cannot read the state of a mirror: {cause}"))
+}
+
+pub(super) fn unreadable(error: ViewError) -> Error {
+    StoreError::from(error).into()
+}
+
+/// Reads the progress of a mirror; `None` if it has none yet.
+pub(super) fn read_progress(view: &dyn View, key: MirrorKey) -> Result<Option<Progress>, Error> {
+    let mut progress = None;
+    view.get(&key.progress(), &mut |value| progress = Some(parse(value)))
+        .map_err(unreadable)?;
+    progress.transpose()
+}
+
+/// Reads an object that a mirror has stored.
+pub(super) fn read_object(view: &dyn View, key: MirrorKey, path: &str) -> Result<Option<ObjectRow>, Error> {
+    let mut object = None;
+    view.get(&key.object(path), &mut |value| object = ObjectRow::decode(value))
+        .map_err(unreadable)?;
+    Ok(object)
+}
+
+/// Reads at most `max` files whose objects are missing or outdated, after a path.
+pub(super) fn read_missing(
+    view: &dyn View,
+    key: MirrorKey,
+    after: Option<&str>,
+    max: usize,
+) -> Result<Vec<(String, MissingFile)>, Error> {
+    read_paths(view, (key, MISSING), after, max, parse)
+}
+
+/// Reads at most `max` conflicts after a path.
+pub(super) fn read_conflicts(
+    view: &dyn View,
+    key: MirrorKey,
+    after: Option<&str>,
+    max: usize,
+) -> Result<Vec<(String, ConflictKind)>, Error> {
+    read_paths(view, (key, CONFLICT), after, max, |value| {
+        Ok(ConflictKind::decode(value))
+    })
+}
+
+fn read_paths<T>(
+    view: &dyn View,
+    (key, letter): (MirrorKey, u8),
+    after: Option<&str>,
+    max: usize,
+    decode: fn(&[u8]) -> Result<T, Error>,
+) -> Result<Vec<(String, T)>, Error> {
+    let mut from = key.row(letter, &path_key(after.unwrap_or_default()));
+    if after.is_some() {
+        from.push(0);
+    }
+    let mut rows = Vec::new();
+    view.scan(&from, &key.row(letter + 1, &[]), &mut |row, value| {
+        if rows.len() >= max {
+            return ControlFlow::Break(());
+        }
+        let path = path_of(row.get(PREFIX_BYTES + 1..).unwrap_or_default());
+        rows.push(decode(value).map(|value| (path, value)));
+        ControlFlow::Continue(())
+    })
+    .map_err(unreadable)?;
+    rows.into_iter().collect()
+}
+
+/// Reads at most `max` objects of a file or of everything in a directory, after a path.
+///
+/// An empty directory is the mirrored one. `rows` has the objects that are not written yet.
+pub(super) fn read_objects(
+    view: &dyn View,
+    rows: &RowBuffer,
+    key: MirrorKey,
+    directory: &str,
+    after: Option<&str>,
+    max: usize,
+) -> Result<Page<ObjectRow>, Error> {
+    let mut end = key.object(directory);
+    // Names have bytes above that of the separator. No name has the byte 0xff.
+    end.push(if directory.is_empty() { 0xff } else { 1 });
+    let mut from = key.object(after.unwrap_or(directory));
+    if after.is_some() {
+        from.push(0);
+    }
+    let (mut page, mut is_damaged) = (Page::default(), false);
+    view.scan(&from, &end, &mut |row, value| {
+        let path = row.get(PREFIX_BYTES + 1..).unwrap_or_default();
+        match ObjectRow::decode(value) {
+            Some(object) => page.entries.push((path.to_vec(), object)),
+            None => is_damaged = true,
+        }
+        if page.entries.len() < max {
+            return ControlFlow::Continue(());
+        }
+        page.end = Some(path.to_vec());
+        ControlFlow::Break(())
+    })
+    .map_err(unreadable)?;
+    let unwritten = rows.unwritten(&from, &end);
+    if !unwritten.is_empty() {
+        let mut objects: BTreeMap<_, _> = std::mem::take(&mut page.entries).into_iter().collect();
+        for (row, value) in unwritten {
+            let path = row.get(PREFIX_BYTES + 1..).unwrap_or_default().to_vec();
+            match value.map(ObjectRow::decode) {
+                Some(Some(object)) => drop(objects.insert(path, object)),
+                Some(None) => is_damaged = true,
+                None => drop(objects.remove(&path)),
+            }
+        }
+        page.entries = objects.into_iter().collect();
+    }
+    if is_damaged {
+        return Err(damaged(&"the row of an object is invalid"));
+    }
+    Ok(page)
+}
+
+/// Returns all mirrors that have stored rows.
+pub(super) fn stored_mirrors(view: &dyn View) -> Result<BTreeSet<MirrorKey>, Error> {
+    let (mut from, end) = (vec![CONSUMER, MIRROR], [CONSUMER, MIRROR + 1]);
+    let mut keys = BTreeSet::new();
+    loop {
+        let mut found = None;
+        view.scan(&from, &end, &mut |row, _| {
+            found = MirrorKey::of_row(row);
+            ControlFlow::Break(())
+        })
+        .map_err(unreadable)?;
+        let Some(key) = found else { return Ok(keys) };
+        keys.insert(key);
+        // Skips the other rows of the mirror.
+        from = key.row(0xff, &[]);
+    }
+}
+
+/// Returns at most `max` keys of the rows of a mirror, after one of them.
+///
+/// The progress comes last, so that the others are found again.
+pub(super) fn rows_of(
+    view: &dyn View,
+    key: MirrorKey,
+    after: Option<&[u8]>,
+    max: usize,
+) -> Result<Vec<Vec<u8>>, Error> {
+    let from = after.map_or_else(|| key.row(0, &[]), |after| [after, &[0]].concat());
+    let mut rows = Vec::new();
+    view.scan(&from, &key.row(0xff, &[]), &mut |row, _| {
+        rows.push(row.to_vec());
+        if rows.len() < max {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })
+    .map_err(unreadable)?;
+    Ok(rows)
+}
+
+/// Knowledge of a mirror about the object of a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KnownObject {
+    /// The mirror knows no object there, or another one.
+    Unknown,
+    /// The object is the mirror's own, or that of another owner.
+    Settled,
+    /// The object is newer than the data of the node, and than files up to this version.
+    Newer(u64),
+}
+
+/// Returns the stored knowledge of a mirror about the object of a path in the association's tree.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn known_object(
+    view: &dyn View,
+    files: &MirroredFiles,
+    path: &str,
+    listed: &ObjectMeta,
+) -> Result<KnownObject, Error> {
+    let key = MirrorKey {
+        association: files.association,
+        id: files.mirror,
+    };
+    let path = files.below(path).unwrap_or_default();
+    let Some(object) = read_object(view, key, path)? else {
+        return Ok(KnownObject::Unknown);
+    };
+    // The row may be from an older `DATA`, whose mirror has not listed its target yet.
+    let mut known = if object.is_listed_as(listed) {
+        KnownObject::Settled
+    } else {
+        KnownObject::Unknown
+    };
+    view.get(&key.conflict(path), &mut |value| {
+        if ConflictKind::decode(value) == ConflictKind::Newer {
+            known = KnownObject::Newer(object.version);
+        }
+    })
+    .map_err(unreadable)?;
+    Ok(known)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn key(id: u128) -> MirrorKey {
+        MirrorKey {
+            association: Uuid::from_u128(1),
+            id: Uuid::from_u128(id),
+        }
+    }
+
+    fn object(version: u64) -> ObjectRow {
+        ObjectRow {
+            version,
+            size: 5,
+            listing: 2,
+            etag: "\"abc\"".to_owned(),
+        }
+    }
+
+    fn store(paths: &[&str]) -> MemoryStore {
+        let (store, mut batch) = (MemoryStore::default(), KvBatch::default());
+        for (path, version) in paths.iter().zip(0..) {
+            batch.put(key(2).object(path), object(version).encode());
+            let missing = serde_json::to_vec(&MissingFile::default()).unwrap();
+            batch.put(key(2).missing(path), missing);
+        }
+        batch.put(key(3).object("a"), object(9).encode());
+        store.write(batch).unwrap();
+        store
+    }
+
+    fn buffer(store: &MemoryStore) -> RowBuffer {
+        let store = store.clone();
+        RowBuffer::new(Arc::new(move || store.snapshot()))
+    }
+
+    const PATHS: [&str; 6] = ["a", "a/b", "a/b/c", "a-b", "a.txt", "b"];
+
+    #[test]
+    fn objects_are_read_in_pages_and_by_directory() {
+        let store = store(&PATHS);
+        let (view, rows) = (store.snapshot(), buffer(&store));
+        let read = |directory: &str, after: Option<&str>, max: usize| {
+            let page = read_objects(view.as_ref(), &rows, key(2), directory, after, max).unwrap();
+            let paths: Vec<_> = page.entries.iter().map(|(path, _)| path_of(path)).collect();
+            (paths, page.end.map(|end| path_of(&end)))
+        };
+        assert_eq!(read("", None, 10), (PATHS.map(str::to_owned).to_vec(), None));
+        let (paths, end) = read("", Some("a/b"), 2);
+        assert_eq!(
+            (paths, end.as_deref()),
+            (vec!["a/b/c".to_owned(), "a-b".to_owned()], Some("a-b"))
+        );
+        assert_eq!(read("a", None, 10).0, ["a", "a/b", "a/b/c"]);
+        assert_eq!(read("a/b", Some("a/b"), 10).0, ["a/b/c"]);
+        assert!(read("c", None, 10).0.is_empty());
+    }
+
+    #[test]
+    fn objects_are_read_before_their_rows_are_written() {
+        let store = store(&PATHS);
+        let (view, mut rows) = (store.snapshot(), buffer(&store));
+        rows.put(key(2).object("a/d"), object(7).encode());
+        rows.put(key(2).object("b"), object(8).encode());
+        rows.remove(key(2).object("a/b")).unwrap();
+        let page = read_objects(view.as_ref(), &rows, key(2), "", None, 10).unwrap();
+        let objects = page.entries.iter();
+        let objects: Vec<_> = objects
+            .map(|(path, object)| (path_of(path), object.version))
+            .collect();
+        let expected = [
+            ("a", 0),
+            ("a/b/c", 2),
+            ("a/d", 7),
+            ("a-b", 3),
+            ("a.txt", 4),
+            ("b", 8),
+        ];
+        assert_eq!(
+            objects,
+            expected.map(|(path, version)| (path.to_owned(), version))
+        );
+    }
+
+    #[test]
+    fn missing_files_are_read_in_pages() {
+        let store = store(&PATHS);
+        let view = store.snapshot();
+        let read = |after, max| {
+            let files = read_missing(view.as_ref(), key(2), after, max).unwrap();
+            files.into_iter().map(|(path, _)| path).collect::<Vec<_>>()
+        };
+        assert_eq!(read(None, 3), ["a", "a/b", "a/b/c"]);
+        assert_eq!(read(Some("a/b/c"), 10), ["a-b", "a.txt", "b"]);
+    }
+
+    #[test]
+    fn all_rows_of_a_mirror_are_found() {
+        let view = store(&PATHS).snapshot();
+        assert_eq!(
+            stored_mirrors(view.as_ref()).unwrap(),
+            BTreeSet::from([key(2), key(3)])
+        );
+        let all = rows_of(view.as_ref(), key(2), None, 100).unwrap();
+        let first = rows_of(view.as_ref(), key(2), None, 5).unwrap();
+        let rest = rows_of(view.as_ref(), key(2), first.last().map(Vec::as_slice), 100).unwrap();
+        assert_eq!((all.len(), first.len()), (12, 5));
+        assert_eq!([first, rest].concat(), all);
+        assert!(read_progress(view.as_ref(), key(2)).unwrap().is_none());
+    }
+
+    proptest! {
+        #[test]
+        fn objects_read_back(version: u64, size: u64, listing: u32, etag in "[ -~]{0,40}") {
+            let object = ObjectRow { version, size, listing, etag };
+            prop_assert_eq!(ObjectRow::decode(&object.encode()), Some(object));
+        }
+
+        #[test]
+        fn paths_are_sorted_like_a_walk(one in "[a/.é ]{0,8}", other in "[a/.é ]{0,8}") {
+            let names = |path: &str| path.split('/').map(str::to_owned).collect::<Vec<_>>();
+            prop_assert_eq!(path_key(&one).cmp(&path_key(&other)), names(&one).cmp(&names(&other)));
+            prop_assert_eq!(path_of(&path_key(&one)), one);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Running jobs that depend on a target, and changes of targets that these must not overtake.
+//!
+//! A job that makes files refer to a target takes a [`JobGuard`] for its commit. A change of the target first refuses
+//! new guards, and waits for the existing ones. So each such file exists when the change looks for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use filegrid_base::clock;
+use filegrid_targets::{ObjectPlace, OpenTarget};
+use uuid::Uuid;
+
+use super::target_change::PendingChange;
+use crate::context::StorageContext;
+
+/// Work that is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Work {
+    /// A commit of files that refer to the target with this ID.
+    Commit(Uuid),
+    /// A change of the target with this ID.
+    Change(Uuid),
+    /// A search for the lost files of this association.
+    Search(Uuid),
+}
+
+/// Running jobs of the storage thread.
+#[derive(Debug)]
+pub struct TargetJobs {
+    /// Start of this node in Unix microseconds.
+    pub(super) started: u64,
+    running: Mutex<BTreeMap<Work, usize>>,
+    /// Associations for which a search has begun since the start.
+    searched: Mutex<BTreeSet<Uuid>>,
+    /// Last checked change of each target.
+    pub(super) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
+}
+
+impl TargetJobs {
+    /// Creates the state of a node that starts now.
+    #[must_use]
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self {
+            started: clock::now_us(),
+            running: Mutex::default(),
+            searched: Mutex::default(),
+            changes: Mutex::default(),
+        })
+    }
+
+    /// Notes a search for the lost files of an association, during which its targets stay as they are.
+    #[must_use]
+    pub fn begin_search(self: &Arc<Self>, association: Uuid) -> JobGuard {
+        self.searched
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(association);
+        self.begin(Work::Search(association))
+    }
+
+    /// Returns true if such a search has begun since the start of the node.
+    pub(super) fn has_searched(&self, association: Uuid) -> bool {
+        self.searched
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&association)
+    }
+
+    /// Returns true during such a search.
+    #[must_use]
+    pub fn is_searching(&self, association: Uuid) -> bool {
+        self.is_running(Work::Search(association))
+    }
+
+    pub(super) fn begin(self: &Arc<Self>, work: Work) -> JobGuard {
+        *self.running().entry(work).or_default() += 1;
+        JobGuard {
+            jobs: Arc::clone(self),
+            work,
+        }
+    }
+
+    pub(super) fn is_running(&self, work: Work) -> bool {
+        self.running().contains_key(&work)
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<Work, usize>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Mark of running work, which ends when it is dropped.
+#[derive(Debug)]
+pub struct JobGuard {
+    jobs: Arc<TargetJobs>,
+    work: Work,
+}
+
+impl Drop for JobGuard {
+    fn drop(&mut self) {
+        let mut running = self.jobs.running();
+        match running.get_mut(&self.work) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(running.remove(&self.work)),
+        }
+    }
+}
+
+impl StorageContext {
+    /// Permits a commit of files that refer to objects which were seen at `target`.
+    ///
+    /// The guard must outlive it.
+    ///
+    /// Returns `None` if readers would look for these objects at another place, or if the target is being changed.
+    #[must_use]
+    pub fn refer_to(&self, association: Uuid, target: &OpenTarget) -> Option<JobGuard> {
+        let guard = self.jobs.begin(Work::Commit(target.id));
+        if self.jobs.is_running(Work::Change(target.id)) {
+            return None;
+        }
+        let present = self.targets.open_to_read(association, target.id).ok()?;
+        (ObjectPlace::new(&present.settings) == ObjectPlace::new(&target.settings)).then_some(guard)
+    }
+}

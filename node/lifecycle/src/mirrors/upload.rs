@@ -1,0 +1,215 @@
+//! Uploads files to a target.
+
+use std::fmt;
+
+use bytes::Bytes;
+use filegrid_store::{FileStream, StoreError};
+use filegrid_targets::{OpenTarget, TargetError};
+use filegrid_tree::{FileRow, TreePath};
+use futures::StreamExt as _;
+use object_store::path::Path;
+use object_store::{ObjectStoreExt as _, PutOptions, PutPayload};
+
+use super::metadata::{ObjectOwner, attributes_of};
+use super::part_upload::PartUpload;
+use crate::context::StorageContext;
+
+/// Refused uploads in a row after which the whole target counts as failed.
+const REFUSALS_MAX_COUNT: usize = 100;
+
+/// Version of a file to upload.
+#[derive(Debug, Clone, Copy)]
+pub struct FileToUpload<'a> {
+    /// Association of the file, and writer of the object.
+    pub owner: ObjectOwner,
+    /// Path of the file.
+    pub path: &'a TreePath,
+    /// Its row, which names the version.
+    pub row: &'a FileRow,
+    /// Parts of a large file that are in memory at a time, from 1.
+    pub parts_in_memory: usize,
+}
+
+impl FileToUpload<'_> {
+    /// Reads the file from an offset on.
+    pub(super) async fn read(
+        &self,
+        context: &StorageContext,
+        offset: u64,
+    ) -> Result<FileStream, TransferError> {
+        let (row, client) = (self.row, &context.client);
+        let stream = client.read(
+            self.owner.association.into_bytes(),
+            self.path,
+            row.version,
+            offset..row.size,
+        );
+        stream.await?.ok_or(TransferError::Changed)
+    }
+
+    /// Checks the CRC32 of all bytes that were read.
+    pub(super) fn check(&self, crc32: u32) -> Result<(), TransferError> {
+        if self.row.has_crc32() && self.row.crc32 != crc32 {
+            let path = self.path;
+            return Err(StoreError::Damaged(format!("the stored content of {path} is damaged")).into());
+        }
+        Ok(())
+    }
+}
+
+/// Object that an upload has created.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UploadedObject {
+    /// Entity tag, by which the target identifies the content.
+    pub etag: Option<String>,
+}
+
+/// Reason why a file was not copied.
+#[derive(Debug)]
+pub enum TransferError {
+    /// The path has another version or no file now.
+    Changed,
+    /// The target has failed.
+    Target(TargetError),
+    /// This node cannot read the file.
+    Store(StoreError),
+}
+
+impl TransferError {
+    /// Returns true if a retry does not help until someone changes something.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::Changed => false,
+            Self::Target(error) => error.is_permanent,
+            Self::Store(error) => matches!(error, StoreError::Damaged(_)),
+        }
+    }
+
+    /// Creates an error that the next attempt for the same object may not have.
+    pub(super) fn interrupted(text: &str) -> Self {
+        Self::Target(TargetError::of_request(text))
+    }
+}
+
+impl fmt::Display for TransferError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Changed => f.write_str("the file has changed before it was copied"),
+            Self::Target(error) => error.fmt(f),
+            Self::Store(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for TransferError {}
+
+impl From<TargetError> for TransferError {
+    fn from(error: TargetError) -> Self {
+        Self::Target(error)
+    }
+}
+
+impl From<object_store::Error> for TransferError {
+    fn from(error: object_store::Error) -> Self {
+        Self::Target(error.into())
+    }
+}
+
+impl From<StoreError> for TransferError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+/// Uploads in a row that a target has refused.
+///
+/// A refusal may concern a single key, so other files go on. Many in a row mean that the target takes none.
+#[derive(Debug, Default)]
+pub struct Refusals(usize);
+
+impl Refusals {
+    /// Notes that the target has taken an upload.
+    pub fn note_accepted(&mut self) {
+        self.0 = 0;
+    }
+
+    /// Notes a refusal. Returns true if it counts as a failure of the whole target.
+    pub fn note_refused(&mut self) -> bool {
+        self.0 = (self.0 + 1) % REFUSALS_MAX_COUNT;
+        self.0 == 0
+    }
+}
+
+/// Returns the name of an object for requests.
+pub(super) fn location_of(key: &str) -> Result<Path, TransferError> {
+    Path::parse(key).map_err(|error| object_store::Error::from(error).into())
+}
+
+/// Copies one version of a file to a target.
+///
+/// The object appears when it is complete, and replaces one of the same key.
+///
+/// Large files are uploaded in parts. After a failure or a restart, the next call for the same version continues.
+///
+/// # Ensures
+///
+/// The object has the content that the CRC32 in the row describes.
+///
+/// # Errors
+///
+/// See [`TransferError`].
+pub async fn upload(
+    context: &StorageContext,
+    target: &OpenTarget,
+    file: &FileToUpload<'_>,
+    key: &str,
+) -> Result<UploadedObject, TransferError> {
+    let location = location_of(key)?;
+    let part_bytes = target.part_bytes(file.row.size);
+    if file.row.size > part_bytes {
+        return PartUpload::open(context, target, file, location, part_bytes)
+            .await?
+            .run()
+            .await;
+    }
+    // Before the read, so that the file was at its path at the time that the object names.
+    let options = PutOptions::from(attributes_of(file.row, file.owner));
+    let mut stream = file.read(context, 0).await?;
+    let (mut chunks, mut crc32) = (Vec::new(), crc32fast::Hasher::new());
+    while let Some(chunk) = stream.next().await {
+        let chunk: Bytes = chunk?;
+        crc32.update(&chunk);
+        chunks.push(chunk);
+    }
+    file.check(crc32.finalize())?;
+    let stored = target
+        .store
+        .put_opts(&location, PutPayload::from_iter(chunks), options);
+    Ok(UploadedObject {
+        etag: stored.await?.e_tag,
+    })
+}
+
+/// Compares the content of an object with a file.
+///
+/// Returns false if they differ, or if there is no object.
+///
+/// # Errors
+///
+/// If the target does not respond, or refuses the request.
+pub async fn has_content_of(target: &OpenTarget, row: &FileRow, key: &str) -> Result<bool, TransferError> {
+    let found = match target.store.get(&location_of(key)?).await {
+        Ok(found) => found,
+        Err(object_store::Error::NotFound { .. }) => return Ok(false),
+        Err(error) => return Err(error.into()),
+    };
+    if found.meta.size != row.size {
+        return Ok(false);
+    }
+    let (mut stream, mut crc32) = (found.into_stream(), crc32fast::Hasher::new());
+    while let Some(chunk) = stream.next().await {
+        crc32.update(&chunk?);
+    }
+    Ok(!row.has_crc32() || row.crc32 == crc32.finalize())
+}

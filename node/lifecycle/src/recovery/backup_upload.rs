@@ -1,0 +1,97 @@
+//! Upload of a backup whose length is not known before its end.
+
+use bytes::{Bytes, BytesMut};
+use filegrid_targets::{OpenTarget, PartSize, TargetError};
+use object_store::multipart::PartId;
+use object_store::path::Path;
+use object_store::{MultipartId, ObjectStoreExt as _, PutMultipartOptions};
+
+/// Largest backup: some hundred million files. It decides the length of the parts.
+const BACKUP_MAX_BYTES: u64 = 64 << 30;
+
+/// Upload of one object, in parts if it is long.
+pub(super) struct BackupUpload<'a> {
+    target: &'a OpenTarget,
+    location: Path,
+    part_bytes: usize,
+    /// Bytes of the next part.
+    buffer: BytesMut,
+    /// ID of the upload, once the first part is complete.
+    id: Option<MultipartId>,
+    parts: Vec<PartId>,
+}
+
+impl<'a> BackupUpload<'a> {
+    pub(super) fn new(target: &'a OpenTarget, location: Path) -> Self {
+        let part_bytes = target.part_bytes(BACKUP_MAX_BYTES);
+        Self {
+            target,
+            location,
+            part_bytes: usize::try_from(part_bytes).unwrap_or(usize::MAX),
+            buffer: BytesMut::new(),
+            id: None,
+            parts: Vec::new(),
+        }
+    }
+
+    /// Adds the next bytes, and uploads the parts that are complete.
+    pub(super) async fn add(&mut self, bytes: Bytes) -> Result<(), TargetError> {
+        self.buffer.extend_from_slice(&bytes);
+        // The last part may be shorter, so a full one waits for further bytes.
+        while self.buffer.len() > self.part_bytes {
+            let part = self.buffer.split_to(self.part_bytes).freeze();
+            self.put(part).await?;
+        }
+        Ok(())
+    }
+
+    async fn put(&mut self, part: Bytes) -> Result<(), TargetError> {
+        let (parts, location) = (&self.target.parts, &self.location);
+        let id = match &self.id {
+            Some(id) => id,
+            None => {
+                let mut options = PutMultipartOptions::default();
+                options.extensions.insert(PartSize(self.part_bytes as u64));
+                let id = parts.create_multipart_opts(location, options).await?;
+                &*self.id.insert(id)
+            }
+        };
+        let stored = parts.put_part(location, id, self.parts.len(), part.into());
+        self.parts.push(stored.await?);
+        Ok(())
+    }
+
+    /// Uploads the rest. The object appears when this succeeds.
+    pub(super) async fn finish(mut self) -> Result<(), TargetError> {
+        let rest = std::mem::take(&mut self.buffer).freeze();
+        if self.id.is_none() {
+            self.target.store.put(&self.location, rest.into()).await?;
+            return Ok(());
+        }
+        let completed = self.complete(rest).await;
+        if completed.is_err() {
+            self.abort().await;
+        }
+        completed
+    }
+
+    async fn complete(&mut self, last_part: Bytes) -> Result<(), TargetError> {
+        self.put(last_part).await?;
+        let (id, parts) = (
+            self.id.clone().unwrap_or_default(),
+            std::mem::take(&mut self.parts),
+        );
+        let completed = self.target.parts.complete_multipart(&self.location, &id, parts);
+        completed.await?;
+        Ok(())
+    }
+
+    /// Removes the uploaded parts.
+    pub(super) async fn abort(self) {
+        if let Some(id) = &self.id
+            && let Err(error) = self.target.parts.abort_multipart(&self.location, id).await
+        {
+            tracing::debug!(%error, "cannot remove the parts of an unfinished backup");
+        }
+    }
+}

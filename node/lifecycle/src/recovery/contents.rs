@@ -1,0 +1,169 @@
+//! Fetches the content of recovered files from mirrors, until no file refers to their objects.
+//!
+//! Files in the bin count too: a mirror cannot follow their deletes while they need their objects.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_store::{RemoteFile, RemoteFileScan, recovering_associations};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use crate::context::StorageContext;
+use crate::mirrors::has_lost_tree;
+
+/// Interval at which new recoveries are noticed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause before files are requested again that are still at a mirror. It doubles each time.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(3600);
+/// Files that are requested before other associations have their turn.
+const FILES_MAX_COUNT: usize = 1000;
+/// Longest time that the next files wait for the ones before them. Their target may be slow.
+const FILES_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Progress of the requests for one association.
+struct Fetch {
+    scan: RemoteFileScan,
+    /// Number of files that this round has found.
+    found: usize,
+    /// Number of files that the round before has found; `None` if it is reported that none is left.
+    found_before: Option<usize>,
+    /// File in the middle of those before, and the time until which the next ones wait for it.
+    awaited: Option<(RemoteFile, Instant)>,
+    next: Instant,
+    pause: Duration,
+}
+
+/// Requests the content of recovered files. Never returns.
+///
+/// `searched` receives the associations for which a search has ended.
+pub(super) async fn fetch_contents(
+    context: &StorageContext,
+    searched: &RefCell<BTreeSet<Uuid>>,
+) -> Infallible {
+    let mut fetches: BTreeMap<Uuid, Fetch> = BTreeMap::new();
+    loop {
+        match recovering_associations(context.client.view().as_ref()) {
+            Ok(found) => {
+                fetches.retain(|key, fetch| fetch.found_before.is_some() || found.contains(key.as_bytes()));
+                for association in found.into_iter().map(Uuid::from_bytes) {
+                    fetches
+                        .entry(association)
+                        .or_insert_with(|| Fetch::new(association));
+                }
+            }
+            Err(error) => tracing::warn!(%error, "cannot read which files have to be fetched from mirrors"),
+        }
+        let (searched, mut is_idle) = (searched.take(), true);
+        for (association, fetch) in &mut fetches {
+            // A search adds files, also after long pauses.
+            if searched.contains(association) {
+                fetch.pause = RETRY_MIN;
+                fetch.next = fetch.next.min(Instant::now() + RETRY_MIN);
+            }
+            if fetch.next > Instant::now() || !context.is_home(*association) {
+                continue;
+            }
+            is_idle = false;
+            if let Err(error) = fetch.request_some(context, *association).await {
+                tracing::warn!(%association, %error, "cannot fetch recovered files; trying again");
+                fetch.end_round(*association);
+            }
+        }
+        if is_idle {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+impl Fetch {
+    fn new(association: Uuid) -> Self {
+        Self {
+            scan: RemoteFileScan::of_mirrors(association.as_bytes()),
+            found: 0,
+            found_before: Some(0),
+            awaited: None,
+            next: Instant::now(),
+            pause: RETRY_MIN,
+        }
+    }
+
+    /// Requests the next files, or reports that none is left.
+    async fn request_some(&mut self, context: &StorageContext, association: Uuid) -> Result<(), Error> {
+        if let Some((file, until)) = &self.awaited
+            && *until > Instant::now()
+            && file.is_unchanged(context.client.view().as_ref())?
+        {
+            self.next = Instant::now() + CHECK_INTERVAL;
+            return Ok(());
+        }
+        let (files, is_end) = self.find_files(context).await?;
+        self.found += files.len();
+        let until = Instant::now() + FILES_TIMEOUT;
+        self.awaited = files.get(files.len() / 2).map(|file| (file.clone(), until));
+        for file in files {
+            // Nobody receives it while the node stops.
+            let _ = context.recalls.send(file).await;
+        }
+        if !is_end {
+            return Ok(());
+        }
+        if self.found > 0 {
+            if self.found_before.is_none_or(|before| self.found < before) {
+                self.pause = RETRY_MIN;
+            }
+            self.found_before = Some(self.found);
+        } else if self.found_before.is_some() && is_complete(context, association).await? {
+            self.found_before = None;
+            tracing::info!(%association, "the content of all recovered files is on this node again");
+        }
+        self.end_round(association);
+        Ok(())
+    }
+
+    /// Returns the next files, and true if no others follow.
+    async fn find_files(&mut self, context: &StorageContext) -> Result<(Vec<RemoteFile>, bool), Error> {
+        let mut files = Vec::new();
+        while files.len() < FILES_MAX_COUNT {
+            let Some(mut some) = self.scan.step(context.client.view().as_ref())? else {
+                return Ok((files, true));
+            };
+            files.append(&mut some);
+            tokio::task::yield_now().await;
+        }
+        Ok((files, false))
+    }
+
+    /// Gives the requested files time to arrive.
+    fn end_round(&mut self, association: Uuid) {
+        self.next = Instant::now() + self.pause;
+        self.pause = (self.pause * 2).min(RETRY_MAX);
+        self.scan = RemoteFileScan::of_mirrors(association.as_bytes());
+        self.found = 0;
+        self.awaited = None;
+    }
+}
+
+/// Returns true if no file refers to a mirror, and no search is about to find some.
+///
+/// Reads one view: a file that moves meanwhile cannot be overlooked.
+async fn is_complete(context: &StorageContext, association: Uuid) -> Result<bool, Error> {
+    let (view, mut scan) = (
+        context.client.view(),
+        RemoteFileScan::of_mirrors(association.as_bytes()),
+    );
+    if context.jobs.is_searching(association) || has_lost_tree(view.as_ref(), association)? {
+        return Ok(false);
+    }
+    while let Some(files) = scan.step(view.as_ref())? {
+        if !files.is_empty() {
+            return Ok(false);
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(true)
+}

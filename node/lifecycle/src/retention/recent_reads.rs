@@ -1,0 +1,101 @@
+//! Archived files that clients have read lately.
+//!
+//! Their content has come back, and stays on the local disk for some days.
+//!
+//! # Layout
+//!
+//! `w`, `a`, association (16 bytes), version of the file (8, big endian): time of the read in Unix milliseconds (8,
+//! little endian).
+
+use std::ops::ControlFlow;
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_store::CONSUMER;
+use filegrid_tree::{View, ViewError};
+use uuid::Uuid;
+
+const READ: u8 = b'a';
+/// Time for which such a file is not archived again: who reads a file once often reads it again.
+const KEPT_MS: i64 = 7 * 24 * 3_600_000;
+
+fn key(association: Uuid, version: u64) -> Vec<u8> {
+    let version = version.to_be_bytes();
+    [&[CONSUMER, READ][..], association.as_bytes(), &version].concat()
+}
+
+/// Returns the row that keeps a file from being archived again.
+#[must_use]
+pub fn recent_read(association: Uuid, version: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+    let time = clock::now_ms().to_le_bytes().to_vec();
+    (key(association, version), Some(time))
+}
+
+/// Returns true if a file must not be archived again yet.
+pub(super) fn was_read_lately(view: &dyn View, association: Uuid, version: u64) -> Result<bool, Error> {
+    let mut is_recent = false;
+    view.get(&key(association, version), &mut |value| {
+        is_recent = !is_expired(value)
+    })
+    .map_err(unreadable)?;
+    Ok(is_recent)
+}
+
+fn is_expired(value: &[u8]) -> bool {
+    let time = value.try_into().map_or(0, i64::from_le_bytes);
+    // The clock may have been ahead.
+    clock::now_ms().abs_diff(time) > KEPT_MS.unsigned_abs()
+}
+
+/// Key of a row, with its association.
+type AssociationRow = ([u8; 16], Vec<u8>);
+
+/// Returns at most `max` keys of rows that have no effect any more.
+///
+/// # Errors
+///
+/// The tree cannot be read.
+pub fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>, Error> {
+    let mut expired = Vec::new();
+    let (from, to) = ([CONSUMER, READ], [CONSUMER, READ + 1]);
+    view.scan(&from, &to, &mut |key, value| {
+        if let Some(association) = key.get(2..).and_then(|rest| rest.first_chunk())
+            && is_expired(value)
+        {
+            expired.push((*association, key.to_vec()));
+        }
+        if expired.len() < max {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })
+    .map_err(unreadable)?;
+    Ok(expired)
+}
+
+fn unreadable(error: ViewError) -> Error {
+    Error::Disk(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+
+    use super::*;
+
+    #[test]
+    fn a_read_counts_for_a_week() {
+        let (store, mut rows) = (MemoryStore::default(), KvBatch::default());
+        let association = Uuid::from_u128(1);
+        rows.entries.push(recent_read(association, 5));
+        let old_ms = clock::now_ms() - KEPT_MS - 1;
+        rows.put(key(association, 6), old_ms.to_le_bytes().to_vec());
+        store.write(rows).unwrap();
+        let view = store.snapshot();
+        let was_read = |version| was_read_lately(view.as_ref(), association, version).unwrap();
+        assert_eq!([4, 5, 6].map(was_read), [false, true, false]);
+        let expired = expired_reads(view.as_ref(), 10).unwrap();
+        assert_eq!(expired, [(*association.as_bytes(), key(association, 6))]);
+    }
+}

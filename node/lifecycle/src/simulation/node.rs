@@ -1,0 +1,317 @@
+//! Simulated node while it runs: one log, log shipping, and the tasks of the storage thread.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use filegrid_auth::{RegistryCache, RegistryWriter, SecretBox};
+use filegrid_base::metrics::Health;
+use filegrid_base::uring;
+use filegrid_cluster::metadata::{MetadataClient, SessionContext};
+use filegrid_cluster::shipping::LogShipper;
+use filegrid_common::registry::{NewUser, Registry, RegistryCommand, Scopes};
+use filegrid_meta::store::Start;
+use filegrid_outbound::AllowedNetworks;
+use filegrid_store::disk::Disk;
+use filegrid_store::log::{Durability, LogOptions};
+use filegrid_store::{
+    AllPins, ChangeSource, Committer, CommitterOptions, FileChunk, InlineBlob, NodeState, Shared,
+    StartNumbers, Store, StoreError, UploadLocks, log_directory,
+};
+use filegrid_targets::{TargetOptions, Targets};
+use filegrid_tree::{BinPolicy, Command, NewFile, Precondition, Protocol, TreePath};
+use futures::channel::mpsc;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use uuid::Uuid;
+
+use super::data::Data;
+use crate::StorageTasks;
+use crate::context::{StopSender, StopSignal};
+use crate::recovery::{continue_lost_logs, include_unsearched, prepare_log};
+
+/// The only association.
+pub(super) const ASSOCIATION: Uuid = Uuid::from_u128(0xa);
+/// AccessKey of its API user.
+pub(super) const USER: &str = "AK_simulation";
+const NODE: u64 = 1;
+
+const LOG_OPTIONS: LogOptions = LogOptions {
+    segment_bytes: 128 << 10,
+    first_segment_bytes: 128 << 10,
+    batch_bytes: 16 << 10,
+    reserve_segments: 2,
+    ready_segments: 4,
+    in_flight: 2,
+    durability: Durability::Commit,
+};
+
+/// A running node. Its tasks end with the runtime.
+pub(super) struct Node {
+    pub(super) store: Store,
+    pub(super) storage: StorageTasks,
+    committer: Rc<Committer>,
+    stop: StopSender,
+    tasks: JoinHandle<()>,
+}
+
+impl Node {
+    /// Starts a node in the order of `node.rs` and `shard.rs`. `nonce` distinguishes its starts.
+    pub(super) async fn start(data: &mut Data, nonce: u64) -> Self {
+        let disk: Rc<dyn Disk> = Rc::new(data.disk.clone());
+        let mut state = next_state(&disk, &data.path()).await;
+        let secrets = SecretBox::open(&data.secrets_key()).unwrap();
+        let registry = open_registry(data);
+        let session = SessionContext {
+            node: NODE,
+            logs: 1,
+            start: Start {
+                number: state.starts,
+                nonce,
+            },
+            registry: Arc::clone(&registry),
+            secrets: Arc::clone(&secrets),
+            login_throttle: Arc::default(),
+            data: data.path(),
+            is_without_logs: data.is_without_logs,
+        };
+        let cluster = data.member.connect(session, data.is_embedded);
+        let number = cluster.wait_until_admitted(0).await.unwrap().number;
+        state = state.raised(number.max(state.starts)).unwrap();
+        state.save(&disk, &data.path()).await.unwrap();
+        let (sender, requests) = mpsc::unbounded();
+        let shared = Shared {
+            starts: Arc::new(StartNumbers::new(data.path(), state.clone())),
+            state,
+            chance: None,
+            data: data.path(),
+            rows: Arc::new(data.rows.clone()),
+            pins: AllPins::new(1),
+            events: Arc::default(),
+            uploads: UploadLocks::default(),
+            committers: vec![sender],
+            shards: 1,
+            low_water_bytes: 0,
+            remote: Arc::default(),
+            damaged: Arc::default(),
+        };
+        let mut first_sequence = 0;
+        if std::mem::take(&mut data.is_without_logs) {
+            first_sequence = continue_lost_logs(&cluster, shared.rows.as_ref(), 1)
+                .await
+                .unwrap()[0];
+            include_unsearched(&data.path(), shared.rows.as_ref()).unwrap();
+        }
+        let storage = prepare_storage(&shared, &cluster, registry, secrets);
+        let store = Store::new(shared.clone(), 0, Rc::clone(&disk));
+        let committer = open_log(&shared, disk, first_sequence).await;
+        store.add_committer(0, Rc::clone(&committer));
+        let (stop, signal) = StopSignal::channel();
+        let tasks = tokio::task::spawn_local(storage.clone().run(signal));
+
+        let shipper = LogShipper::new(
+            Rc::clone(&committer),
+            0,
+            store.clone(),
+            Arc::clone(&cluster),
+            None,
+        );
+        prepare_log(&committer, &cluster, &storage.context.registrar.current())
+            .await
+            .unwrap();
+        uring::spawn(shipper.run());
+        committer.ensure_root(ASSOCIATION.into_bytes()).await.unwrap();
+        uring::spawn(
+            store
+                .clone()
+                .serve(Rc::clone(&committer), requests, Rc::new(uring::spawn)),
+        );
+        Self {
+            store,
+            storage,
+            committer,
+            stop,
+            tasks,
+        }
+    }
+
+    /// Lets the tasks of the storage thread store their state.
+    pub(super) async fn stop(self) {
+        self.stop.stop();
+        self.tasks.await.unwrap();
+    }
+
+    /// Returns false if a part of the node has ended by itself.
+    pub(super) fn is_running(&self) -> bool {
+        !self.tasks.is_finished() && !self.committer.is_fenced()
+    }
+
+    pub(super) fn registry(&self) -> Arc<Registry> {
+        self.storage.context.registrar.current()
+    }
+
+    /// Commits a command of a user, and purges the directories that it has removed for good.
+    pub(super) async fn change(&self, command: Command, bin: BinPolicy) -> Result<(), StoreError> {
+        self.commit(command, bin, Vec::new()).await?;
+        while self.committer.purge().await.unwrap() {}
+        Ok(())
+    }
+
+    pub(super) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
+        let (content, blob) = self.store.small_content(bytes.to_vec()).unwrap();
+        let file = NewFile {
+            path: TreePath::from_walk(path),
+            content,
+            base: Precondition::Any,
+            mtime,
+        };
+        let publish = Command::Publish {
+            files: vec![file],
+            make_parents: true,
+        };
+        self.commit(publish, bin, blob.into_iter().collect())
+            .await
+            .unwrap();
+    }
+
+    async fn commit(
+        &self,
+        command: Command,
+        bin: BinPolicy,
+        blobs: Vec<InlineBlob>,
+    ) -> Result<(), StoreError> {
+        let source = ChangeSource {
+            bin,
+            ..Protocol::Api.into()
+        };
+        let committed = self
+            .store
+            .commit(ASSOCIATION.into_bytes(), source, command, blobs, Vec::new());
+        committed.await.map(drop)
+    }
+
+    /// Reads a whole file as all protocols do.
+    pub(super) async fn download(&self, path: &str) -> Result<Bytes, StoreError> {
+        let file = self
+            .store
+            .open(ASSOCIATION.as_bytes(), &TreePath::from_walk(path))?;
+        let mut bytes = Vec::new();
+        while let Some(chunk) = file.content.read_chunk(bytes.len() as u64, 1 << 20).await? {
+            let FileChunk::Bytes(chunk) = chunk else {
+                panic!("{path} has a large blob")
+            };
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(bytes.into())
+    }
+}
+
+/// Creates the directories of the log, and returns the state of this start.
+async fn next_state(disk: &Rc<dyn Disk>, data: &Path) -> NodeState {
+    let create = async |directory: &Path| {
+        disk.create_dir(directory).await.unwrap();
+        disk.sync_dir(directory.parent().unwrap()).await.unwrap();
+    };
+    let ancestors: Vec<_> = data.ancestors().collect();
+    for directory in ancestors.into_iter().rev().skip(1) {
+        create(directory).await;
+    }
+    // `filegrid restore` has written it to the real disk.
+    if let Ok(text) = std::fs::read_to_string(data.join("state")) {
+        let state: NodeState = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+        state.save(disk, data).await.unwrap();
+        std::fs::remove_file(data.join("state")).unwrap();
+    }
+    let state = NodeState::next(disk, data, 1, Some(NODE)).await.unwrap();
+    create(&log_directory(data, 0)).await;
+    create(&log_directory(data, 0).join("blobs")).await;
+    state
+}
+
+/// Opens the stored registry, copies that of the cluster, or creates the first one.
+fn open_registry(data: &Data) -> Arc<RegistryCache> {
+    let first = || {
+        let mut registry = (*data.member.0.registry()).clone();
+        if registry.is_taken_over(NODE) {
+            return Ok(registry);
+        }
+        let association = RegistryCommand::CreateAssociation {
+            key: ASSOCIATION,
+            name: "first".to_owned(),
+            node: None,
+            created_at: None,
+            created_by: None,
+        };
+        let user = NewUser {
+            access_key: USER.to_owned(),
+            secret_hash: "$argon2id".to_owned(),
+            scopes: Scopes::all(),
+            root: "/".to_owned(),
+            description: String::new(),
+            expires_at: None,
+            created_at: None,
+            created_by: None,
+        };
+        registry.apply(&association).unwrap();
+        let user = RegistryCommand::CreateUser {
+            association: ASSOCIATION,
+            user,
+        };
+        registry.apply(&user).unwrap();
+        Ok(registry)
+    };
+    let registry = RegistryCache::open(&data.path(), first).unwrap();
+    registry.set_node(NODE, None);
+    registry
+}
+
+fn prepare_storage(
+    shared: &Shared,
+    cluster: &Arc<MetadataClient>,
+    registry: Arc<RegistryCache>,
+    secrets: Arc<SecretBox>,
+) -> StorageTasks {
+    let registrar = RegistryWriter::start(
+        Arc::clone(&registry),
+        Arc::clone(cluster) as _,
+        Arc::clone(&secrets),
+    );
+    let targets = Targets::new(TargetOptions {
+        registry,
+        secrets,
+        networks: AllowedNetworks::all(),
+        proxy: None,
+        ca: None,
+        directories: Vec::new(),
+        is_read_only: false,
+    });
+    let targets = targets.unwrap();
+    targets.set_runtime(Handle::current());
+    let health = Health::new("commit".to_owned(), "simulated", Arc::default());
+    health.note_space(1 << 40, 0, false);
+    StorageTasks::new(shared, &registrar.unwrap(), &targets, cluster, &health)
+}
+
+async fn open_log(shared: &Shared, disk: Rc<dyn Disk>, first_sequence: u64) -> Rc<Committer> {
+    let options = CommitterOptions {
+        number: 0,
+        logs: 1,
+        node: NODE,
+        starts: shared.state.starts,
+        ids: shared.ids(0),
+        directory: log_directory(&shared.data, 0),
+        options: LOG_OPTIONS,
+        closed: None,
+        first_sequence,
+        disk,
+        rows: Arc::clone(&shared.rows),
+        pins: shared.pins.of(0),
+        all_pins: shared.pins.clone(),
+        events: Arc::clone(&shared.events),
+    };
+    let committer = Rc::new(Committer::open(options).await.unwrap());
+    uring::spawn(Rc::clone(&committer).write());
+    uring::spawn(Rc::clone(&committer).run());
+    committer
+}

@@ -1,0 +1,155 @@
+//! Acceptor: takes connections from the listener of a shard and from other shards.
+
+use std::future::Future;
+use std::io;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_base::mailbox::{Mailbox, Sender};
+use filegrid_base::uring::{self, Listener, Socket};
+use futures::future::{Either, select};
+
+use super::connection_limit::{ConnectionLimiter, ConnectionPermit};
+use super::drain::Drain;
+use super::proxies::Proxies;
+use crate::limits::ACCEPT_RETRY_MS;
+use crate::tls::Session;
+
+/// Maximum number of connections that are accepted before other tasks run.
+const ACCEPTED_MAX_COUNT: usize = 32;
+
+/// Connection that moves to another shard, between two requests.
+pub struct Handoff {
+    /// File descriptor of the socket.
+    pub fd: OwnedFd,
+    /// Address of the client.
+    pub peer: SocketAddr,
+    /// TLS session with its keys and buffers, if the connection uses TLS.
+    pub session: Option<Box<Session>>,
+    /// Received bytes of the next request.
+    pub unread: Vec<u8>,
+    /// Permit of the connection.
+    pub permit: ConnectionPermit,
+    /// Limits the clients of relayed requests, if the connection comes from another node.
+    pub clients: Option<Arc<ConnectionLimiter>>,
+}
+
+/// Senders to the mailboxes of all shards, by shard number.
+pub type ShardSenders = Rc<Vec<Sender<Handoff>>>;
+
+/// Accepts connections for one shard and starts a task for each.
+pub struct Acceptor {
+    /// Limits the number of connections.
+    pub admission: Arc<ConnectionLimiter>,
+    /// Reports that the node is stopping.
+    pub drain: Rc<Drain>,
+    /// Trusted proxies, which may name the client of a connection.
+    pub proxies: Arc<Proxies>,
+}
+
+impl Acceptor {
+    /// Accepts connections until draining begins, and then those that are already pending.
+    ///
+    /// `serve` serves a connection until it closes. Connections beyond the limits get the reply `too_many` if the
+    /// socket accepts it without waiting.
+    pub async fn listen<F, S>(&self, listener: Listener, too_many: &'static [u8], serve: S)
+    where
+        F: Future<Output = ()> + 'static,
+        S: Fn(Socket, ConnectionPermit) -> F + 'static,
+    {
+        let serve = Rc::new(serve);
+        loop {
+            match self.accept_pending(&listener, too_many, &serve) {
+                Ok(false) => {}
+                Ok(true) => {
+                    // Gives open connections a turn.
+                    uring::yield_now().await;
+                    continue;
+                }
+                Err(error) => {
+                    // The usual cause is a lack of file descriptors, which connections release when they close.
+                    tracing::warn!(%error, "cannot accept connections");
+                    uring::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+                }
+            }
+            if self.drain.is_draining() {
+                return;
+            }
+            let (connection, drain) = (pin!(listener.readable()), pin!(self.drain.begun()));
+            select(connection, drain).await;
+        }
+    }
+
+    /// Takes over connections from other shards until draining begins.
+    ///
+    /// Connections that are queued by then are still taken over.
+    pub async fn take_over<F>(&self, mut mailbox: Mailbox<Handoff>, serve: impl Fn(Handoff) -> F)
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        loop {
+            let (next, drain) = (pin!(mailbox.next()), pin!(self.drain.begun()));
+            match select(next, drain).await {
+                Either::Left((Some(handoff), _)) => self.start(serve(handoff)),
+                Either::Left((None, _)) => return,
+                Either::Right(_) => break,
+            }
+        }
+        while let Some(handoff) = mailbox.try_next() {
+            self.start(serve(handoff));
+        }
+    }
+
+    /// Accepts pending connections. Returns true if there may be more.
+    fn accept_pending<F, S>(
+        &self,
+        listener: &Listener,
+        too_many: &'static [u8],
+        serve: &Rc<S>,
+    ) -> io::Result<bool>
+    where
+        F: Future<Output = ()> + 'static,
+        S: Fn(Socket, ConnectionPermit) -> F + 'static,
+    {
+        for _ in 0..ACCEPTED_MAX_COUNT {
+            let Some(mut socket) = listener.try_accept()? else {
+                return Ok(false);
+            };
+            let (admission, serve) = (Arc::clone(&self.admission), Rc::clone(serve));
+            if !self.proxies.contains(socket.peer().ip()) {
+                match admission.admit(socket.peer().ip()) {
+                    Some(permit) => self.start(serve(socket, permit)),
+                    None => drop(socket.try_send(too_many, false)),
+                }
+                continue;
+            }
+            let (proxies, drain) = (Arc::clone(&self.proxies), Rc::clone(&self.drain));
+            self.start(async move {
+                if !proxies.read_proxy_header(&mut socket).await {
+                    return;
+                }
+                if drain.is_draining() {
+                    // `close_idle` has already run, so a connection without a request would stay open.
+                    socket.shutdown(Shutdown::Read);
+                }
+                match admission.admit(socket.peer().ip()) {
+                    Some(permit) => serve(socket, permit).await,
+                    None => drop(socket.try_send(too_many, false)),
+                }
+            });
+        }
+        Ok(true)
+    }
+
+    fn start(&self, served: impl Future<Output = ()> + 'static) {
+        let counted = self.drain.count();
+        uring::spawn(async move {
+            served.await;
+            drop(counted);
+        });
+    }
+}

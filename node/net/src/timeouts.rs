@@ -1,0 +1,341 @@
+//! Timeouts of connections, enforced by one task per shard that checks all of them four times a second.
+//!
+//! It shuts down an expired connection, which wakes the task that waits for it. So no io_uring operation is ever
+//! cancelled and no request needs a timer. Only time spent waiting for the peer counts, not the node's own work.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::net::Shutdown;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use filegrid_base::open_sessions::OpenSession;
+use filegrid_base::uring::{self, Socket};
+use futures::future::{Either, select};
+
+use crate::limits::{RUN_MAX_BYTES, SWEEP_INTERVAL_MS};
+
+/// Number of checks without data after which a peer has paused: a quarter to half a second.
+const QUIET_TICKS: u32 = 2;
+
+/// Maximum times that a connection may wait for its peer.
+///
+/// For clients, these times are settings: see `Config::timeouts` and `Config::ftp_timeouts`.
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// Between two requests.
+    pub idle: Duration,
+    /// For a whole TLS handshake.
+    pub handshake: Duration,
+    /// For a whole request head.
+    pub head: Duration,
+    /// Interval in which [`Timeouts::stall_min_bytes`] of a body must be transferred.
+    pub stall: Duration,
+    /// Minimum number of body bytes per interval, in either direction.
+    pub stall_min_bytes: u64,
+}
+
+/// Phase of a connection, which selects its timeout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// Between two requests.
+    Idle,
+    /// During a TLS handshake.
+    Handshake,
+    /// From connecting to the login, in protocols that have one.
+    Login,
+    /// Between two commands, in protocols that send a reply on timeout.
+    Command,
+    /// During other work, without a timeout.
+    Busy,
+    /// Receiving a request head.
+    Head,
+    /// Receiving a request body.
+    Body,
+    /// Sending a response.
+    Reply,
+}
+
+/// Phase in which the peer exceeded its timeout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimeoutError(pub Phase);
+
+/// Timeout state of one connection.
+pub struct ConnectionTimer {
+    socket: Rc<Socket>,
+    phase: Cell<Phase>,
+    waiting: Cell<bool>,
+    /// Number of checks in this phase during which the connection was waiting.
+    waited_ticks: Cell<u32>,
+    /// Number of checks during the current wait.
+    quiet_ticks: Cell<u32>,
+    /// Task to wake when the peer has paused.
+    waker: Cell<Option<Waker>>,
+    moved_bytes: Cell<u64>,
+    /// Value of `unacknowledged_now` at the start of the current interval.
+    unacknowledged: Cell<i128>,
+    /// Number of bytes transferred since the task last yielded.
+    run_bytes: Cell<u64>,
+    expired: Cell<Option<TimeoutError>>,
+    /// Session that closes the connection if the operator ends it.
+    session: RefCell<Option<Arc<OpenSession>>>,
+}
+
+/// Wait for the peer, which ends when this is dropped.
+struct Waiting<'a>(&'a ConnectionTimer);
+
+impl<'a> Waiting<'a> {
+    fn begin(watch: &'a ConnectionTimer) -> Self {
+        watch.waiting.set(true);
+        watch.quiet_ticks.set(0);
+        watch.run_bytes.set(0);
+        Self(watch)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.set(false);
+        self.0.waker.set(None);
+    }
+}
+
+/// Checks the timeouts of all connections of a shard.
+pub struct TimeoutSweeper {
+    timeouts: Timeouts,
+    watches: RefCell<Vec<Weak<ConnectionTimer>>>,
+}
+
+impl ConnectionTimer {
+    /// Enters a phase and restarts its timeout.
+    pub fn enter(&self, phase: Phase) {
+        self.phase.set(phase);
+        self.waited_ticks.set(0);
+        self.moved_bytes.set(0);
+    }
+
+    /// Returns the current phase.
+    #[must_use]
+    pub fn phase(&self) -> Phase {
+        self.phase.get()
+    }
+
+    /// Counts transferred bytes as progress of the phase.
+    ///
+    /// Yields after [`RUN_MAX_BYTES`] without a wait: a fast peer would otherwise occupy the shard.
+    pub async fn moved(&self, bytes: usize) {
+        self.moved_bytes.set(self.moved_bytes.get() + bytes as u64);
+        self.run_bytes.set(self.run_bytes.get() + bytes as u64);
+        if self.run_bytes.get() >= RUN_MAX_BYTES {
+            self.run_bytes.set(0);
+            uring::yield_now().await;
+        }
+    }
+
+    /// Returns the phase in which the peer exceeded its timeout, if it did.
+    #[must_use]
+    pub fn expired(&self) -> Option<TimeoutError> {
+        self.expired.get()
+    }
+
+    /// Closes the connection if the operator ends this session; `None` after it.
+    pub fn close_with(&self, session: Option<Arc<OpenSession>>) {
+        self.session.replace(session);
+    }
+
+    /// Waits until the peer has sent data. The time counts towards the timeout.
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the poll.
+    pub async fn readable(&self) -> std::io::Result<()> {
+        self.wait(self.socket.readable()).await
+    }
+
+    /// Works like [`ConnectionTimer::readable`], but returns false if the peer pauses.
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the poll.
+    pub async fn readable_unless_paused(&self) -> std::io::Result<bool> {
+        let mut readable = pin!(self.socket.readable());
+        let either = poll_fn(|context| {
+            if let Poll::Ready(result) = readable.as_mut().poll(context) {
+                return Poll::Ready(result.map(|()| true));
+            }
+            if self.quiet_ticks.get() >= QUIET_TICKS {
+                return Poll::Ready(Ok(false));
+            }
+            self.waker.set(Some(context.waker().clone()));
+            Poll::Pending
+        });
+        self.wait(either).await
+    }
+
+    /// Works like [`ConnectionTimer::readable`], but returns false after `moment`.
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the poll.
+    pub async fn readable_within(&self, moment: Duration) -> std::io::Result<bool> {
+        let (readable, over) = (pin!(self.socket.readable()), pin!(uring::sleep(moment)));
+        match self.wait(select(readable, over)).await {
+            Either::Left((result, _)) => result.map(|()| true),
+            Either::Right(_) => Ok(false),
+        }
+    }
+
+    /// Waits until the peer accepts data. The time counts towards the timeout.
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the poll.
+    pub async fn writable(&self) -> std::io::Result<()> {
+        self.wait(self.socket.writable()).await
+    }
+
+    async fn wait<T>(&self, wait: impl Future<Output = T>) -> T {
+        let _waiting = Waiting::begin(self);
+        wait.await
+    }
+
+    /// Shuts down the receiving direction, which wakes the waiting task. A last reply can still be sent.
+    pub fn wake(&self) {
+        self.socket.shutdown(Shutdown::Read);
+    }
+
+    /// Closes the connection.
+    ///
+    /// Marks it as expired, so that readers do not take this for the end of the data.
+    fn close(&self, phase: Phase) {
+        self.expired.set(Some(TimeoutError(phase)));
+        self.socket.shutdown(Shutdown::Both);
+    }
+
+    fn tick(&self, timeouts: &Timeouts) {
+        let session = self.session.borrow();
+        if session.as_ref().is_some_and(|session| session.must_end()) {
+            // In this phase readers do not report a timeout.
+            return self.close(Phase::Busy);
+        }
+        drop(session);
+        if !self.waiting.get() {
+            return;
+        }
+        self.quiet_ticks.set(self.quiet_ticks.get().saturating_add(1));
+        if self.quiet_ticks.get() >= QUIET_TICKS
+            && let Some(waker) = self.waker.take()
+        {
+            waker.wake();
+        }
+        if self.phase.get() == Phase::Busy {
+            return;
+        }
+        self.waited_ticks.set(self.waited_ticks.get().saturating_add(1));
+        let (limit, least) = match self.phase.get() {
+            Phase::Idle | Phase::Command | Phase::Busy => (timeouts.idle, u64::MAX),
+            Phase::Handshake => (timeouts.handshake, u64::MAX),
+            Phase::Head | Phase::Login => (timeouts.head, u64::MAX),
+            Phase::Body | Phase::Reply => (timeouts.stall, timeouts.stall_min_bytes),
+        };
+        if self.phase.get() == Phase::Reply && self.waited_ticks.get() == 1 {
+            self.unacknowledged.set(self.unacknowledged_now());
+        }
+        if self.waited_ticks.get() <= ticks(limit) {
+            return;
+        }
+        // While a slow peer empties a large socket buffer, the kernel accepts no more bytes for a long time.
+        let is_received = || {
+            let received = self.unacknowledged.get() - self.unacknowledged_now();
+            self.phase.get() == Phase::Reply && received >= i128::from(least)
+        };
+        if self.moved_bytes.get() >= least || is_received() {
+            return self.enter(self.phase.get());
+        }
+        self.expire();
+    }
+
+    /// Returns the number of unacknowledged bytes less the bytes transferred in this phase.
+    ///
+    /// The difference of two such values is the number of bytes that the peer has acknowledged between them.
+    fn unacknowledged_now(&self) -> i128 {
+        let unacknowledged = self.socket.unacknowledged_bytes().unwrap_or(0);
+        i128::from(unacknowledged) - i128::from(self.moved_bytes.get())
+    }
+
+    fn expire(&self) {
+        let phase = self.phase.get();
+        // The socket may still hold a complete request, so the first timeout leaves the sending direction open.
+        let again = self.expired.replace(Some(TimeoutError(phase))).is_some();
+        // A slow sender can still get an error, and an idle client a last reply.
+        let both = again || matches!(phase, Phase::Handshake | Phase::Reply);
+        self.socket
+            .shutdown(if both { Shutdown::Both } else { Shutdown::Read });
+        self.enter(phase);
+    }
+}
+
+impl TimeoutSweeper {
+    /// Creates a sweeper without connections. The caller must spawn [`TimeoutSweeper::run`].
+    #[must_use]
+    pub fn new(timeouts: Timeouts) -> Rc<Self> {
+        Rc::new(Self {
+            timeouts,
+            watches: RefCell::default(),
+        })
+    }
+
+    /// Enforces the timeouts of a connection until the returned timer is dropped.
+    #[must_use]
+    pub fn watch(&self, socket: Rc<Socket>) -> Rc<ConnectionTimer> {
+        let watch = Rc::new(ConnectionTimer {
+            socket,
+            phase: Cell::new(Phase::Idle),
+            waiting: Cell::new(false),
+            waited_ticks: Cell::new(0),
+            quiet_ticks: Cell::new(0),
+            waker: Cell::new(None),
+            moved_bytes: Cell::new(0),
+            unacknowledged: Cell::new(0),
+            run_bytes: Cell::new(0),
+            expired: Cell::new(None),
+            session: RefCell::default(),
+        });
+        self.watches.borrow_mut().push(Rc::downgrade(&watch));
+        watch
+    }
+
+    /// Closes the connections that have no running request.
+    pub fn close_idle(&self) {
+        self.each(|watch| {
+            let idle = matches!(watch.phase(), Phase::Idle | Phase::Login | Phase::Command);
+            if idle && watch.waiting.get() {
+                // A request that the socket already holds is still read and served.
+                watch.socket.shutdown(Shutdown::Read);
+            }
+        });
+    }
+
+    /// Closes all connections.
+    pub fn close_all(&self) {
+        self.each(|watch| watch.close(watch.phase()));
+    }
+
+    /// Checks timeouts until all other references to the sweeper are dropped.
+    pub async fn run(sweeper: Weak<Self>) {
+        loop {
+            uring::sleep(Duration::from_millis(SWEEP_INTERVAL_MS)).await;
+            let Some(sweeper) = sweeper.upgrade() else { return };
+            sweeper.each(|watch| watch.tick(&sweeper.timeouts));
+        }
+    }
+
+    fn each(&self, mut act: impl FnMut(&ConnectionTimer)) {
+        self.watches
+            .borrow_mut()
+            .retain(|watch| watch.upgrade().inspect(|watch| act(watch)).is_some());
+    }
+}
+
+fn ticks(limit: Duration) -> u32 {
+    u32::try_from(limit.as_millis() / u128::from(SWEEP_INTERVAL_MS)).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,199 @@
+//! Certificates by ACME (RFC 8555), from an authority such as Let's Encrypt.
+//!
+//! A thread orders a certificate for the configured names, and renews it after two thirds of its lifetime. To check a
+//! name, the authority connects to its port 443, and any shard answers with a certificate of `tls/acme_challenge.rs`.
+//! The issued certificate is a file in `DATA/acme`, which `tls` loads like configured ones.
+
+mod authority;
+mod authority_client;
+mod files;
+mod settings;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use filegrid_base::clock;
+use filegrid_net::tls::Tls;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::time::timeout;
+
+use self::authority::Authority;
+use self::files::IssuedCertificate;
+use crate::Connector;
+
+pub use self::settings::AcmeSettings;
+
+/// Maximum time for an order.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(600);
+/// Pause after the first failure. Each further one multiplies it by [`PAUSE_FACTOR`].
+const FIRST_PAUSE_S: u64 = 10;
+const PAUSE_FACTOR: u64 = 6;
+/// Maximum pause after a failure, unless the authority asks for a longer one.
+const PAUSE_MAX_S: u64 = 3 * 3600;
+/// Longest sleep. Afterwards the clock is read again, which may have been set meanwhile.
+const SLEEP_MAX_S: u64 = 3600;
+/// Limits of the pause between two requests for the suggested renewal (RFC 9773, section 4.3.3).
+const SUGGESTION_PAUSES_S: (u64, u64) = (60, 86_400);
+
+/// Orders and renews the certificate of the node, in a thread that ends after this is dropped.
+pub struct CertificateRenewal {
+    retries: UnboundedSender<()>,
+}
+
+/// State of the thread.
+struct RenewalTask {
+    authority: Authority,
+    /// Number of orders that have failed since the last successful one.
+    failures: u32,
+    /// Time of the renewal that the authority suggests for the current certificate.
+    suggested_at_s: u64,
+    /// Time of the next request for it.
+    next_suggestion_at_s: u64,
+    /// True if the log names the time of the renewal of the current certificate.
+    is_logged: bool,
+}
+
+impl CertificateRenewal {
+    /// Starts the thread. The listeners must be open already, so that the authority can check the names.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if the thread or its files cannot be created.
+    pub fn start(
+        settings: AcmeSettings,
+        data: &Path,
+        connector: Connector,
+        tls: Arc<Tls>,
+    ) -> Result<Self, String> {
+        let task = RenewalTask {
+            authority: Authority::open(settings, data, connector, tls)?,
+            failures: 0,
+            suggested_at_s: u64::MAX,
+            next_suggestion_at_s: 0,
+            is_logged: false,
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
+        let (retries, receiver) = mpsc::unbounded_channel();
+        let run = move || {
+            runtime.block_on(task.run(receiver));
+            // Look-ups of host names may still be running.
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new().name("acme".to_owned()).spawn(run);
+        thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok(Self { retries })
+    }
+
+    /// Repeats a failed order at once.
+    pub fn retry(&self) {
+        // The thread runs until this is dropped.
+        let _ = self.retries.send(());
+    }
+}
+
+impl RenewalTask {
+    async fn run(mut self, mut retries: UnboundedReceiver<()>) {
+        if self.authority.files.certificate().is_none() {
+            tracing::info!("using a self-signed certificate until the authority has issued one");
+        }
+        loop {
+            let pause = Duration::from_secs(self.step().await);
+            if let Ok(None) = timeout(pause, retries.recv()).await {
+                return;
+            }
+        }
+    }
+
+    /// Orders a certificate if it is time. Returns the time in seconds until the next step.
+    async fn step(&mut self) -> u64 {
+        let now_s = clock::now_s();
+        let certificate = self.authority.files.certificate();
+        if let Some(certificate) = certificate.filter(|it| it.has_names(&self.authority.settings.names)) {
+            let renewal_at_s = self.renewal_at_s(&certificate, now_s).await;
+            if renewal_at_s > now_s {
+                return (renewal_at_s - now_s).min(SLEEP_MAX_S);
+            }
+        }
+        let wait_s = self.authority.files.order_wait_s(now_s);
+        if wait_s > 0 {
+            tracing::info!(
+                wait_s,
+                "waiting before the next order of a certificate: too many in the last hour"
+            );
+            return wait_s;
+        }
+        self.order().await
+    }
+
+    /// Returns the time of the renewal: two thirds of the lifetime, or an earlier one that is suggested.
+    async fn renewal_at_s(&mut self, certificate: &IssuedCertificate, now_s: u64) -> u64 {
+        let renewal_at_s = certificate.renewal_at_s();
+        if now_s >= self.next_suggestion_at_s && renewal_at_s > now_s {
+            let (shortest_s, longest_s) = SUGGESTION_PAUSES_S;
+            let pause_s = match self.authority.suggested_renewal(certificate).await {
+                Ok((suggested_at_s, pause)) => {
+                    self.suggested_at_s = suggested_at_s;
+                    pause.as_secs().clamp(shortest_s, longest_s)
+                }
+                Err(error) => {
+                    // Not all authorities suggest a time.
+                    tracing::debug!(error, "the authority suggests no time for the renewal");
+                    longest_s
+                }
+            };
+            self.next_suggestion_at_s = now_s + pause_s;
+        }
+        let renewal_at_s = renewal_at_s.min(self.suggested_at_s);
+        if renewal_at_s > now_s && !std::mem::replace(&mut self.is_logged, true) {
+            let renewal = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(renewal_at_s));
+            let names = self.authority.settings.names.join(" ");
+            tracing::info!(names, renewal, "the certificate of the authority is valid");
+        }
+        renewal_at_s
+    }
+
+    /// Orders a certificate. Returns the time in seconds until the next step.
+    async fn order(&mut self) -> u64 {
+        let names = self.authority.settings.names.join(" ");
+        let ordered = timeout(ORDER_TIMEOUT, self.authority.order()).await;
+        let ordered = ordered.unwrap_or_else(|_| Err("the authority has not finished in time".to_owned()));
+        let asked_s = self.authority.client.take_retry_after_s();
+        match ordered {
+            Ok(()) => {
+                tracing::info!(names, "the authority has issued a certificate");
+                self.failures = 0;
+                self.suggested_at_s = u64::MAX;
+                self.next_suggestion_at_s = 0;
+                self.is_logged = false;
+                0
+            }
+            Err(error) => {
+                let limit_s = self.authority.files.order_wait_s(clock::now_s());
+                let retry_s = pause_s(self.failures).max(asked_s).max(limit_s);
+                self.failures += 1;
+                tracing::warn!(names, error, retry_s, "cannot get a certificate");
+                retry_s
+            }
+        }
+    }
+}
+
+/// Returns the pause in seconds after a failure, which follows this number of others.
+fn pause_s(failures: u32) -> u64 {
+    FIRST_PAUSE_S
+        .saturating_mul(PAUSE_FACTOR.saturating_pow(failures))
+        .min(PAUSE_MAX_S)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow() {
+        let pauses = [0, 1, 2, 3, 4, u32::MAX].map(pause_s);
+        assert_eq!(pauses, [10, 60, 360, 2160, 10_800, 10_800]);
+    }
+}

@@ -1,0 +1,19 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+use std::time::Duration;
+
+/// Timeout of one address when the node connects to a server of a customer.
+///
+/// Afterwards the next address of the host is tried.
+pub(crate) const OUTBOUND_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a connection to a server of a customer, including name resolution and TLS handshake.
+pub const OUTBOUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without a single byte after which such a connection is closed.
+///
+/// Some object stores are silent for a minute while they put together the parts of a large object.
+pub const OUTBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Host names that the node resolves at a time for one customer.
+///
+/// A dead name server occupies a thread for each. A hundred webhooks with dead name servers use less on average,
+/// because they pause between their attempts.
+pub(crate) const OUTBOUND_LOOKUPS_MAX_COUNT: usize = 32;

@@ -1,0 +1,460 @@
+//! SSH connection: authentication, and the purpose of each channel.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use filegrid_auth::AccountPrincipal;
+use filegrid_auth::client_limits::TOO_MANY_SESSIONS;
+use filegrid_auth::session_log::{Operation, SessionLog};
+use filegrid_base::access_log::RequestId;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::{self, ClientProtocol};
+use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
+use russh::keys::{Algorithm, HashAlg, PublicKey};
+use russh::server::{
+    Auth, ChannelOpenHandle, Handle, Handler, Msg, PublicKeyOffer, Response, Session, VerifiedPublicKey,
+};
+use russh::{Channel, ChannelId, ChannelOpenFailure, Disconnect, MethodSet, Pty};
+
+use super::flow_control::{Flow, Replies};
+use super::open_connections::OpenConnection;
+use super::scp::command::Scp;
+use super::server::Shared;
+use super::service::{Client, SessionProtocol};
+use super::session_input::SessionInput;
+use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_REPLIES_JOINED_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES};
+
+/// Text for clients that request a shell or an unsupported command.
+const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
+
+/// Text for clients whose SFTP session has ended on the side of the server.
+const SESSION_ENDED: &str = "the server has ended the session: connect again";
+
+/// Handler of one SSH connection.
+pub(super) struct Connection {
+    shared: Arc<Shared>,
+    log: SessionLog,
+    /// Account name whose public key was refused last.
+    ///
+    /// Clients offer all keys that they have, which counts as one failed login if none is accepted.
+    refused_key: Option<String>,
+    flow: Arc<Flow>,
+    live: Arc<OpenConnection>,
+    channels: HashMap<ChannelId, Option<Serving>>,
+    /// Number of sessions that are not over.
+    running: Arc<AtomicUsize>,
+    failures: u32,
+}
+
+/// Session on a channel.
+struct Serving {
+    intake: SessionInput,
+    /// Set when all replies are sent and the channel is closed.
+    over: Arc<AtomicBool>,
+    /// Held until the client ends an SFTP session. `None` for SCP, which the server ends.
+    sftp_wanted: Option<Arc<()>>,
+}
+
+/// Reason for the end of a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConnectionError {
+    #[error(transparent)]
+    Ssh(#[from] russh::Error),
+    #[error("the client sends more than its window allows")]
+    Flooded,
+    #[error("too many failed logins")]
+    Guessing,
+}
+
+impl Connection {
+    pub(super) fn new(shared: Arc<Shared>, peer: IpAddr, flow: Arc<Flow>, live: Arc<OpenConnection>) -> Self {
+        let log = SessionLog {
+            id: RequestId::new(),
+            client: peer,
+        };
+        Self {
+            shared,
+            log,
+            refused_key: None,
+            flow,
+            live,
+            channels: HashMap::new(),
+            running: Arc::default(),
+            failures: 0,
+        }
+    }
+
+    fn methods(&self) -> MethodSet {
+        MethodSet::from(super::server::METHODS.as_slice())
+    }
+
+    /// Refuses a login attempt. The client may continue with any method.
+    fn reject(&self) -> Auth {
+        Auth::Reject {
+            proceed_with_methods: Some(self.methods()),
+            partial_success: false,
+        }
+    }
+
+    async fn password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
+        self.live.note_login();
+        let login = &self.shared.login;
+        let operation = Operation::new("login", &[]);
+        let result = login.account(user, password.to_owned(), self.log.client).await;
+        self.refused_key = None;
+        metrics::logged_in(ClientProtocol::Sftp, &result);
+        match result {
+            Ok(account) => {
+                self.log
+                    .write(ClientProtocol::Sftp, &account, &operation, None, None);
+                self.live.logged_in(account);
+                Ok(Auth::Accept)
+            }
+            Err(error) => {
+                let failure = error.to_string();
+                self.log
+                    .write_login(ClientProtocol::Sftp, user, &operation, None, Some(&failure));
+                if matches!(error, Error::Unauthorized(_) | Error::TooManyRequests { .. }) {
+                    self.failures += 1;
+                }
+                if self.failures >= LOGIN_FAILURES_MAX_COUNT {
+                    return Err(ConnectionError::Guessing);
+                }
+                Ok(self.reject())
+            }
+        }
+    }
+
+    fn key(&self, user: &str, key: &PublicKey, algorithm: &Algorithm) -> Option<AccountPrincipal> {
+        self.live.note_login();
+        let known = match algorithm {
+            Algorithm::Ed25519 | Algorithm::Ecdsa { .. } => true,
+            // ssh-rsa signs with SHA-1.
+            Algorithm::Rsa { hash } => matches!(hash, Some(HashAlg::Sha256 | HashAlg::Sha512)),
+            _ => false,
+        };
+        let blob = key.to_bytes().ok().filter(|_| known)?;
+        self.shared
+            .login
+            .account_with_key(user, &blob, self.log.client)
+            .ok()
+    }
+
+    /// Starts a session on a channel. Returns false if the account or the home node refuses it.
+    fn begin(&mut self, channel: ChannelId, session: &Session, speaks: SessionProtocol) -> bool {
+        let Some(account) = self.live.account() else {
+            return false;
+        };
+        if !account.is_current(&self.shared.login.registry().current()) {
+            self.flow.cut();
+            return false;
+        }
+        let client = Client {
+            account,
+            log: self.log,
+            is_relayed: false,
+        };
+        let sftp_wanted = matches!(speaks, SessionProtocol::Sftp).then(Arc::default);
+        let is_wanted = sftp_wanted.as_ref().map(Arc::downgrade).unwrap_or_default();
+        let begun = SessionInput::begin(&self.shared, speaks, client, &self.flow);
+        let Some((intake, replies)) = begun else {
+            return false;
+        };
+        let running = Arc::clone(&self.running);
+        running.fetch_add(1, Ordering::AcqRel);
+        let over = Arc::new(AtomicBool::new(false));
+        let serving = Serving {
+            intake,
+            over: Arc::clone(&over),
+            sftp_wanted,
+        };
+        self.channels.insert(channel, Some(serving));
+        let (handle, flow) = (session.handle(), Arc::clone(&self.flow));
+        tokio::spawn(async move {
+            let refusal = send(&handle, channel, replies, &flow).await;
+            let is_last = running.fetch_sub(1, Ordering::AcqRel) == 1;
+            if let Some(refusal) = refusal {
+                refuse(&handle, channel, refusal, is_last).await;
+            } else if is_last && is_wanted.strong_count() > 0 {
+                // libssh2 does not notice a closed channel, and would wait for replies. The client may be gone.
+                let reason = SESSION_ENDED.to_owned();
+                let _ = (handle.disconnect(Disconnect::ByApplication, reason, String::new())).await;
+            }
+            over.store(true, Ordering::Release);
+        });
+        true
+    }
+
+    /// Sends the supported protocols to the client and closes the channel.
+    fn turn_away(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), ConnectionError> {
+        session.channel_success(channel)?;
+        session.extended_data(channel, 1, NO_SHELL.as_bytes())?;
+        session.exit_status_request(channel, 1)?;
+        session.eof(channel)?;
+        session.close(channel)?;
+        self.channels.remove(&channel);
+        Ok(())
+    }
+
+    fn is_unused(&self, channel: ChannelId) -> bool {
+        matches!(self.channels.get(&channel), Some(None))
+    }
+}
+
+/// Sends replies while the client has a window, and joins small ones.
+///
+/// Returns the reason if the session was refused.
+async fn send(handle: &Handle, channel: ChannelId, mut replies: Replies, flow: &Flow) -> Option<String> {
+    while let Some((reply, bytes)) = replies.next(SFTP_REPLIES_JOINED_BYTES).await {
+        // Waits while the client has no window.
+        if handle.data(channel, reply).await.is_err() {
+            return None;
+        }
+        replies.taken(bytes);
+        flow.touch();
+    }
+    if flow.is_cut() {
+        return None;
+    }
+    let refusal = replies.refusal().map(str::to_owned);
+    if refusal.is_none() {
+        close(handle, channel, replies.exit_status()).await;
+    }
+    refusal
+}
+
+/// Refuses a session. `is_only` is true if the connection has no other one.
+async fn refuse(handle: &Handle, channel: ChannelId, reason: String, is_only: bool) {
+    if is_only {
+        // Clients show this text, and often not that of a channel.
+        let code = match reason.as_str() {
+            TOO_MANY_SESSIONS => Disconnect::TooManyConnections,
+            _ => Disconnect::ByApplication,
+        };
+        let sent = handle.disconnect(code, reason, String::new());
+        // The client may be gone.
+        let _ = sent.await;
+        return;
+    }
+    let _ = handle.extended_data(channel, 1, format!("{reason}\r\n")).await;
+    close(handle, channel, 1).await;
+}
+
+/// Closes a channel. The client may be gone.
+async fn close(handle: &Handle, channel: ChannelId, exit_status: u32) {
+    let _ = handle.exit_status_request(channel, exit_status).await;
+    let _ = handle.eof(channel).await;
+    let _ = handle.close(channel).await;
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some(name) = self.refused_key.take() {
+            let failure = Some("the name or the public key is not valid");
+            let operation = Operation::new("login", &[]);
+            self.log
+                .write_login(ClientProtocol::Sftp, &name, &operation, None, failure);
+        }
+    }
+}
+
+impl Handler for Connection {
+    type Error = ConnectionError;
+
+    async fn auth_none(&mut self, _: &str) -> Result<Auth, ConnectionError> {
+        self.live.note_login();
+        Ok(self.reject())
+    }
+
+    async fn auth_password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
+        self.password(user, password).await
+    }
+
+    async fn auth_keyboard_interactive(
+        &mut self,
+        user: &str,
+        _: &str,
+        response: Option<Response<'_>>,
+    ) -> Result<Auth, ConnectionError> {
+        self.live.note_login();
+        let Some(response) = response else {
+            return Ok(Auth::Partial {
+                name: "".into(),
+                instructions: "".into(),
+                prompts: vec![("Password: ".into(), false)].into(),
+            });
+        };
+        let answers: Vec<_> = response.take(2).collect();
+        let password = match answers.as_slice() {
+            [only] => std::str::from_utf8(only).ok(),
+            _ => None,
+        };
+        match password {
+            Some(password) => self.password(user, password).await,
+            None => Ok(self.reject()),
+        }
+    }
+
+    async fn auth_publickey_offered(
+        &mut self,
+        user: &str,
+        offer: PublicKeyOffer<'_>,
+    ) -> Result<Auth, ConnectionError> {
+        Ok(match self.key(user, offer.public_key, offer.algorithm) {
+            Some(_) => Auth::Accept,
+            None => {
+                self.refused_key = Some(user.to_owned());
+                self.reject()
+            }
+        })
+    }
+
+    async fn auth_publickey(
+        &mut self,
+        user: &str,
+        key: VerifiedPublicKey<'_>,
+    ) -> Result<Auth, ConnectionError> {
+        Ok(match self.key(user, key.public_key, key.algorithm) {
+            Some(account) => {
+                metrics::logged_in(ClientProtocol::Sftp, &Ok(()));
+                self.refused_key = None;
+                let operation = Operation::new("login", &[]);
+                self.log
+                    .write(ClientProtocol::Sftp, &account, &operation, None, None);
+                self.live.logged_in(account);
+                Auth::Accept
+            }
+            None => self.reject(),
+        })
+    }
+
+    async fn channel_open_session(
+        &mut self,
+        channel: Channel<Msg>,
+        reply: ChannelOpenHandle,
+        _: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        let is_over = |serving: &Serving| serving.over.load(Ordering::Acquire);
+        self.channels
+            .retain(|_, serving| !serving.as_ref().is_some_and(is_over));
+        if self.channels.len() >= SFTP_CHANNELS_MAX_COUNT {
+            reply.reject(ChannelOpenFailure::ResourceShortage).await;
+            return Ok(());
+        }
+        self.channels.insert(channel.id(), None);
+        reply.accept().await;
+        Ok(())
+    }
+
+    async fn channel_close(&mut self, channel: ChannelId, _: &mut Session) -> Result<(), ConnectionError> {
+        self.channels.remove(&channel);
+        Ok(())
+    }
+
+    async fn channel_eof(&mut self, channel: ChannelId, _: &mut Session) -> Result<(), ConnectionError> {
+        if let Some(Some(serving)) = self.channels.get_mut(&channel) {
+            serving.sftp_wanted = None;
+            serving.intake.end();
+        }
+        Ok(())
+    }
+
+    async fn data(
+        &mut self,
+        channel: ChannelId,
+        data: &[u8],
+        _: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        if let Some(Some(serving)) = self.channels.get_mut(&channel) {
+            serving.intake.take(data);
+        }
+        if self.flow.queued() > SFTP_REQUESTS_CUT_OFF_BYTES {
+            return Err(ConnectionError::Flooded);
+        }
+        Ok(())
+    }
+
+    fn adjust_window(&mut self, _: ChannelId, _: u32) -> u32 {
+        self.flow.window()
+    }
+
+    async fn subsystem_request(
+        &mut self,
+        channel: ChannelId,
+        name: &str,
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        if name == "sftp" && self.is_unused(channel) && self.begin(channel, session, SessionProtocol::Sftp) {
+            session.channel_success(channel)?;
+        } else {
+            session.channel_failure(channel)?;
+        }
+        Ok(())
+    }
+
+    async fn shell_request(
+        &mut self,
+        channel: ChannelId,
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        if self.is_unused(channel) {
+            return self.turn_away(channel, session);
+        }
+        Ok(session.channel_failure(channel)?)
+    }
+
+    async fn exec_request(
+        &mut self,
+        channel: ChannelId,
+        line: &[u8],
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        if self.is_unused(channel) {
+            let Some(scp) = Scp::parse(line) else {
+                return self.turn_away(channel, session);
+            };
+            if self.begin(channel, session, SessionProtocol::Scp(scp)) {
+                return Ok(session.channel_success(channel)?);
+            }
+        }
+        Ok(session.channel_failure(channel)?)
+    }
+
+    async fn pty_request(
+        &mut self,
+        channel: ChannelId,
+        _: &str,
+        _: u32,
+        _: u32,
+        _: u32,
+        _: u32,
+        _: &[(Pty, u32)],
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        Ok(session.channel_failure(channel)?)
+    }
+
+    async fn x11_request(
+        &mut self,
+        channel: ChannelId,
+        _: bool,
+        _: &str,
+        _: &str,
+        _: u32,
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        Ok(session.channel_failure(channel)?)
+    }
+
+    async fn env_request(
+        &mut self,
+        channel: ChannelId,
+        _: &str,
+        _: &str,
+        session: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        Ok(session.channel_failure(channel)?)
+    }
+}

@@ -1,0 +1,462 @@
+//! Content of a file in writing, and its conversion into extents.
+//!
+//! All written bytes go into one stream, in the order in which they arrive, and from there to a blob like any
+//! upload. An extent map records which range of the file lies where in the stream. When the client closes the
+//! file, its content consists of these ranges and ranges of the old content. It is copied into one blob only
+//! if there are too many ranges, or ranges that nobody has written.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use filegrid_base::error::Error;
+use filegrid_base::limits::COLD_READ_BYTES;
+use filegrid_base::uring;
+use filegrid_files::{Ahead, NewContent, ReceivedFile, Source, StoredFile, UserFiles, copy, receive};
+use filegrid_store::limits::FILE_EXTENTS_MAX_COUNT;
+use filegrid_store::{FileReader, InlineBlob, OpenFile};
+use filegrid_tree::{Extent, FileContent};
+use futures::channel::oneshot;
+
+use super::extent_map::{ByteSource, ExtentMap, MappedRange};
+use super::queued_request::QueuedRequest;
+use super::write_queue::{WriteQueue, WriteQueueReader};
+use crate::limits::{SFTP_HOLE_MAX_BYTES, SFTP_PIECES_MAX_COUNT, SFTP_STREAMS_MAX_COUNT};
+
+/// Content of a file in writing.
+pub(super) struct FileWriter {
+    files: UserFiles,
+    old: Option<OpenFile>,
+    pieces: ExtentMap,
+    streams: Vec<Stream>,
+    running: Option<WriteStream>,
+    changed: bool,
+    /// True if written bytes are lost. The file can then no longer be published.
+    failed: bool,
+}
+
+/// A finished stream.
+struct Stream {
+    stored: StoredFile,
+    bytes: Bytes,
+}
+
+/// Location of a stream's bytes.
+enum Bytes {
+    /// In memory: the bytes go into the log with the change.
+    Inline(Vec<u8>),
+    /// In a blob file.
+    Large(FileReader),
+}
+
+/// The stream that receives writes.
+struct WriteStream {
+    feed: Rc<WriteQueue>,
+    arrived: oneshot::Receiver<Result<ReceivedFile, Error>>,
+    length: u64,
+}
+
+impl FileWriter {
+    /// Starts from the content of `old`, or from an empty file.
+    pub(super) fn new(files: UserFiles, old: Option<OpenFile>) -> Self {
+        let pieces = old
+            .as_ref()
+            .map_or_else(ExtentMap::default, |old| ExtentMap::old(old.row.size));
+        Self {
+            files,
+            old,
+            pieces,
+            streams: Vec::new(),
+            running: None,
+            changed: false,
+            failed: false,
+        }
+    }
+
+    /// Returns the length of the file.
+    pub(super) fn size(&self) -> u64 {
+        self.pieces.size()
+    }
+
+    /// Returns true if the content differs from that of the opened file.
+    pub(super) fn is_changed(&self) -> bool {
+        self.changed
+    }
+
+    /// See [`ExtentMap::is_beginning`].
+    pub(super) fn is_beginning(&self) -> bool {
+        self.pieces.is_beginning()
+    }
+
+    /// Writes the bytes in a range of a packet at offset `at`.
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed, or the gap between the end of the file and `at` exceeds [`SFTP_HOLE_MAX_BYTES`].
+    pub(super) async fn write(
+        &mut self,
+        at: u64,
+        packet: QueuedRequest,
+        data: Range<usize>,
+    ) -> Result<(), Error> {
+        let length = data.len() as u64;
+        let end = at.checked_add(length).filter(|end| *end <= i64::MAX as u64);
+        if length == 0 {
+            return Ok(());
+        }
+        if end.is_none() || at.saturating_sub(self.size()) > SFTP_HOLE_MAX_BYTES {
+            return Err(hole());
+        }
+        if self.pieces.count() >= SFTP_PIECES_MAX_COUNT {
+            self.consolidate().await?;
+        }
+        let running = self.running.as_ref();
+        if self.failed || running.is_some_and(|running| running.feed.is_over()) {
+            self.finish().await?;
+        }
+        let number = self.streams.len();
+        let running = self
+            .running
+            .get_or_insert_with(|| WriteStream::start(&self.files));
+        running.feed.push(packet, data);
+        self.pieces
+            .put(at, length, ByteSource::New(number), running.length);
+        running.length += length;
+        self.changed = true;
+        Ok(())
+    }
+
+    /// Waits until all written bytes have left the queue.
+    pub(super) async fn settle(&self) {
+        if let Some(running) = &self.running {
+            running.feed.settle().await;
+        }
+    }
+
+    /// Truncates or extends the file to `size` bytes.
+    ///
+    /// # Errors
+    ///
+    /// The gap would exceed [`SFTP_HOLE_MAX_BYTES`].
+    pub(super) fn resize(&mut self, size: u64) -> Result<(), Error> {
+        if size.saturating_sub(self.size()) > SFTP_HOLE_MAX_BYTES {
+            return Err(hole());
+        }
+        self.changed |= size != self.size();
+        self.pieces.resize(size);
+        Ok(())
+    }
+
+    /// Reads bytes from offset `at` and returns their number; 0 at the end.
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed.
+    pub(super) async fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
+        self.finish().await?;
+        if self.streams.len() >= SFTP_STREAMS_MAX_COUNT {
+            self.consolidate().await?;
+        }
+        let mut filled = 0;
+        while let Some(rest) = out.get_mut(filled..)
+            && let Some(piece) = self.pieces.piece(at + filled as u64, rest.len() as u64)
+        {
+            let read = self.read_piece(&mut Ahead::default(), &piece, rest).await?;
+            if read == 0 {
+                break;
+            }
+            filled += read;
+        }
+        Ok(filled)
+    }
+
+    /// Reads the first bytes of a range. All streams must be finished.
+    async fn read_piece(
+        &self,
+        ahead: &mut Ahead,
+        piece: &MappedRange,
+        out: &mut [u8],
+    ) -> Result<usize, Error> {
+        let limit = usize::try_from(piece.length).unwrap_or(usize::MAX).min(out.len());
+        let out = out.get_mut(..limit).unwrap_or_default();
+        let content = match piece.origin {
+            ByteSource::Zero => {
+                out.fill(0);
+                return Ok(limit);
+            }
+            ByteSource::Old => self.old.as_ref().map(|old| &old.content),
+            ByteSource::New(number) => match self.streams.get(number).map(|stream| &stream.bytes) {
+                Some(Bytes::Inline(bytes)) => {
+                    let from = usize::try_from(piece.from).unwrap_or(usize::MAX);
+                    return Ok(copy(bytes.get(from..).unwrap_or_default(), out));
+                }
+                Some(Bytes::Large(content)) => Some(content),
+                None => None,
+            },
+        };
+        let content = content.ok_or_else(|| {
+            Error::Internal("cannot read a file in writing: a range refers to a missing stream".to_owned())
+        })?;
+        ahead.read(content, piece.from, out).await
+    }
+
+    /// Finishes the current stream: all its bytes are on the disk, or in memory if it is small.
+    async fn finish(&mut self) -> Result<(), Error> {
+        if self.failed {
+            let text = "an earlier write to this file has failed: begin anew";
+            return Err(Error::Conflict(text.to_owned()));
+        }
+        let Some(mut running) = self.running.take() else {
+            return Ok(());
+        };
+        running.feed.finish();
+        // Set until the stream has succeeded: queued bytes that are lost are part of the file.
+        self.failed = true;
+        let ReceivedFile { stored, broken } = running.arrived().await?;
+        self.keep_stream(stored);
+        broken.map_or(Ok(()), Err)?;
+        self.failed = false;
+        Ok(())
+    }
+
+    fn keep_stream(&mut self, stored: StoredFile) {
+        let files = &self.files;
+        let inline = stored.inline_blobs.first().map(|blob| blob.bytes.clone());
+        let bytes = inline.map_or_else(
+            || Bytes::Large(files.store.read_unpublished(&files.association, &stored.content)),
+            Bytes::Inline,
+        );
+        self.streams.push(Stream { stored, bytes });
+    }
+
+    /// Aborts the current stream and keeps the bytes that it has received.
+    pub(super) async fn abort(&mut self) -> Result<(), Error> {
+        let Some(mut running) = self.running.take() else {
+            return Ok(());
+        };
+        running.feed.abort();
+        // The queue reports its end only after all queued bytes, so none of them is missing.
+        let ReceivedFile { stored, .. } = running.arrived().await?;
+        self.keep_stream(stored);
+        Ok(())
+    }
+
+    /// Returns the current content, ready to be published.
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed.
+    pub(super) async fn build_content(&mut self) -> Result<NewContent, Error> {
+        self.finish().await?;
+        let few = self.pieces.count() <= FILE_EXTENTS_MAX_COUNT;
+        let extents = if few { self.extents().await? } else { None };
+        let extents = match extents {
+            Some(extents) if extents.len() <= FILE_EXTENTS_MAX_COUNT => extents,
+            _ => {
+                self.consolidate().await?;
+                self.extents().await?.unwrap_or_default()
+            }
+        };
+        let content = self.content(extents);
+        let used = |blob: &InlineBlob| content.extents.iter().any(|extent| extent.blob == blob.id);
+        let all = self.streams.iter().flat_map(|stream| &stream.stored.inline_blobs);
+        let inline_blobs = all.filter(|blob| used(blob)).map(|blob| InlineBlob {
+            id: blob.id,
+            bytes: blob.bytes.clone(),
+        });
+        let inline_blobs = inline_blobs.collect();
+        Ok(NewContent {
+            content,
+            inline_blobs,
+        })
+    }
+
+    fn content(&self, extents: Vec<Extent>) -> FileContent {
+        // The checksums of a single stream were computed on arrival.
+        if let [only] = self.streams.as_slice()
+            && only.stored.content.extents == extents
+        {
+            return only.stored.content.clone();
+        }
+        let mut sum = crc32fast::Hasher::new();
+        for extent in &extents {
+            sum.combine(&crc32fast::Hasher::new_with_initial_len(
+                extent.crc32,
+                extent.length,
+            ));
+        }
+        FileContent {
+            size: extents.iter().map(|extent| extent.length).sum(),
+            crc32: sum.finalize(),
+            sha256: None,
+            extents,
+        }
+    }
+
+    /// Returns the extents of all ranges; `None` if some have none.
+    ///
+    /// These were never written, or are at a storage target.
+    async fn extents(&self) -> Result<Option<Vec<Extent>>, Error> {
+        let mut extents = Vec::new();
+        for piece in self.pieces.iter() {
+            let of = match piece.origin {
+                ByteSource::Zero => return Ok(None),
+                ByteSource::Old if self.old.as_ref().is_some_and(|old| old.row.is_remote()) => {
+                    return Ok(None);
+                }
+                ByteSource::Old => self.old.as_ref().map(|old| old.row.extents.as_slice()),
+                ByteSource::New(number) => {
+                    let stream = self.streams.get(number);
+                    stream.map(|stream| stream.stored.content.extents.as_slice())
+                }
+            };
+            self.cut(piece, of.unwrap_or_default(), &mut extents).await?;
+        }
+        if let Some(old) = &self.old {
+            let is_old = |extent: &&Extent| old.row.extents.iter().any(|old| old.blob == extent.blob);
+            if extents
+                .iter()
+                .filter(is_old)
+                .any(|extent| !old.row.extents.contains(extent))
+            {
+                old.content.verify_rest().await?;
+            }
+        }
+        Ok(Some(extents))
+    }
+
+    /// Appends the extents of one range. Computes a new CRC32 where the range cuts an extent.
+    async fn cut(&self, piece: &MappedRange, of: &[Extent], extents: &mut Vec<Extent>) -> Result<(), Error> {
+        let (mut start, end) = (0, piece.from + piece.length);
+        for extent in of {
+            let (from, to) = (piece.from.max(start), end.min(start + extent.length));
+            if from < to {
+                let whole = to - from == extent.length;
+                let part = MappedRange {
+                    at: piece.at + (from - piece.from),
+                    length: to - from,
+                    origin: piece.origin,
+                    from,
+                };
+                extents.push(Extent {
+                    blob: extent.blob,
+                    offset: extent.offset + (from - start),
+                    length: to - from,
+                    crc32: if whole {
+                        extent.crc32
+                    } else {
+                        self.sum(part).await?
+                    },
+                });
+            }
+            start += extent.length;
+        }
+        Ok(())
+    }
+
+    async fn sum(&self, mut piece: MappedRange) -> Result<u32, Error> {
+        let (mut sum, mut ahead) = (crc32fast::Hasher::new(), Ahead::default());
+        let mut buffer = vec![0; COLD_READ_BYTES];
+        while piece.length > 0 {
+            let read = self.read_piece(&mut ahead, &piece, &mut buffer).await?;
+            if read == 0 {
+                return Err(Error::Damaged("a blob is shorter than its extent".to_owned()));
+            }
+            sum.update(buffer.get(..read).unwrap_or_default());
+            piece.from += read as u64;
+            piece.length -= read as u64;
+        }
+        Ok(sum.finalize())
+    }
+
+    /// Copies the whole content into one stream.
+    pub(super) async fn consolidate(&mut self) -> Result<(), Error> {
+        self.finish().await?;
+        let mut all = All {
+            writing: self,
+            at: 0,
+            ahead: (ByteSource::Zero, Ahead::default()),
+        };
+        let ReceivedFile { stored, broken } =
+            receive(&mut all, &self.files.store, &self.files.association).await?;
+        broken.map_or(Ok(()), Err)?;
+        if let Some(old) = &self.old {
+            old.content.verify_rest().await?;
+        }
+        self.streams.clear();
+        self.pieces = ExtentMap::new(stored.content.size);
+        self.keep_stream(stored);
+        Ok(())
+    }
+
+    /// Drops inline blobs of `content`, which a resumable upload has already written to the log.
+    pub(super) fn drop_logged_blobs(&mut self, content: &FileContent) {
+        for stream in &mut self.streams {
+            let used = |blob: &InlineBlob| content.extents.iter().any(|extent| extent.blob == blob.id);
+            stream.stored.inline_blobs.retain(|blob| !used(blob));
+        }
+    }
+}
+
+fn hole() -> Error {
+    Error::TooLarge(format!(
+        "nothing is written so far behind the end of a file: at most {} MiB",
+        SFTP_HOLE_MAX_BYTES >> 20
+    ))
+}
+
+impl WriteStream {
+    fn start(files: &UserFiles) -> Self {
+        let (store, association) = (files.store.clone(), files.association);
+        let feed = Rc::new(WriteQueue::default());
+        let (sender, arrived) = oneshot::channel();
+        let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.protocol.into());
+        uring::spawn(async move {
+            let arrived = receive(&mut fed, &store, &association).await;
+            // The session may have dropped the file.
+            let _ = sender.send(arrived);
+        });
+        Self {
+            feed,
+            arrived,
+            length: 0,
+        }
+    }
+
+    async fn arrived(&mut self) -> Result<ReceivedFile, Error> {
+        (&mut self.arrived).await.map_err(|_| {
+            Error::Internal("cannot store written bytes: their task ended without a result".to_owned())
+        })?
+    }
+}
+
+impl Drop for WriteStream {
+    fn drop(&mut self) {
+        // The receiving task must not take the end of a dropped session for the end of the file.
+        self.feed.abort();
+    }
+}
+
+/// Reads the whole content of a file in writing, in order.
+struct All<'a> {
+    writing: &'a FileWriter,
+    at: u64,
+    /// Bytes that were read ahead, and their source.
+    ahead: (ByteSource, Ahead),
+}
+
+impl Source for All<'_> {
+    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+        let Some(piece) = self.writing.pieces.piece(self.at, out.len() as u64) else {
+            return Ok(0);
+        };
+        if self.ahead.0 != piece.origin {
+            self.ahead = (piece.origin, Ahead::default());
+        }
+        let read = self.writing.read_piece(&mut self.ahead.1, &piece, out).await?;
+        if read == 0 {
+            return Err(Error::Damaged("a file is shorter than its row says".to_owned()));
+        }
+        self.at += read as u64;
+        Ok(read)
+    }
+}

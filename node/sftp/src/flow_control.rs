@@ -1,0 +1,343 @@
+//! Flow control: limits queued requests and unsent replies of a connection.
+//!
+//! A connection is read while less than [`SFTP_REQUESTS_MAX_BYTES`] of its requests are queued. Beyond that,
+//! reading stops unless a session waits for the client to read replies: the client's window adjustment may
+//! lie behind further requests. Reading then continues, but the client gets nearly no window for more. A
+//! client that sends without a window is disconnected.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use filegrid_base::clock;
+use filegrid_base::open_sessions::OpenSession;
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use futures::task::AtomicWaker;
+
+use crate::limits::{
+    SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WINDOW_BYTES,
+};
+
+/// State of a connection that its threads share.
+pub(super) struct Flow {
+    /// Start of the connection.
+    since: Instant,
+    /// Time of the last request or reply, in milliseconds since the start.
+    active_ms: AtomicU64,
+    /// Bytes received, including those before login.
+    heard: AtomicUsize,
+    /// Bytes of queued and running requests.
+    queued: AtomicUsize,
+    /// Number of sessions that wait for the client to read replies.
+    blocked: AtomicUsize,
+    cut: AtomicBool,
+    reader: AtomicWaker,
+    writer: AtomicWaker,
+    /// Entry in the operator's list of sessions.
+    listed: OnceLock<Arc<OpenSession>>,
+}
+
+impl Default for Flow {
+    fn default() -> Self {
+        Self {
+            since: clock::monotonic(),
+            active_ms: AtomicU64::default(),
+            heard: AtomicUsize::default(),
+            queued: AtomicUsize::default(),
+            blocked: AtomicUsize::default(),
+            cut: AtomicBool::default(),
+            reader: AtomicWaker::default(),
+            writer: AtomicWaker::default(),
+            listed: OnceLock::new(),
+        }
+    }
+}
+
+impl Flow {
+    /// Returns the time since the last request or reply.
+    pub(super) fn idle(&self) -> Duration {
+        let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
+        clock::monotonic()
+            .duration_since(self.since)
+            .saturating_sub(active)
+    }
+
+    /// Records a request or reply.
+    pub(super) fn touch(&self) {
+        let now = clock::monotonic().duration_since(self.since).as_millis();
+        self.active_ms
+            .store(u64::try_from(now).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Counts received bytes.
+    pub(super) fn hear(&self, bytes: usize) {
+        self.heard.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the number of received bytes.
+    pub(super) fn heard(&self) -> usize {
+        self.heard.load(Ordering::Relaxed)
+    }
+
+    /// Counts the bytes of a new request.
+    pub(super) fn queue(&self, bytes: usize) {
+        self.queued.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    /// Counts the bytes of a finished request, and resumes reading if there is room again.
+    pub(super) fn release(&self, bytes: usize) {
+        let before = self.queued.fetch_sub(bytes, Ordering::AcqRel);
+        if before >= SFTP_REQUESTS_MAX_BYTES {
+            self.reader.wake();
+        }
+    }
+
+    /// Returns the bytes of queued and running requests.
+    pub(super) fn queued(&self) -> usize {
+        self.queued.load(Ordering::Acquire)
+    }
+
+    /// Returns the window to grant to the client.
+    pub(super) fn window(&self) -> u32 {
+        if self.queued() < SFTP_REQUESTS_MAX_BYTES {
+            SFTP_WINDOW_BYTES
+        } else {
+            SFTP_TIGHT_WINDOW_BYTES
+        }
+    }
+
+    /// Lists the connection for the operator, from its first session on.
+    pub(super) fn list(&self, list: impl FnOnce() -> Arc<OpenSession>) {
+        self.listed.get_or_init(list);
+    }
+
+    /// Returns the entry in the operator's list; `None` before the first session.
+    pub(super) fn listed(&self) -> Option<&OpenSession> {
+        self.listed.get().map(Arc::as_ref)
+    }
+
+    /// Counts transferred bytes of files for the operator.
+    pub(super) fn count(&self, bytes: usize) {
+        if let Some(listed) = self.listed() {
+            listed.add_bytes(bytes as u64);
+        }
+    }
+
+    /// Aborts the connection: nothing more is read or written, and queued requests do not start.
+    pub(super) fn cut(&self) {
+        self.cut.store(true, Ordering::Release);
+        self.reader.wake();
+        self.writer.wake();
+    }
+
+    /// Returns true if the connection was aborted.
+    pub(super) fn is_cut(&self) -> bool {
+        self.cut.load(Ordering::Acquire)
+    }
+
+    /// Returns `Ready` if the connection may be read, and otherwise wakes the task when it may.
+    pub(super) fn poll_open(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.reader.register(cx.waker());
+        let full = self.queued() >= SFTP_REQUESTS_MAX_BYTES && self.blocked.load(Ordering::Acquire) == 0;
+        if full && !self.is_cut() {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
+    }
+
+    /// Wakes the writing task when the connection is aborted.
+    pub(super) fn watch_writing(&self, cx: &mut Context<'_>) {
+        self.writer.register(cx.waker());
+    }
+}
+
+/// Sending end for the replies of a session.
+pub(super) struct Outlet {
+    replies: mpsc::UnboundedSender<Vec<u8>>,
+    unsent: Arc<Unsent>,
+    flow: Arc<Flow>,
+}
+
+/// State of the unsent replies.
+#[derive(Default)]
+struct Unsent {
+    bytes: AtomicUsize,
+    gone: AtomicBool,
+    /// True if the session could not do everything that the client requested.
+    failed: AtomicBool,
+    /// Reason why the session was refused.
+    refusal: OnceLock<String>,
+    waker: AtomicWaker,
+}
+
+/// Receiving end for the replies of a session. Dropping it tells the session that the client is gone.
+pub(super) struct Replies {
+    replies: mpsc::UnboundedReceiver<Vec<u8>>,
+    unsent: Arc<Unsent>,
+}
+
+/// Creates the two ends for the replies of a session.
+pub(super) fn outlet(flow: Arc<Flow>) -> (Outlet, Replies) {
+    let (sender, replies) = mpsc::unbounded();
+    let unsent = Arc::new(Unsent::default());
+    let outlet = Outlet {
+        replies: sender,
+        unsent: Arc::clone(&unsent),
+        flow,
+    };
+    (outlet, Replies { replies, unsent })
+}
+
+impl Outlet {
+    /// Queues a reply. The caller must have waited for [`Outlet::room`] before the request.
+    pub(super) fn send(&self, reply: Vec<u8>) {
+        self.unsent.bytes.fetch_add(reply.len(), Ordering::AcqRel);
+        // The client may be gone.
+        let _ = self.replies.unbounded_send(reply);
+    }
+
+    /// Records a failure, which the client sees in the exit status.
+    pub(super) fn fails(&self) {
+        self.unsent.failed.store(true, Ordering::Release);
+    }
+
+    /// Refuses the session. The client gets the reason if the connection can carry it.
+    pub(super) fn refuse(&self, reason: String) {
+        // Only the first reason counts.
+        let _ = self.unsent.refusal.set(reason);
+        self.fails();
+    }
+
+    /// Returns true if the client is gone.
+    pub(super) fn is_gone(&self) -> bool {
+        self.unsent.gone.load(Ordering::Acquire)
+    }
+
+    /// Waits until less than [`SFTP_REPLIES_MAX_BYTES`] are unsent.
+    pub(super) async fn room(&self) {
+        if self.unsent.has_room() {
+            return;
+        }
+        let blocked = Blocked::new(&self.flow);
+        std::future::poll_fn(|cx| {
+            self.unsent.waker.register(cx.waker());
+            if self.unsent.has_room() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        drop(blocked);
+    }
+}
+
+impl Unsent {
+    fn has_room(&self) -> bool {
+        self.bytes.load(Ordering::Acquire) < SFTP_REPLIES_MAX_BYTES || self.gone.load(Ordering::Acquire)
+    }
+}
+
+/// Counts a session as waiting for its client until dropped.
+struct Blocked<'a>(&'a Flow);
+
+impl<'a> Blocked<'a> {
+    fn new(flow: &'a Flow) -> Self {
+        flow.blocked.fetch_add(1, Ordering::AcqRel);
+        flow.reader.wake();
+        Self(flow)
+    }
+}
+
+impl Drop for Blocked<'_> {
+    fn drop(&mut self) {
+        self.0.blocked.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl Replies {
+    /// Returns the next reply and its length, or `None` at the end of the session.
+    ///
+    /// Queued replies are joined up to about `joined` bytes.
+    pub(super) async fn next(&mut self, joined: usize) -> Option<(Vec<u8>, usize)> {
+        let mut reply = self.replies.next().await?;
+        while reply.len() < joined
+            && let Ok(next) = self.replies.try_recv()
+        {
+            reply.extend_from_slice(&next);
+        }
+        let bytes = reply.len();
+        Some((reply, bytes))
+    }
+
+    /// Returns the exit status of the session: 0 if it did everything that the client requested.
+    pub(super) fn exit_status(&self) -> u32 {
+        u32::from(self.unsent.failed.load(Ordering::Acquire))
+    }
+
+    /// Returns the reason if the session was refused.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.unsent.refusal.get().map(String::as_str)
+    }
+
+    /// Counts bytes of replies as sent.
+    pub(super) fn taken(&self, bytes: usize) {
+        self.unsent.bytes.fetch_sub(bytes, Ordering::AcqRel);
+        self.unsent.waker.wake();
+    }
+}
+
+impl Drop for Replies {
+    fn drop(&mut self) {
+        self.unsent.gone.store(true, Ordering::Release);
+        self.unsent.waker.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    fn is_open(flow: &Flow) -> bool {
+        flow.poll_open(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[test]
+    fn a_full_queue_stops_reading_unless_the_client_has_replies_to_take() {
+        let flow = Arc::new(Flow::default());
+        assert_eq!(flow.window(), SFTP_WINDOW_BYTES);
+        flow.queue(SFTP_REQUESTS_MAX_BYTES);
+        assert!(!is_open(&flow));
+        assert_eq!(flow.window(), SFTP_TIGHT_WINDOW_BYTES);
+        let (outlet, replies) = outlet(Arc::clone(&flow));
+        outlet.send(vec![0; SFTP_REPLIES_MAX_BYTES]);
+        let mut room = Box::pin(outlet.room());
+        let mut cx = Context::from_waker(Waker::noop());
+        assert!(room.as_mut().poll(&mut cx).is_pending());
+        assert!(
+            is_open(&flow),
+            "reading stopped although the window adjustment may lie behind requests"
+        );
+        replies.taken(1);
+        assert!(room.as_mut().poll(&mut cx).is_ready());
+        assert!(!is_open(&flow));
+        flow.release(1);
+        assert!(is_open(&flow));
+        flow.queue(1);
+        flow.cut();
+        assert!(is_open(&flow), "an aborted connection was not read to its end");
+    }
+
+    #[test]
+    fn nobody_waits_for_a_client_that_has_gone() {
+        let (outlet, replies) = outlet(Arc::default());
+        outlet.send(vec![0; SFTP_REPLIES_MAX_BYTES]);
+        drop(replies);
+        futures::executor::block_on(outlet.room());
+    }
+}

@@ -1,0 +1,168 @@
+//! Requests OPEN, CLOSE and READ, and the extension copy-data.
+
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_base::limits::COLD_READ_BYTES;
+use filegrid_files::UploadTarget;
+use filegrid_tree::{Protocol, TreeError, TreePath};
+
+use super::handles::OpenHandle;
+use super::packet::{Flags, HandleId};
+use super::queued_request::QueuedRequest;
+use super::read_handle::ReadHandle;
+use super::reply::{DATA_AT, SftpReply, StatusCode, StatusError};
+use super::session::{Place, RequestError, RequestResult, Session, no_handle};
+use super::write_handle::{Upload, WriteMode};
+use crate::limits::SFTP_DATA_MAX_BYTES;
+
+impl Session {
+    pub(super) async fn open(&mut self, id: u32, text: &str, flags: Flags) -> RequestResult {
+        let path = self.file_path(text)?;
+        self.later.wait_for(&path).await;
+        let open = if flags.changes() {
+            OpenHandle::Writing(Box::new(self.open_to_write(path, flags).await?))
+        } else {
+            let opened = self.files.open_to_read(&path)?;
+            let protocol = self.files.protocol.into();
+            OpenHandle::Reading(Box::new(ReadHandle::new(path, opened, protocol)))
+        };
+        self.opened(id, open)
+    }
+
+    /// Stores an open file or directory and returns the reply with its handle.
+    pub(super) fn opened(&mut self, id: u32, open: OpenHandle) -> RequestResult {
+        let handle = self.handles.insert(open);
+        let handle = handle
+            .ok_or_else(|| StatusError::new(StatusCode::Failure, "too many files are open: close some"));
+        self.show_open_file();
+        Ok(Some(SftpReply::handle(id, handle?)))
+    }
+
+    async fn open_to_write(&self, path: TreePath, flags: Flags) -> Result<Upload, RequestError> {
+        let version = self.files.check_target(&path)?;
+        if version.is_some() && flags.is_exclusive() {
+            return Err(StatusError::new(
+                StatusCode::Failure,
+                format!("{} exists already", self.shown(&path)),
+            )
+            .into());
+        }
+        let target = self.upload_target(path);
+        // To its account an interrupted upload counts as an existing file.
+        if !flags.creates() && version.is_none() && target.interrupted()?.is_none() {
+            return Err(TreeError::NotFound(target.path.to_string()).into());
+        }
+        let mode = WriteMode {
+            version,
+            truncates: flags.truncates(),
+            creates: flags.creates(),
+            is_exclusive: flags.is_exclusive(),
+            appends: flags.appends(),
+        };
+        if mode.truncates {
+            target.end_interrupted().await?;
+        }
+        let mut upload = Upload::new(target, mode);
+        upload.check_room(None)?;
+        Ok(upload)
+    }
+
+    /// Returns the target of an upload to a path.
+    pub(super) fn upload_target(&self, path: TreePath) -> UploadTarget {
+        UploadTarget {
+            files: self.files.clone(),
+            account: self.account.id,
+            path,
+            // SCP cannot resume uploads.
+            keeps_interrupted: self.sftp.keeps_partials && self.files.protocol == Protocol::Sftp,
+        }
+    }
+
+    pub(super) async fn close(&mut self, id: u32, handle: HandleId) -> RequestResult {
+        let closed = self.handles.remove(handle).ok_or_else(no_handle)?;
+        self.show_open_file();
+        let upload = match closed {
+            OpenHandle::Writing(upload) => upload,
+            OpenHandle::Reading(reading) => {
+                self.note(&reading.operation(), None);
+                return Ok(Some(SftpReply::ok(id)));
+            }
+            OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
+        };
+        let (path, flow) = (upload.path().clone(), Arc::clone(&self.flow));
+        let operation = upload.operation();
+        let published = async move { upload.close(|| !flow.is_cut()).await };
+        self.change_later(id, operation, vec![path], published).await
+    }
+
+    pub(super) async fn read(&mut self, id: u32, handle: HandleId, at: u64, length: u32) -> RequestResult {
+        let limit = usize::try_from(length).unwrap_or(usize::MAX);
+        let limit = limit.min(SFTP_DATA_MAX_BYTES);
+        match self.handles.get(handle) {
+            Some(OpenHandle::Reading(reading)) => {
+                let limit = reading.rest(at, limit);
+                if limit == 0 {
+                    return Ok(Some(SftpReply::eof(id)));
+                }
+                let is_over = || self.flow.is_cut() || self.outlet.is_gone();
+                self.downloads.spend(limit, is_over).await;
+                let mut reply = SftpReply::data(id, limit);
+                let out = reply.get_mut(DATA_AT..).unwrap_or_default();
+                if reading.fill(at, out).await? < limit {
+                    return Err(Error::Damaged("a file is shorter than its row says".to_owned()).into());
+                }
+                self.flow.count(limit);
+                Ok(Some(reply))
+            }
+            Some(OpenHandle::Writing(upload)) => {
+                let mut out = vec![0; limit];
+                let read = upload.read(at, &mut out).await?;
+                if read == 0 {
+                    return Ok(Some(SftpReply::eof(id)));
+                }
+                let mut reply = SftpReply::data(id, read);
+                let data = reply.get_mut(DATA_AT..).unwrap_or_default();
+                data.copy_from_slice(out.get(..read).unwrap_or_default());
+                Ok(Some(reply))
+            }
+            _ => Err(no_handle().into()),
+        }
+    }
+
+    /// Copies a range between two open files (copy-data). A length of 0 means up to the end.
+    pub(super) async fn copy(&mut self, id: u32, from: Place, length: u64, to: Place) -> RequestResult {
+        let ((from, mut offset), (to, mut at)) = (from, to);
+        if from == to {
+            return Err(StatusError::new(StatusCode::Failure, "a file is not copied into itself").into());
+        }
+        let mut rest = if length == 0 { u64::MAX } else { length };
+        while rest > 0 && !self.flow.is_cut() {
+            let limit = usize::try_from(rest).unwrap_or(usize::MAX).min(COLD_READ_BYTES);
+            let mut piece = vec![0; limit];
+            let read = match self.handles.get(from) {
+                Some(OpenHandle::Reading(reading)) => {
+                    let limit = reading.rest(offset, limit);
+                    reading
+                        .fill(offset, piece.get_mut(..limit).unwrap_or_default())
+                        .await?
+                }
+                Some(OpenHandle::Writing(upload)) => upload.read(offset, &mut piece).await?,
+                _ => return Err(no_handle().into()),
+            };
+            if read == 0 {
+                break;
+            }
+            let Some(OpenHandle::Writing(upload)) = self.handles.get(to) else {
+                return Err(no_handle().into());
+            };
+            let piece = QueuedRequest::new(piece, &self.flow);
+            upload.write(at, piece, 0..read).await?;
+            upload.settle().await;
+            offset += read as u64;
+            at += read as u64;
+            rest -= read as u64;
+        }
+        Ok(Some(SftpReply::ok(id)))
+    }
+}

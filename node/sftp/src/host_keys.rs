@@ -1,0 +1,140 @@
+//! SSH host keys: created once in `DATA/ssh`, or configured by the operator.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use filegrid_base::atomic_file;
+use filegrid_common::key_file;
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, SignatureAlgorithm};
+use russh::keys::ssh_key::LineEnding;
+use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey, decode_secret_key};
+
+/// Supported algorithms of configured keys.
+///
+/// A new one must also be in `KEYS` of `server.rs`, or it is never offered to clients.
+const KINDS: [Algorithm; 3] = [
+    Algorithm::Ed25519,
+    Algorithm::Ecdsa {
+        curve: EcdsaCurve::NistP256,
+    },
+    Algorithm::Rsa { hash: None },
+];
+
+const IS_ENCRYPTED: &str = "it is encrypted; remove its passphrase with ssh-keygen -p -N '' -f FILE";
+
+/// Host keys of a server.
+pub struct HostKeys {
+    keys: Vec<PrivateKey>,
+    given: bool,
+}
+
+impl HostKeys {
+    /// Reads the configured keys, or those in `DATA`, which are created if missing.
+    ///
+    /// # Errors
+    ///
+    /// A message for the operator with the path and the cause.
+    pub fn open(given: &[PathBuf], data: &Path) -> Result<Self, String> {
+        if !given.is_empty() {
+            let keys = given.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
+            return Ok(Self { keys, given: true });
+        }
+        let directory = data.join("ssh");
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&directory)
+            .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
+        let keep = |name: &str, kind: &'static SignatureAlgorithm| {
+            let path = directory.join(name);
+            if path.exists() {
+                return read(&path);
+            }
+            make(&path, kind).map_err(|error| wrong(&path, &error))
+        };
+        let keys = vec![
+            keep("ed25519", &PKCS_ED25519)?,
+            keep("ecdsa-p256", &PKCS_ECDSA_P256_SHA256)?,
+        ];
+        Ok(Self { keys, given: false })
+    }
+
+    /// Returns algorithm and fingerprint of each key, as clients show them.
+    pub fn fingerprints(&self) -> impl Iterator<Item = (String, String)> {
+        self.keys.iter().map(|key| {
+            let fingerprint = key.fingerprint(HashAlg::Sha256).to_string();
+            (key.algorithm().to_string(), fingerprint)
+        })
+    }
+
+    /// Returns the keys to offer to clients.
+    ///
+    /// Of the created keys, ECDSA is offered only if old clients are allowed: security scanners object to it.
+    pub(super) fn shown(&self, old_clients: bool) -> Vec<PrivateKey> {
+        let all = self.given || old_clients;
+        let shown = |key: &&PrivateKey| all || key.algorithm() == Algorithm::Ed25519;
+        self.keys.iter().filter(shown).cloned().collect()
+    }
+}
+
+fn wrong(path: &Path, why: &dyn std::fmt::Display) -> String {
+    format!("cannot use host key {}: {why}", path.display())
+}
+
+fn read(path: &Path) -> Result<PrivateKey, String> {
+    let text = key_file::ssh_private_key(path)?;
+    let key = decode_secret_key(&text, None).map_err(|error| match error {
+        _ if text.contains("\nEncryption: aes") => wrong(
+            path,
+            &"it is encrypted; remove its passphrase with puttygen -P FILE",
+        ),
+        russh::keys::Error::KeyIsEncrypted => wrong(path, &IS_ENCRYPTED),
+        _ if text.contains("ENCRYPTED") => wrong(path, &IS_ENCRYPTED),
+        error => wrong(
+            path,
+            &format_args!("the key is damaged or not supported: {error}"),
+        ),
+    })?;
+    if KINDS.contains(&key.algorithm()) {
+        return Ok(key);
+    }
+    let kind = key.algorithm();
+    Err(wrong(
+        path,
+        &format_args!("its algorithm is {kind}; expected Ed25519, ECDSA P-256 or RSA"),
+    ))
+}
+
+/// Creates a key. An interrupted start leaves either no file or a complete one.
+fn make(path: &Path, kind: &'static SignatureAlgorithm) -> Result<PrivateKey, Box<dyn std::error::Error>> {
+    let key = decode_secret_key(&KeyPair::generate_for(kind)?.serialize_pem(), None)?;
+    atomic_file::replace(path, key.to_openssh(LineEnding::LF)?.as_bytes())?;
+    Ok(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_made_once_and_kept_from_others() {
+        let data = tempfile::tempdir().unwrap();
+        let shown = |keys: &HostKeys| keys.fingerprints().collect::<Vec<_>>();
+        let first = shown(&HostKeys::open(&[], data.path()).unwrap());
+        assert_eq!(first, shown(&HostKeys::open(&[], data.path()).unwrap()));
+        let kinds: Vec<_> = first.iter().map(|(kind, _)| kind.as_str()).collect();
+        assert_eq!(kinds, ["ssh-ed25519", "ecdsa-sha2-nistp256"]);
+        let path = data.path().join("ssh/ed25519");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let given = HostKeys::open(std::slice::from_ref(&path), Path::new("/none")).unwrap();
+        assert_eq!(shown(&given), first[..1]);
+        std::fs::write(&path, "no key").unwrap();
+        let Err(error) = HostKeys::open(&[], data.path()) else {
+            panic!("a malformed key was accepted")
+        };
+        assert!(error.contains("ed25519"), "{error}");
+    }
+}

@@ -1,0 +1,57 @@
+//! SFTP and SCP server: russh implements SSH, the layers above it are our own.
+//!
+//! It must not know HTTP or FTP, and decides no rights.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `packet`, `attributes`, `reply`, `extent_map` | pure parsers and formatters |
+//! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH |
+//! | `runtime_thread` | threads of SSH, each with a tokio runtime |
+//! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
+//! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
+//! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
+//! | `service`, `session`, `pending_changes` | sessions, each on the shard that owns its association |
+//! | `path_requests`, `handle_requests` | requests by path and by handle |
+//! | `handles`, `read_handle`, `dir_handle`, `write_handle` | open files and directories |
+//! | `file_writer`, `write_queue` | content of a file in writing |
+//! | `scp` | the original SCP protocol (`scp -O`) |
+//!
+//! A connection stays on its SSH thread. Only whole requests and whole replies cross to the shard and back.
+
+pub mod attributes;
+mod connection;
+mod dir_handle;
+pub mod extent_map;
+mod file_writer;
+mod flow_control;
+mod handle_requests;
+mod handles;
+mod host_keys;
+mod limits;
+mod open_connections;
+pub mod packet;
+mod path_requests;
+mod pending_changes;
+mod queued_request;
+mod raw_session;
+mod read_handle;
+mod relay;
+pub mod reply;
+mod reply_timeout;
+mod runtime_thread;
+pub mod scp;
+mod server;
+mod service;
+mod session;
+mod session_input;
+mod throttled_stream;
+mod unix_socket;
+mod write_handle;
+mod write_queue;
+
+pub use filegrid_base::ssh_packets::{field_reader, packet_reader};
+
+pub use self::host_keys::HostKeys;
+pub use self::server::{Server, ServerParts, SftpSettings};
+pub use self::service::{SessionStart, SftpService};
+pub use self::unix_socket::{Hello, connect};

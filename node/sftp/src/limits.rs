@@ -1,0 +1,69 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+use std::time::Duration;
+
+use filegrid_base::limits::{PATH_MAX_BYTES, SFTP_PACKET_MAX_BYTES};
+use filegrid_files::limits::NAME_MAX_BYTES;
+
+/// Longest first line of `filegrid sftp-stdio`: an account name and an IP address.
+pub(crate) const LOCAL_HELLO_MAX_BYTES: usize = 1024;
+/// Timeout for the first line of `filegrid sftp-stdio`.
+pub(crate) const LOCAL_HELLO_TIMEOUT_S: u64 = 5;
+
+/// Maximum data of one `READ` or `WRITE`, as in OpenSSH: the packet's own fields need the rest.
+pub(crate) const SFTP_DATA_MAX_BYTES: usize = 255 << 10;
+/// Size of a reply at which a directory listing continues in the next one.
+pub(crate) const SFTP_NAMES_PAGE_BYTES: usize = 32 << 10;
+/// Open files and directories of one session, as in OpenSSH.
+///
+/// Some programs open all files of a list at once.
+pub(crate) const SFTP_HANDLES_MAX_COUNT: usize = 1000;
+/// Channels of one SSH connection, as in OpenSSH.
+pub(crate) const SFTP_CHANNELS_MAX_COUNT: usize = 10;
+/// Window of an SSH channel: the bytes in flight at 100 MiB per second and a round trip of 20 ms.
+pub(crate) const SFTP_WINDOW_BYTES: u32 = 2 << 20;
+/// Window of a channel whose client does not read its replies: nearly none, as SSH cannot grant 0.
+pub(crate) const SFTP_TIGHT_WINDOW_BYTES: u32 = 16;
+/// Longest packet of an SSH channel.
+///
+/// SSH requires 32 KiB. Twice that saves work and leaves room for the packet's own fields.
+pub(crate) const SFTP_CHANNEL_PACKET_BYTES: u32 = 64_000;
+/// Queued requests at which a connection is no longer read.
+///
+/// It equals the window, so that requests sent within the window are accepted while the client reads replies
+/// slowly.
+pub(crate) const SFTP_REQUESTS_MAX_BYTES: usize = SFTP_WINDOW_BYTES as usize;
+/// Queued requests at which a connection is closed: only clients that ignore the window reach it.
+pub(crate) const SFTP_REQUESTS_CUT_OFF_BYTES: usize =
+    SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
+/// Unsent replies of a session: enough to keep the client busy.
+pub(crate) const SFTP_REPLIES_MAX_BYTES: usize = 1 << 20;
+/// Size up to which small replies are sent together.
+pub(crate) const SFTP_REPLIES_JOINED_BYTES: usize = 16 << 10;
+/// SSH connections before login: each may cost a key exchange.
+pub(crate) const SFTP_STARTS_MAX_COUNT: usize = 256;
+/// SSH connections before login from one network, so that others can connect too.
+pub(crate) const SFTP_STARTS_PER_NETWORK_MAX_COUNT: usize = SFTP_STARTS_MAX_COUNT / 8;
+/// Timeout for the identification string and the key exchange of an SSH connection.
+pub(crate) const SSH_KEY_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest identification string of an SSH client (RFC 4253 §4.2).
+///
+/// A client that has sent more has begun the key exchange.
+pub(crate) const SSH_IDENTIFICATION_MAX_BYTES: usize = 255;
+/// Login attempts of one SSH connection, including unknown keys: agents offer several.
+pub(crate) const SFTP_AUTH_TRIES_MAX_COUNT: usize = 20;
+/// Unanswered SSH keep-alive messages after which a client counts as gone.
+pub(crate) const SFTP_KEEPALIVES_MAX_COUNT: usize = 3;
+/// Longest gap between the end of a file and a write behind it: zeros are stored for it.
+pub(crate) const SFTP_HOLE_MAX_BYTES: u64 = 1 << 30;
+/// Ranges of a file in writing before they are copied into one: some 300 KiB of memory.
+pub(crate) const SFTP_PIECES_MAX_COUNT: usize = 4096;
+/// Blobs of a file in writing before they are copied into one: each read between writes ends a blob.
+pub(crate) const SFTP_STREAMS_MAX_COUNT: usize = 16;
+
+/// Longest line of SCP: a name and some numbers.
+pub(crate) const SCP_LINE_MAX_BYTES: usize = NAME_MAX_BYTES + 1024;
+/// Maximum depth of directories that SCP sends or receives: the deepest possible path.
+pub(crate) const SCP_DEPTH_MAX_COUNT: usize = PATH_MAX_BYTES / 2;
+
+const _: () = assert!(SFTP_DATA_MAX_BYTES + 64 < SFTP_PACKET_MAX_BYTES);

@@ -1,0 +1,355 @@
+//! Requests by path: names, directories, attributes and checksums.
+
+use std::sync::Arc;
+
+use filegrid_auth::session_log::Operation;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
+use filegrid_files::CurrentDir;
+use filegrid_tree::{Command, RemoveKind, Row, TreeError, TreePath};
+
+use super::attributes::{AttrChanges, Attrs};
+use super::dir_handle::DirHandle;
+use super::field_reader::{put_string, put_u64};
+use super::handles::OpenHandle;
+use super::packet::{ChecksumTarget, HandleId, Request};
+use super::reply::{SftpReply, StatusCode, StatusError, space};
+use super::session::{RequestError, RequestResult, Session, no_handle};
+use super::write_handle::{Upload, WriteMode};
+use crate::limits::{SFTP_DATA_MAX_BYTES, SFTP_HANDLES_MAX_COUNT};
+
+impl Session {
+    pub(super) async fn request_by_path(&mut self, id: u32, request: Request) -> RequestResult {
+        match request {
+            Request::Stat(path) => {
+                let attrs = self.stat(&path).await?;
+                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write)))
+            }
+            Request::Fstat(handle) => {
+                let attrs = self.fstat(handle)?;
+                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write)))
+            }
+            Request::Setstat(path, changes) => self.set(id, &path, changes).await,
+            Request::Fsetstat(handle, changes) => self.set_open(id, handle, changes).await,
+            Request::OpenDir(path) => self.open_dir(id, &path).await,
+            Request::Remove(path) => self.remove(id, &path).await,
+            Request::RemoveDir(path) => {
+                let path = self.path(&path)?;
+                self.files.check_not_root(&path)?;
+                let what = RemoveKind::EmptyDirectory;
+                let change = Command::Remove {
+                    path: path.clone(),
+                    what,
+                };
+                self.change(id, vec![path], change).await
+            }
+            Request::MakeDir(path) => {
+                let path = self.path(&path)?;
+                let change = Command::MakeDir {
+                    path: path.clone(),
+                    parents: self.files.is_in_root(&path),
+                    existing_ok: false,
+                };
+                self.change(id, vec![path], change).await
+            }
+            Request::Rename { from, to, replace } => {
+                let (from, to) = (self.path(&from)?, self.path(&to)?);
+                self.files.check_not_root(&from)?;
+                self.files.check_not_root(&to)?;
+                if self.open_upload(&from).is_some() {
+                    return self.rename_open(id, from, to, replace).await;
+                }
+                let moves = vec![(from.clone(), to.clone())];
+                let change = Command::Move { moves, replace };
+                self.change(id, vec![from, to], change).await
+            }
+            Request::RealPath(path) => {
+                let path = self.path(&path)?;
+                Ok(Some(SftpReply::name(id, &self.shown(&path))))
+            }
+            Request::Home => Ok(Some(SftpReply::name(id, "/"))),
+            Request::Limits => Ok(Some(SftpReply::extended(id, |out| {
+                put_u64(out, SFTP_PACKET_MAX_BYTES as u64);
+                put_u64(out, SFTP_DATA_MAX_BYTES as u64);
+                put_u64(out, SFTP_DATA_MAX_BYTES as u64);
+                put_u64(out, SFTP_HANDLES_MAX_COUNT as u64);
+            }))),
+            Request::Space => {
+                let (free, writable) = (self.files.space().await?, self.files.may_write);
+                Ok(Some(SftpReply::extended(id, |out| space(out, &free, writable))))
+            }
+            Request::Names { users, groups } => {
+                let name = self.account.username.as_bytes();
+                Ok(Some(SftpReply::extended(id, |out| {
+                    for all in [users, groups] {
+                        let mut names = Vec::new();
+                        for ours in all {
+                            put_string(&mut names, if ours { name } else { b"" });
+                        }
+                        put_string(out, &names);
+                    }
+                })))
+            }
+            Request::Check {
+                what,
+                algorithms,
+                offset,
+                length,
+                block,
+            } => self.check(id, what, &algorithms, (offset, length, block)).await,
+            Request::Link => Err(StatusError::new(StatusCode::Unsupported, "there are no links here").into()),
+            _ => Err(StatusError::new(StatusCode::Unsupported, "this is not offered here").into()),
+        }
+    }
+
+    /// Returns the path in the association's tree that the client means by `text`.
+    pub(super) fn path(&self, text: &str) -> Result<TreePath, Error> {
+        self.tree_path(&CurrentDir::default().resolve(text)?)
+    }
+
+    /// Returns the path that the client means by `text`, for requests that need a file.
+    pub(super) fn file_path(&self, text: &str) -> Result<TreePath, Error> {
+        self.tree_path(&CurrentDir::default().resolve_file(text)?)
+    }
+
+    fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
+        self.sftp.registry.check_home(&self.account.association)?;
+        self.account.path(below_root)
+    }
+
+    /// Returns a path of the tree as the client sees it, relative to its root.
+    pub(super) fn shown(&self, path: &TreePath) -> String {
+        self.account.shown(path)
+    }
+
+    /// Returns the file that this session is writing at a path.
+    ///
+    /// It exists for this session, although other clients do not see it yet.
+    fn open_upload(&mut self, path: &TreePath) -> Option<&mut Upload> {
+        self.handles.iter_mut().find_map(|open| match open {
+            OpenHandle::Writing(upload) if upload.path() == path => Some(&mut **upload),
+            _ => None,
+        })
+    }
+
+    /// Renames a file that this session is writing.
+    async fn rename_open(&mut self, id: u32, from: TreePath, to: TreePath, replace: bool) -> RequestResult {
+        self.later.wait_for(&from).await;
+        self.later.wait_for(&to).await;
+        self.files.check_target(&to)?;
+        let target = self.upload_target(to.clone());
+        let operation = Operation::new("move", &[from.clone(), to]);
+        if let Some(upload) = self.open_upload(&from) {
+            let renamed = upload.rename(target, replace).await;
+            let failure = renamed.as_ref().err().map(ToString::to_string);
+            self.note(&operation, failure.as_deref());
+            renamed?;
+        }
+        Ok(Some(SftpReply::ok(id)))
+    }
+
+    async fn stat(&mut self, text: &str) -> Result<Attrs, Error> {
+        let path = self.path(text)?;
+        self.later.wait_for(&path).await;
+        let target = self.upload_target(path);
+        if let Some(upload) = target.resumable()? {
+            return Ok(Attrs::of_file(&upload.row));
+        }
+        match self.files.row(&target.path) {
+            Ok(row) => Ok(row.as_ref().map_or_else(empty_root, Attrs::of)),
+            // A file in writing exists for its own session only.
+            Err(error) => self
+                .handles
+                .iter()
+                .find_map(|open| match open {
+                    OpenHandle::Writing(upload) if *upload.path() == target.path => attrs_of(upload).ok(),
+                    _ => None,
+                })
+                .ok_or(error),
+        }
+    }
+
+    fn fstat(&mut self, handle: HandleId) -> Result<Attrs, RequestError> {
+        match self.handles.get(handle).ok_or_else(no_handle)? {
+            OpenHandle::Reading(reading) => Ok(reading.attrs()),
+            OpenHandle::Directory(directory) => Ok(directory.attrs()),
+            OpenHandle::Writing(upload) => Ok(attrs_of(upload)?),
+        }
+    }
+
+    async fn open_dir(&mut self, id: u32, text: &str) -> RequestResult {
+        let path = self.path(text)?;
+        self.later.wait_for(&path).await;
+        let (directory, attrs) = match self.files.row(&path)? {
+            Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
+            Some(Row::Dir(row)) => (Some(row.id), Attrs::of(&Row::Dir(row))),
+            None => (None, empty_root()),
+        };
+        let directory = DirHandle::new(self.files.store.clone(), self.files.walk(directory, None), attrs);
+        self.opened(id, OpenHandle::Directory(Box::new(directory)))
+    }
+
+    /// Removes a file and its resumable upload. Either of them is enough for a success.
+    async fn remove(&mut self, id: u32, text: &str) -> RequestResult {
+        let path = self.path(text)?;
+        self.files.check_not_root(&path)?;
+        let target = self.upload_target(path.clone());
+        let operation = Operation::new("delete", std::slice::from_ref(&path));
+        let removed = async move {
+            let was_interrupted = target.end_interrupted().await?;
+            let change = Command::Remove {
+                path: target.path,
+                what: RemoveKind::File,
+            };
+            match target.files.change(change).await {
+                Err(Error::NotFound(_)) if was_interrupted => Ok(()),
+                removed => removed.map(drop),
+            }
+        };
+        self.change_later(id, operation, vec![path], removed).await
+    }
+
+    /// Commits a change of the tree as a task, see [`Session::change_later`].
+    async fn change(&mut self, id: u32, paths: Vec<TreePath>, change: Command) -> RequestResult {
+        let name = match &change {
+            Command::MakeDir { .. } => "mkdir",
+            Command::Move { .. } => "move",
+            Command::SetTime { .. } => "attributes",
+            _ => "delete",
+        };
+        let files = self.files.clone();
+        let changed = async move { files.change(change).await.map(drop) };
+        let operation = Operation::new(name, &paths);
+        self.change_later(id, operation, paths, changed).await
+    }
+
+    async fn set(&mut self, id: u32, text: &str, changes: AttrChanges) -> RequestResult {
+        let path = self.path(text)?;
+        // Modes and owners are refused as well, although they change nothing.
+        if !self.files.may_write {
+            return Err(StatusError::read_only().into());
+        }
+        if let Some(upload) = self.open_upload(&path) {
+            return set_upload(id, upload, changes);
+        }
+        self.later.wait_for(&path).await;
+        let row = self.files.row(&path)?;
+        if let Some(size) = changes.size {
+            return self.resize(id, path, size, changes).await;
+        }
+        let (Some(_), Some(mtime)) = (row, changes.mtime_ms()) else {
+            // Modes and owners are ignored.
+            return Ok(Some(SftpReply::ok(id)));
+        };
+        let change = Command::SetTime {
+            path: path.clone(),
+            mtime,
+        };
+        self.change(id, vec![path], change).await
+    }
+
+    /// Truncates or extends a file, which creates a new version of it.
+    async fn resize(&mut self, id: u32, path: TreePath, size: u64, changes: AttrChanges) -> RequestResult {
+        let mode = WriteMode {
+            version: self.files.check_target(&path)?,
+            truncates: false,
+            creates: true,
+            is_exclusive: false,
+            appends: false,
+        };
+        let mut upload = Upload::new(self.upload_target(path.clone()), mode);
+        upload.resize(size)?;
+        if let Some(mtime) = changes.mtime_ms() {
+            upload.set_time(mtime);
+        }
+        let flow = Arc::clone(&self.flow);
+        let published = async move { upload.close(|| !flow.is_cut()).await };
+        let operation = Operation::new("attributes", std::slice::from_ref(&path));
+        self.change_later(id, operation, vec![path], published).await
+    }
+
+    async fn set_open(&mut self, id: u32, handle: HandleId, changes: AttrChanges) -> RequestResult {
+        let path = match self.handles.get(handle).ok_or_else(no_handle)? {
+            OpenHandle::Writing(upload) => return set_upload(id, upload, changes),
+            OpenHandle::Reading(reading) => reading.path.clone(),
+            OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
+        };
+        if changes.size.is_some() {
+            return Err(no_handle().into());
+        }
+        let Some(mtime) = changes.mtime_ms() else {
+            return Ok(Some(SftpReply::ok(id)));
+        };
+        let change = Command::SetTime {
+            path: path.clone(),
+            mtime,
+        };
+        self.change(id, vec![path], change).await
+    }
+
+    /// Returns the SHA-256 of a whole file. Waits some seconds for that of a new file.
+    async fn check(
+        &mut self,
+        id: u32,
+        what: ChecksumTarget,
+        algorithms: &str,
+        part: (u64, u64, u32),
+    ) -> RequestResult {
+        let path = match what {
+            ChecksumTarget::Path(path) => self.path(&path)?,
+            ChecksumTarget::Handle(handle) => match self.handles.get(handle).ok_or_else(no_handle)? {
+                OpenHandle::Reading(reading) => reading.path.clone(),
+                _ => return Err(no_handle().into()),
+            },
+        };
+        self.later.wait_for(&path).await;
+        if !algorithms.split(',').any(|name| name == "sha256") {
+            return Err(StatusError::new(StatusCode::Unsupported, "sums are SHA-256 here").into());
+        }
+        let (offset, length, block) = part;
+        let is_whole = |size: u64| {
+            offset == 0 && (length == 0 || length >= size) && (block == 0 || u64::from(block) >= size)
+        };
+        if !is_whole(self.files.file(&path)?.size) {
+            return Err(StatusError::new(StatusCode::Unsupported, "sums are of whole files here").into());
+        }
+        match self.files.sha256(&path).await? {
+            // A new version may be longer than the requested range.
+            Some((size, sha256)) if is_whole(size) => Ok(Some(SftpReply::extended(id, |out| {
+                put_string(out, b"check-file");
+                put_string(out, b"sha256");
+                out.extend_from_slice(&sha256);
+            }))),
+            _ => Err(StatusError::new(StatusCode::Failure, "the file is not summed yet: ask again").into()),
+        }
+    }
+}
+
+/// Sets attributes of a file in writing. They take effect when it is published.
+fn set_upload(id: u32, upload: &mut Upload, changes: AttrChanges) -> RequestResult {
+    if let Some(size) = changes.size {
+        upload.resize(size)?;
+    }
+    if let Some(mtime) = changes.mtime_ms() {
+        upload.set_time(mtime);
+    }
+    Ok(Some(SftpReply::ok(id)))
+}
+
+/// Returns the attributes of an account's root before its first file.
+fn empty_root() -> Attrs {
+    Attrs {
+        directory: true,
+        size: 0,
+        mtime: 0,
+    }
+}
+
+fn attrs_of(upload: &Upload) -> Result<Attrs, Error> {
+    Ok(Attrs {
+        directory: false,
+        size: upload.size()?,
+        mtime: upload.time().unwrap_or_else(clock::now_ms),
+    })
+}

@@ -1,0 +1,271 @@
+//! Relay of SSH sessions whose files are on another node.
+//!
+//! # Layout
+//!
+//! The client's bytes go to the home node unchanged. Replies return in frames: length (4, little endian),
+//! then as many bytes. A length of 0 ends the session and is followed by its exit status (1). Without the end
+//! frame a lost connection would look like a finished session. The status [`TOO_MANY_SESSIONS_STATUS`] means that the
+//! session has not begun.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::RegistryCache;
+use filegrid_auth::client_limits::{TOO_MANY_SESSIONS, has_rate};
+use filegrid_auth::session_log::SessionLog;
+use filegrid_base::error::Error;
+use filegrid_base::metrics::{self, ClientProtocol};
+use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
+use filegrid_files::limits::RELAY_FRAME_MAX_BYTES;
+use filegrid_net::{AccountRef, RelayHeader, RelayPayload};
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::mpsc as channel;
+use uuid::Uuid;
+
+use super::flow_control::{Flow, Outlet};
+use super::queued_request::QueuedRequest;
+use super::raw_session;
+use super::reply_timeout::{PacketCounter, ReplyTimer};
+use super::scp::command::{Line, Scp};
+use super::server::Shared;
+use super::service::{Client, SessionProtocol, SessionStart};
+
+/// Exit status of a session that the home node refuses because its user has too many.
+///
+/// Others have 0 or 1.
+pub(super) const TOO_MANY_SESSIONS_STATUS: u8 = 2;
+
+/// A frame from the home node.
+enum ReplyFrame {
+    Bytes(Vec<u8>),
+    End(u8),
+}
+
+/// Relays a session to node `node` until its end.
+///
+/// `timeout` is the timeout for each reply. It does not apply while the registry limits the bandwidth of the account,
+/// because the home node then works slowly.
+pub(super) async fn relay_session(
+    peers: Arc<NodeDialer>,
+    node: u64,
+    (timeout, registry): (Duration, Arc<RegistryCache>),
+    start: SessionStart,
+) {
+    let SessionStart {
+        speaks,
+        client: Client { account, log, .. },
+        requests,
+        outlet,
+        flow,
+    } = start;
+    let who = AccountRef {
+        association: Uuid::from_bytes(account.association),
+        account: account.id,
+    };
+    let (what, via) = match &speaks {
+        SessionProtocol::Sftp => (RelayPayload::Sftp(who), ClientProtocol::Sftp),
+        SessionProtocol::Scp(scp) => (RelayPayload::Scp(who, scp.write()), ClientProtocol::Scp),
+    };
+    metrics::mine().via(via).relayed.add(1);
+    let header = RelayHeader {
+        peer: SocketAddr::new(log.client, 0),
+        request_id: log.id,
+        what,
+    };
+    let passed = match header.write() {
+        Some(header) => match peers.dial(node, &header).await {
+            Ok(link) => {
+                // SCP replies only at the end of a file, so a timeout would abort long uploads.
+                let timeout = matches!(speaks, SessionProtocol::Sftp).then_some(timeout);
+                let is_slow = || has_rate(&registry.user_limits(&account.association, Some(account.id)));
+                both_ways(link, (timeout, &is_slow), requests, (&outlet, &flow)).await
+            }
+            Err(reason) => Err(reason),
+        },
+        None => Err("the SCP command is too long".to_owned()),
+    };
+    if let Err(reason) = passed {
+        let node = format!("{node:016x}");
+        tracing::info!(node, error = reason, "relay of an SSH session failed");
+        let text = format!("node {node}, which has the files, does not answer: try again");
+        match speaks {
+            SessionProtocol::Sftp => outlet.refuse(text),
+            SessionProtocol::Scp(_) => {
+                let line = Line::Trouble { text, fatal: true };
+                outlet.send(line.bytes().unwrap_or_default());
+                outlet.fails();
+            }
+        }
+    }
+}
+
+/// Copies in both directions.
+///
+/// `timeout` is the timeout for a reply to a packet; `None` for SCP. It does not apply if `is_slow` returns true.
+async fn both_ways(
+    (from, to): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+    (timeout, is_slow): (Option<Duration>, &(impl Fn() -> bool + Sync)),
+    requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    (outlet, flow): (&Outlet, &Flow),
+) -> Result<(), String> {
+    let asked = ReplyTimer::new();
+    let sending = async {
+        if send(to, (timeout.is_some(), &asked), requests, flow).await {
+            // The client has closed its side, but replies may still arrive.
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        received = receive(from, outlet, &asked) => received.map_err(|error| error.to_string()),
+        () = sending => Err("the connection to the node or the client is closed".to_owned()),
+        () = silence(&asked, timeout, is_slow) => Err("the node did not reply in time".to_owned()),
+    }
+}
+
+/// Waits until a reply is overdue.
+async fn silence(asked: &ReplyTimer, timeout: Option<Duration>, is_slow: &(impl Fn() -> bool + Sync)) {
+    let Some(timeout) = timeout else {
+        return std::future::pending().await;
+    };
+    loop {
+        let rest = asked.rest(timeout);
+        if rest.is_zero() && !is_slow() {
+            return;
+        }
+        tokio::time::sleep(if rest.is_zero() { timeout } else { rest }).await;
+    }
+}
+
+/// Sends the client's bytes until the client closes its side.
+///
+/// Returns false if the client or the node is gone.
+async fn send(
+    mut to: impl AsyncWrite + Unpin,
+    (is_framed, asked): (bool, &ReplyTimer),
+    mut requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    flow: &Flow,
+) -> bool {
+    while let Some(bytes) = requests.next().await.filter(|_| !flow.is_cut()) {
+        let bytes = bytes.bytes();
+        // Queued packets have no length field.
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes();
+        let head = if is_framed { &length[..] } else { &[] };
+        let sent = async {
+            to.write_all(head).await?;
+            to.write_all(bytes).await?;
+            to.flush().await
+        };
+        asked.sends(bytes);
+        if sent.await.is_err() {
+            return false;
+        }
+    }
+    !flow.is_cut() && to.shutdown().await.is_ok()
+}
+
+async fn receive(
+    mut from: impl AsyncRead + Unpin,
+    outlet: &Outlet,
+    asked: &ReplyTimer,
+) -> std::io::Result<()> {
+    let mut packets = PacketCounter::default();
+    loop {
+        asked.client_is_slow(true);
+        outlet.room().await;
+        asked.client_is_slow(false);
+        if outlet.is_gone() {
+            return Ok(());
+        }
+        match read_frame(&mut from).await? {
+            ReplyFrame::Bytes(bytes) => {
+                asked.comes(packets.end_in(&bytes));
+                outlet.send(bytes);
+            }
+            ReplyFrame::End(0) => return Ok(()),
+            ReplyFrame::End(TOO_MANY_SESSIONS_STATUS) => {
+                outlet.refuse(TOO_MANY_SESSIONS.to_owned());
+                return Ok(());
+            }
+            ReplyFrame::End(_) => {
+                outlet.fails();
+                return Ok(());
+            }
+        }
+    }
+}
+
+async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<ReplyFrame> {
+    let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
+    match length {
+        0 => Ok(ReplyFrame::End(from.read_u8().await?)),
+        1..=RELAY_FRAME_MAX_BYTES => {
+            let mut bytes = vec![0; length];
+            from.read_exact(&mut bytes).await?;
+            Ok(ReplyFrame::Bytes(bytes))
+        }
+        _ => Err(std::io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Serves sessions relayed by other nodes. Never returns.
+pub(super) async fn accept(shared: Arc<Shared>, mut arriving: channel::UnboundedReceiver<RelayedSshSession>) {
+    while let Some(arrived) = arriving.recv().await {
+        shared.spawn(serve(Arc::clone(&shared), arrived));
+    }
+    std::future::pending().await
+}
+
+async fn serve(shared: Arc<Shared>, arrived: RelayedSshSession) {
+    let RelayedSshSession {
+        account,
+        log,
+        scp,
+        stream,
+        ended,
+    } = arrived;
+    let status = match begin(&shared, account, log, scp.as_deref()) {
+        Ok((account, speaks)) => match shared.admission.admit(log.client) {
+            Some(permit) => {
+                let _permit = permit.counted(ClientProtocol::Sftp);
+                raw_session::serve(&shared, account, speaks, stream).await
+            }
+            None => 1,
+        },
+        Err(error) => {
+            tracing::info!(%error, peer = %log.client, "relayed SSH session refused");
+            1
+        }
+    };
+    // The receiver may be gone.
+    let _ = ended.send(status);
+}
+
+/// Returns the client by this node's own registry, and the protocol of its session.
+fn begin(
+    shared: &Shared,
+    who: AccountRef,
+    log: SessionLog,
+    scp: Option<&str>,
+) -> Result<(Client, SessionProtocol), Error> {
+    let account = shared
+        .login
+        .account_by_id(who.association, who.account, log.client)?;
+    // A relayed session must not be relayed again: nodes with different registries would form a loop.
+    shared.login.registry().check_home(&account.association)?;
+    let speaks = match scp {
+        None => SessionProtocol::Sftp,
+        Some(text) => {
+            let unread = || Error::BadRequest("the relayed SCP command cannot be parsed".to_owned());
+            SessionProtocol::Scp(Scp::read(text).ok_or_else(unread)?)
+        }
+    };
+    let client = Client {
+        account,
+        log,
+        is_relayed: true,
+    };
+    Ok((client, speaks))
+}

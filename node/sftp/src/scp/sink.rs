@@ -1,0 +1,174 @@
+//! Receives files (`scp -t`).
+
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_tree::{Command, Row, TreePath};
+
+use super::super::session::Session;
+use super::super::write_handle::{Upload, WriteMode};
+use super::channel_io::{Pipe, Stop};
+use super::command::{Line, Scp};
+use crate::limits::SCP_DEPTH_MAX_COUNT;
+
+/// Target of received files.
+enum Place {
+    /// In this directory, under their own names.
+    In(TreePath),
+    /// At this path, whatever their names.
+    At(TreePath),
+}
+
+impl Place {
+    fn of(&self, name: &str) -> Result<TreePath, Error> {
+        match self {
+            Self::At(path) => Ok(path.clone()),
+            Self::In(directory) => {
+                let name = TreePath::parse(name).map_err(|error| Error::BadRequest(error.to_string()))?;
+                Ok(directory.join(&name))
+            }
+        }
+    }
+}
+
+/// Receives files until the client ends.
+pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> Result<(), Stop> {
+    let text = scp.paths.first().map_or("", String::as_str);
+    let path = session.path(text)?;
+    let is_directory =
+        path == session.files.root || matches!(session.files.row(&path), Ok(Some(Row::Dir(_))));
+    if scp.into_directory && !is_directory {
+        return Err(Stop::Say(format!("{path} is not a directory")));
+    }
+    let mut places = vec![if is_directory {
+        Place::In(path)
+    } else {
+        Place::At(path)
+    }];
+    let mut time = None;
+    pipe.well();
+    while let Some(line) = pipe.line().await? {
+        let line = Line::parse(&line).ok_or_else(|| Stop::Say("the line cannot be read".to_owned()))?;
+        match line {
+            Line::Time(seconds) => {
+                time = Some(i64::from(seconds) * 1000);
+                pipe.well();
+            }
+            Line::File { size, name } => {
+                let place = places.last().ok_or(Stop::Silently)?;
+                let path = place.of(&name)?;
+                if matches!(place, Place::At(_)) {
+                    // Only a directory may be created at a path that ends with `/`.
+                    session.file_path(text)?;
+                }
+                take(session, pipe, path, size, time.take()).await?;
+            }
+            Line::Directory { name } => {
+                if !scp.recursive || places.len() > SCP_DEPTH_MAX_COUNT {
+                    return Err(Stop::Say("no directory was expected here".to_owned()));
+                }
+                let path = places.last().ok_or(Stop::Silently)?.of(&name)?;
+                let command = Command::MakeDir {
+                    path: path.clone(),
+                    parents: session.files.is_in_root(&path),
+                    existing_ok: true,
+                };
+                session.files.change(command).await?;
+                time = None;
+                places.push(Place::In(path));
+                pipe.well();
+            }
+            Line::End => {
+                if places.len() < 2 {
+                    return Err(Stop::Say("no directory ends here".to_owned()));
+                }
+                places.pop();
+                pipe.well();
+            }
+            Line::Trouble { fatal: true, .. } => return Err(Stop::Silently),
+            Line::Trouble { fatal: false, .. } => pipe.troubled = true,
+        }
+    }
+    Ok(())
+}
+
+/// Receives one file.
+///
+/// Errors that are known before its bytes are sent first, so that the client continues with the next file.
+async fn take(
+    session: &Session,
+    pipe: &mut Pipe,
+    path: TreePath,
+    size: u64,
+    time: Option<i64>,
+) -> Result<(), Stop> {
+    let version = match session.files.check_target(&path) {
+        Ok(version) => version,
+        Err(error) => return pipe.refuse(error),
+    };
+    let mode = WriteMode {
+        version,
+        truncates: true,
+        creates: true,
+        is_exclusive: false,
+        appends: false,
+    };
+    let target = session.upload_target(path);
+    target.end_interrupted().await.map_err(Error::from)?;
+    let mut upload = Upload::new(target, mode);
+    if let Err(error) = upload.check_room(Some(size)) {
+        return pipe.refuse(error);
+    }
+    session.show(Some(&upload.operation()));
+    if let Some(time) = time {
+        upload.set_time(time);
+    }
+    pipe.well();
+    let mut written = 0;
+    let mut failed = None;
+    while written < size {
+        let Some((bytes, range)) = pipe.some(size - written).await else {
+            session.note(
+                &upload.operation(),
+                Some("the client disconnected before the end of the file"),
+            );
+            upload.abort().await;
+            return Err(Stop::Silently);
+        };
+        let length = range.len() as u64;
+        session.flow.count(range.len());
+        let is_over = || session.flow.is_cut() || session.outlet.is_gone();
+        session.uploads.spend(range.len(), is_over).await;
+        if failed.is_none() {
+            // After a failure the client still sends the rest of the file.
+            failed = upload.write(written, bytes, range).await.err();
+        }
+        written += length;
+    }
+    if !pipe.file_status().await? {
+        session.note(
+            &upload.operation(),
+            Some("the client could not read all of the file"),
+        );
+        upload.abort().await;
+        return Ok(());
+    }
+    let operation = upload.operation();
+    let flow = Arc::clone(&session.flow);
+    let stored = match failed {
+        Some(error) => {
+            upload.abort().await;
+            Err(error)
+        }
+        None => upload.close(|| !flow.is_cut()).await,
+    };
+    let failure = stored.as_ref().err().map(ToString::to_string);
+    session.note(&operation, failure.as_deref());
+    match stored {
+        Ok(()) => {
+            pipe.well();
+            Ok(())
+        }
+        Err(error) => pipe.refuse(error),
+    }
+}

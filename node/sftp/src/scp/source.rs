@@ -1,0 +1,189 @@
+//! Sends files (`scp -f`).
+
+use std::ops::ControlFlow;
+
+use filegrid_base::error::Error;
+use filegrid_base::limits::COLD_READ_BYTES;
+use filegrid_files::{DirWalk, Pattern};
+use filegrid_tree::{Row, RowRef, TreePath, list_dir, lookup};
+
+use super::super::read_handle::ReadHandle;
+use super::super::session::Session;
+use super::channel_io::{Pipe, Stop};
+use super::command::{Line, Scp};
+use crate::limits::SCP_DEPTH_MAX_COUNT;
+
+/// Next item to send.
+enum Next {
+    Path(TreePath),
+    End,
+    /// Entries of a directory after a name.
+    Rest(TreePath, Option<String>),
+}
+
+/// Sends the requested files.
+pub(super) async fn source(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> Result<(), Stop> {
+    if !pipe.answer().await? {
+        return Err(Stop::Silently);
+    }
+    if session.files.own_uploads.is_some() {
+        return Err(Stop::Say("this account cannot read files".to_owned()));
+    }
+    for text in &scp.paths {
+        send_named(session, pipe, scp, text).await?;
+    }
+    Ok(())
+}
+
+/// Sends the path `text`, or all paths that match its last name as a pattern.
+async fn send_named(session: &Session, pipe: &mut Pipe, scp: &Scp, text: &str) -> Result<(), Stop> {
+    let path = match session.path(text) {
+        Ok(path) => path,
+        Err(error) => return pipe.refuse(error),
+    };
+    let pattern = path.name().and_then(Pattern::parse);
+    let (Err(missing @ Error::NotFound(_)), Some(pattern)) = (session.files.row(&path), pattern) else {
+        return send_all(session, pipe, scp, path).await;
+    };
+    let parent = path.parent().unwrap_or_default();
+    let directory = match session.files.row(&parent) {
+        Ok(Some(Row::Dir(row))) => Some(row.id),
+        _ => None,
+    };
+    let (mut walk, mut is_found) = (
+        DirWalk::new(session.files.association, directory, Some(pattern)),
+        false,
+    );
+    while !walk.is_at_end() {
+        let mut names = Vec::new();
+        let add = &mut |name: &str, _: RowRef<'_>| {
+            names.push(name.to_owned());
+            ControlFlow::Continue(())
+        };
+        let view = session.files.store.view();
+        walk.step(view.as_ref(), add).await?;
+        drop(view);
+        is_found |= !names.is_empty();
+        for name in names {
+            send_all(session, pipe, scp, parent.join(&TreePath::from_walk(&name))).await?;
+        }
+    }
+    if is_found {
+        return Ok(());
+    }
+    pipe.refuse(missing)
+}
+
+/// Sends a file, or a directory with its contents. Skips entries that are deleted meanwhile.
+async fn send_all(session: &Session, pipe: &mut Pipe, scp: &Scp, path: TreePath) -> Result<(), Stop> {
+    let mut next = vec![Next::Path(path)];
+    while let Some(now) = next.pop() {
+        match now {
+            Next::End => {
+                send_line(pipe, &Line::End).await?;
+            }
+            Next::Path(path) => match session.files.row(&path) {
+                Ok(Some(Row::File(row))) => send_file(session, pipe, scp, path, row.mtime).await?,
+                Ok(Some(Row::Dir(row))) if scp.recursive && next.len() <= 2 * SCP_DEPTH_MAX_COUNT => {
+                    let name = path.name().unwrap_or("root").to_owned();
+                    if (!scp.times || send_line(pipe, &time(row.mtime)).await?)
+                        && send_line(pipe, &Line::Directory { name }).await?
+                    {
+                        next.push(Next::End);
+                        next.push(Next::Rest(path, None));
+                    }
+                }
+                Ok(_) => pipe.trouble(&format!("{path} is not a regular file")),
+                Err(error) => pipe.refuse(error)?,
+            },
+            Next::Rest(directory, after) => {
+                if let Some(name) = first_behind(session, &directory, after.as_deref())? {
+                    let below = TreePath::from_walk(&name);
+                    next.push(Next::Rest(directory.clone(), Some(name)));
+                    next.push(Next::Path(directory.join(&below)));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the first name after another in a directory.
+fn first_behind(
+    session: &Session,
+    directory: &TreePath,
+    after: Option<&str>,
+) -> Result<Option<String>, Error> {
+    let view = session.files.store.view();
+    let Some(Row::Dir(row)) = lookup(view.as_ref(), session.files.association, directory)? else {
+        return Ok(None);
+    };
+    let mut first = None;
+    list_dir(view.as_ref(), row.id, after, &mut |name, _| {
+        first = Some(name.to_owned());
+        ControlFlow::Break(())
+    })?;
+    Ok(first)
+}
+
+fn time(mtime: i64) -> Line {
+    Line::Time(u32::try_from(mtime.div_euclid(1000).max(0)).unwrap_or(u32::MAX))
+}
+
+/// Sends a message and waits for its acknowledgement; false if the client skips the item.
+async fn send_line(pipe: &mut Pipe, line: &Line) -> Result<bool, Stop> {
+    let Some(line) = line.bytes() else {
+        pipe.trouble("a name with control characters cannot be sent");
+        return Ok(false);
+    };
+    pipe.outlet.send(line);
+    pipe.answer().await
+}
+
+async fn send_file(
+    session: &Session,
+    pipe: &mut Pipe,
+    scp: &Scp,
+    path: TreePath,
+    mtime: i64,
+) -> Result<(), Stop> {
+    let opened = match session.files.open_to_read(&path) {
+        Ok(opened) => opened,
+        Err(error) => return pipe.refuse(error),
+    };
+    if let Err(error) = opened.content.open_at(0).await {
+        return pipe.refuse(error.into());
+    }
+    let (size, name) = (opened.row.size, path.name().unwrap_or_default().to_owned());
+    if (scp.times && !send_line(pipe, &time(mtime)).await?)
+        || !send_line(pipe, &Line::File { size, name }).await?
+    {
+        return Ok(());
+    }
+    let mut reading = ReadHandle::new(path, opened, session.files.protocol.into());
+    session.show(Some(&reading.operation()));
+    let mut at = 0;
+    while at < size {
+        pipe.outlet.room().await;
+        if session.flow.is_cut() || pipe.outlet.is_gone() {
+            session.note(
+                &reading.operation(),
+                Some("the client disconnected before the end of the file"),
+            );
+            return Err(Stop::Silently);
+        }
+        let mut piece = vec![0; reading.rest(at, COLD_READ_BYTES)];
+        let is_over = || session.flow.is_cut() || session.outlet.is_gone();
+        session.downloads.spend(piece.len(), is_over).await;
+        if reading.fill(at, &mut piece).await? < piece.len() {
+            return Err(Error::Damaged("a file is shorter than its row says".to_owned()).into());
+        }
+        at += piece.len() as u64;
+        session.flow.count(piece.len());
+        pipe.outlet.send(piece);
+    }
+    session.note(&reading.operation(), None);
+    pipe.well();
+    pipe.answer().await?;
+    Ok(())
+}

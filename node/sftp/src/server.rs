@@ -1,0 +1,470 @@
+//! Listeners of SSH and `filegrid sftp-stdio`, and the threads of their connections.
+
+use std::borrow::Cow;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::Login;
+use filegrid_base::mailbox::Sender;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_base::network::network;
+use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
+use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;
+use filegrid_net::limits::{ACCEPT_RETRY_MS, PROXY_HEADER_TIMEOUT};
+use filegrid_net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, parse_proxy_header};
+use filegrid_store::log_of;
+use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
+use russh::server::run_stream;
+use russh::{MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+use super::connection::{Connection, ConnectionError};
+use super::flow_control::Flow;
+use super::host_keys::HostKeys;
+use super::open_connections::{Connections, OpenConnection};
+use super::runtime_thread::RuntimeThread;
+use super::service::SessionStart;
+use super::throttled_stream::ThrottledStream;
+use super::{relay, unix_socket};
+use crate::limits::{
+    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT, SFTP_STARTS_MAX_COUNT,
+    SFTP_STARTS_PER_NETWORK_MAX_COUNT, SFTP_WINDOW_BYTES, SSH_IDENTIFICATION_MAX_BYTES,
+    SSH_KEY_EXCHANGE_TIMEOUT,
+};
+
+/// Supported authentication methods.
+pub(super) const METHODS: [MethodKind; 3] = [
+    MethodKind::PublicKey,
+    MethodKind::Password,
+    MethodKind::KeyboardInteractive,
+];
+
+/// Configuration of SSH connections.
+#[derive(Debug, Clone)]
+pub struct SftpSettings {
+    /// Maximum time between connect and login.
+    pub login_timeout: Duration,
+    /// Maximum time without a request or reply.
+    pub idle_timeout: Duration,
+    /// Silence after which the server sends a keep-alive message.
+    pub keepalive: Duration,
+    /// True if algorithms that only old clients need are enabled.
+    pub old_clients: bool,
+    /// Timeout for replies of another node in a relayed session.
+    pub relay_answer: Duration,
+    /// Proxies whose PROXY header is trusted.
+    pub proxies: Arc<Proxies>,
+}
+
+/// Everything that [`Server::start`] needs.
+pub struct ServerParts {
+    /// Host keys; `None` without an SSH listener.
+    pub host_keys: Option<Arc<HostKeys>>,
+    /// Configuration of SSH connections.
+    pub settings: SftpSettings,
+    /// `DATA`, which holds the socket of `filegrid sftp-stdio`.
+    pub data: PathBuf,
+    /// Authentication of accounts.
+    pub login: Arc<Login>,
+    /// Connection limits of the node.
+    pub admission: Arc<ConnectionLimiter>,
+    /// Queues to the shards.
+    pub shards: Vec<Sender<SessionStart>>,
+    /// Number of logs, which determines the shard of an association.
+    pub logs: u8,
+    /// Connections to other nodes; `None` on a node without a cluster.
+    pub peers: Option<Arc<NodeDialer>>,
+    /// Sessions relayed by other nodes.
+    pub arriving: mpsc::UnboundedReceiver<RelayedSshSession>,
+}
+
+/// State that all connections share.
+pub(super) struct Shared {
+    pub(super) login: Arc<Login>,
+    pub(super) admission: Arc<ConnectionLimiter>,
+    pub(super) connections: Connections,
+    /// Limits connections before login per network, since anybody can open them.
+    starts: Arc<ConnectionLimiter>,
+    config: Arc<russh::server::Config>,
+    login_timeout: Duration,
+    pub(super) idle_timeout: Duration,
+    relay_answer: Duration,
+    proxies: Arc<Proxies>,
+    shards: Vec<Sender<SessionStart>>,
+    logs: u8,
+    peers: Option<Arc<NodeDialer>>,
+    /// Runtimes of the threads that serve connections.
+    runtimes: Vec<Handle>,
+}
+
+impl Shared {
+    /// Starts the task of a connection on the thread that has the fewest.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let runtimes = self.runtimes.iter();
+        if let Some(runtime) = runtimes.min_by_key(|runtime| runtime.metrics().num_alive_tasks()) {
+            runtime.spawn(task);
+        }
+    }
+
+    /// Sends a session to the shard of its association, or relays it to the home node.
+    ///
+    /// Returns false if no session can start.
+    pub(super) fn start(&self, start: SessionStart) -> bool {
+        if let Some(peers) = &self.peers {
+            match self
+                .login
+                .registry()
+                .remote_home(&start.client.account.association)
+            {
+                // A relayed session must not be relayed again: nodes with different registries would form a loop.
+                Ok(Some(_)) if start.client.is_relayed => return false,
+                Ok(Some(node)) => {
+                    tokio::spawn(relay::relay_session(
+                        Arc::clone(peers),
+                        node,
+                        (self.relay_answer, Arc::clone(self.login.registry())),
+                        start,
+                    ));
+                    return true;
+                }
+                Ok(None) => {}
+                Err(_) => return false,
+            }
+        }
+        let log = usize::from(log_of(&start.client.account.association, self.logs));
+        let shard = self.shards.get(log % self.shards.len().max(1));
+        shard.is_some_and(|shard| shard.send(start).is_ok())
+    }
+}
+
+/// The running SSH server. Dropping it closes all connections.
+pub struct Server {
+    shared: Arc<Shared>,
+    /// Dropped to stop accepting connections.
+    stop: Option<oneshot::Sender<()>>,
+    /// Accepts connections; `None` only while the server is dropped.
+    acceptor: Option<RuntimeThread>,
+    threads: Vec<RuntimeThread>,
+}
+
+impl Server {
+    /// Starts the threads. Without `socket`, serves only `filegrid sftp-stdio` and relayed sessions.
+    ///
+    /// # Errors
+    ///
+    /// A message for the operator if a listener or a thread cannot start.
+    pub fn start(parts: ServerParts, socket: Option<OwnedFd>) -> Result<Self, String> {
+        let start =
+            |name| RuntimeThread::start(name).map_err(|error| format!("cannot start a thread: {error}"));
+        let acceptor = start("ssh".to_owned())?;
+        let threads = (0..parts.shards.len().max(1)).map(|number| start(format!("ssh-{number}")));
+        let threads = threads.collect::<Result<Vec<_>, _>>()?;
+        let (listener, local) = {
+            let _entered = acceptor.runtime().enter();
+            let listener = socket
+                .map(|socket| TcpListener::from_std(socket.into()))
+                .transpose();
+            let listener = listener.map_err(|error| format!("cannot poll the socket of SFTP: {error}"))?;
+            let local = unix_socket::listen(&parts.data);
+            let local = local
+                .map_err(|error| format!("cannot create a socket in {}: {error}", parts.data.display()))?;
+            (listener, local)
+        };
+        let keys = parts
+            .host_keys
+            .iter()
+            .flat_map(|keys| keys.shown(parts.settings.old_clients));
+        let shared = Arc::new(Shared {
+            config: Arc::new(config(&parts.settings, keys.collect())),
+            login: parts.login,
+            admission: parts.admission,
+            connections: Connections::default(),
+            starts: ConnectionLimiter::new(usize::MAX, SFTP_STARTS_PER_NETWORK_MAX_COUNT),
+            login_timeout: parts.settings.login_timeout,
+            idle_timeout: parts.settings.idle_timeout,
+            relay_answer: parts.settings.relay_answer,
+            proxies: parts.settings.proxies,
+            shards: parts.shards,
+            logs: parts.logs,
+            peers: parts.peers,
+            runtimes: threads.iter().map(|thread| thread.runtime().clone()).collect(),
+        });
+        let (stop, stopped) = oneshot::channel();
+        let listeners = (listener, local, parts.arriving);
+        acceptor
+            .runtime()
+            .spawn(live(Arc::clone(&shared), listeners, stopped));
+        Ok(Self {
+            shared,
+            stop: Some(stop),
+            acceptor: Some(acceptor),
+            threads,
+        })
+    }
+
+    /// Stops accepting connections. Existing ones continue.
+    pub fn stop_listening(&mut self) {
+        self.stop.take();
+    }
+
+    /// Returns true while all threads run.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.acceptor
+            .iter()
+            .chain(&self.threads)
+            .all(RuntimeThread::is_running)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.acceptor.take();
+        self.shared.connections.cut_all();
+    }
+}
+
+async fn live(
+    shared: Arc<Shared>,
+    (listener, local, arriving): (
+        Option<TcpListener>,
+        UnixListener,
+        mpsc::UnboundedReceiver<RelayedSshSession>,
+    ),
+    stopped: oneshot::Receiver<()>,
+) {
+    let accepting = async {
+        tokio::select! {
+            _ = stopped => {}
+            () = accept_ssh(&shared, listener) => {}
+            () = unix_socket::accept(Arc::clone(&shared), local) => {}
+            () = relay::accept(Arc::clone(&shared), arriving) => {}
+        }
+    };
+    let registry = shared.login.registry();
+    tokio::join!(accepting, shared.connections.close_changed_accounts(registry));
+}
+
+async fn accept_ssh(shared: &Arc<Shared>, listener: Option<TcpListener>) {
+    let Some(listener) = listener else {
+        return std::future::pending().await;
+    };
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) if shared.proxies.contains(peer.ip()) => {
+                let shared = Arc::clone(shared);
+                tokio::spawn(async move {
+                    let mut stream = stream;
+                    if let Some(client) = client_of(&mut stream, peer).await {
+                        accept(&shared, stream, client);
+                    }
+                });
+            }
+            Ok((stream, peer)) => accept(shared, stream, peer),
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept an SSH connection");
+                tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+            }
+        }
+    }
+}
+
+/// Reads the PROXY header of a connection from a trusted proxy and returns the client's address.
+///
+/// Returns the proxy's address without a header, and `None` if the header is malformed.
+async fn client_of(stream: &mut TcpStream, proxy: SocketAddr) -> Option<SocketAddr> {
+    let deadline = tokio::time::Instant::now() + PROXY_HEADER_TIMEOUT;
+    let mut start = [0; 536];
+    while tokio::time::Instant::now() < deadline {
+        let Ok(received) = tokio::time::timeout_at(deadline, stream.peek(&mut start)).await else {
+            break;
+        };
+        let received = received.ok().filter(|received| *received > 0)?;
+        match parse_proxy_header(start.get(..received)?) {
+            Parsed::None => break,
+            Parsed::Incomplete => tokio::time::sleep(Duration::from_millis(5)).await,
+            Parsed::Malformed => return None,
+            Parsed::Header { bytes, client } => {
+                stream.read_exact(start.get_mut(..bytes)?).await.ok()?;
+                return Some(client.unwrap_or(proxy));
+            }
+        }
+    }
+    Some(proxy)
+}
+
+fn accept(shared: &Arc<Shared>, stream: TcpStream, peer: SocketAddr) {
+    let Some(permit) = shared.admission.admit(peer.ip()) else {
+        return;
+    };
+    let network = neighbourhood(peer.ip());
+    let Some(start) = shared.starts.admit(network) else {
+        return;
+    };
+    // Silent connections must not keep others from logging in.
+    if shared.starts.open() > SFTP_STARTS_MAX_COUNT && !shared.connections.cut_start() {
+        return;
+    }
+    let permit = permit.counted(ClientProtocol::Sftp);
+    // Replies are written as a whole, so Nagle's algorithm would only delay them.
+    let _ = stream.set_nodelay(true);
+    // The thread that serves the socket must also be the one that polls it.
+    let Ok(stream) = stream.into_std() else { return };
+    let flow = Arc::new(Flow::default());
+    let live = OpenConnection::new(Arc::clone(&flow), network, start);
+    shared.connections.add(&live);
+    shared.spawn(serve(Arc::clone(shared), stream, peer, permit, (flow, live)));
+}
+
+/// Returns the network that shares a limit of connections before login: an IPv4 /24 or IPv6 /64.
+fn neighbourhood(address: IpAddr) -> IpAddr {
+    match network(address) {
+        IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() >> 8 << 8).into(),
+        address => address,
+    }
+}
+
+async fn serve(
+    shared: Arc<Shared>,
+    stream: std::net::TcpStream,
+    peer: SocketAddr,
+    _permit: ConnectionPermit,
+    (flow, live): (Arc<Flow>, Arc<OpenConnection>),
+) {
+    let Ok(stream) = TcpStream::from_std(stream) else {
+        return;
+    };
+    let ip = peer.ip().to_canonical();
+    let handler = Connection::new(Arc::clone(&shared), ip, Arc::clone(&flow), Arc::clone(&live));
+    let started = tokio::time::Instant::now();
+    let deadline = started + shared.login_timeout;
+    let greeted = deadline.min(started + SSH_KEY_EXCHANGE_TIMEOUT);
+    let wire = ThrottledStream::new(stream, Arc::clone(&flow));
+    let running = run_stream(Arc::clone(&shared.config), wire, handler);
+    let mut running = match tokio::time::timeout_at(greeted, running).await {
+        Ok(Ok(running)) => running,
+        Ok(Err(error)) => return tracing::debug!(%error, %peer, "SSH handshake failed"),
+        Err(_) => return,
+    };
+    let silent = async {
+        tokio::time::sleep_until(greeted).await;
+        // After the key exchange a client may ask its user to confirm the host key.
+        if live.is_logging_in() || flow.heard() > SSH_IDENTIFICATION_MAX_BYTES {
+            std::future::pending::<()>().await;
+        }
+    };
+    let ended = tokio::select! {
+        ended = &mut running => ended,
+        () = silent => {
+            flow.cut();
+            running.await
+        }
+        () = tokio::time::sleep_until(deadline) => {
+            let idle = async {
+                if live.account().is_some() {
+                    idle(&flow, shared.idle_timeout).await;
+                }
+            };
+            tokio::select! {
+                ended = &mut running => ended,
+                () = idle => {
+                    flow.cut();
+                    running.await
+                }
+            }
+        }
+    };
+    match ended {
+        Err(ConnectionError::Ssh(russh::Error::NoCommonAlgo { kind, theirs, .. })) => {
+            // The client reports only that the connection failed.
+            tracing::info!(%peer, ?kind, offered = theirs.join(","), "refused an SSH client: no common algorithm");
+        }
+        Err(error) => tracing::debug!(%error, %peer, "SSH connection ended"),
+        Ok(()) => {}
+    }
+}
+
+/// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
+pub(super) async fn idle(flow: &Flow, timeout: Duration) {
+    while let Some(rest) = timeout.checked_sub(flow.idle()) {
+        tokio::time::sleep(rest + Duration::from_millis(1)).await;
+    }
+}
+
+fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Config {
+    russh::server::Config {
+        server_id: SshId::Standard(Cow::Borrowed("SSH-2.0-filegrid")),
+        methods: MethodSet::from(METHODS.as_slice()),
+        auth_rejection_time: Duration::from_millis(LOGIN_FAILURE_DELAY_MS),
+        // Clients request the list of authentication methods with `none` first.
+        auth_rejection_time_initial: Some(Duration::ZERO),
+        keys,
+        window_size: SFTP_WINDOW_BYTES,
+        maximum_packet_size: SFTP_CHANNEL_PACKET_BYTES,
+        channel_buffer_size: 1,
+        event_buffer_size: 2,
+        preferred: preferred(settings.old_clients),
+        max_auth_attempts: SFTP_AUTH_TRIES_MAX_COUNT,
+        inactivity_timeout: Some(settings.idle_timeout),
+        keepalive_interval: Some(settings.keepalive),
+        keepalive_max: SFTP_KEEPALIVES_MAX_COUNT,
+        nodelay: true,
+        ..russh::server::Config::default()
+    }
+}
+
+const KEX: [kex::Name; 7] = [
+    kex::MLKEM768X25519_SHA256,
+    kex::CURVE25519,
+    kex::CURVE25519_PRE_RFC_8731,
+    kex::ECDH_SHA2_NISTP256,
+    kex::EXTENSION_SUPPORT_AS_SERVER,
+    kex::EXTENSION_OPENSSH_STRICT_KEX_AS_SERVER,
+    kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT,
+];
+const KEX_OF_OLD_CLIENTS: [kex::Name; 2] = [kex::DH_G16_SHA512, kex::DH_G14_SHA256];
+/// AES-CTR serves clients of 2023, among them Paramiko and libssh: they have none of the first three.
+const CIPHERS: [cipher::Name; 5] = [
+    cipher::AES_128_GCM,
+    cipher::AES_256_GCM,
+    cipher::CHACHA20_POLY1305,
+    cipher::AES_256_CTR,
+    cipher::AES_128_CTR,
+];
+const MACS: [mac::Name; 4] = [
+    mac::HMAC_SHA256_ETM,
+    mac::HMAC_SHA512_ETM,
+    mac::HMAC_SHA256,
+    mac::HMAC_SHA512,
+];
+/// Algorithms of host keys and of client keys.
+const KEYS: [Algorithm; 4] = [
+    Algorithm::Ed25519,
+    Algorithm::Ecdsa {
+        curve: EcdsaCurve::NistP256,
+    },
+    Algorithm::Rsa {
+        hash: Some(HashAlg::Sha512),
+    },
+    Algorithm::Rsa {
+        hash: Some(HashAlg::Sha256),
+    },
+];
+
+fn preferred(old_clients: bool) -> Preferred {
+    let more = if old_clients { &KEX_OF_OLD_CLIENTS[..] } else { &[] };
+    Preferred {
+        kex: Cow::Owned([&KEX, more].concat()),
+        key: Cow::Owned(KEYS.to_vec()),
+        cipher: Cow::Borrowed(&CIPHERS),
+        mac: Cow::Borrowed(&MACS),
+        compression: Cow::Owned(vec![compression::NONE]),
+        ..Preferred::DEFAULT
+    }
+}

@@ -1,0 +1,69 @@
+//! State that the SFTP and SCP sessions of a shard share, and the queue by which sessions arrive.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::client_limits::ClientLimits;
+use filegrid_auth::session_log::SessionLog;
+use filegrid_auth::{AccountPrincipal, RegistryCache};
+use filegrid_base::mailbox::Mailbox;
+use filegrid_base::uring;
+use filegrid_net::Drain;
+use filegrid_store::Store;
+use futures::channel::mpsc;
+
+use super::flow_control::{Flow, Outlet};
+use super::queued_request::QueuedRequest;
+use super::scp::command::Scp;
+use super::session;
+
+/// Protocol of a session.
+pub(super) enum SessionProtocol {
+    /// SFTP: each queued item is one packet.
+    Sftp,
+    /// SCP: queued items are parts of a byte stream.
+    Scp(Scp),
+}
+
+/// Client of a session.
+pub(super) struct Client {
+    pub(super) account: AccountPrincipal,
+    pub(super) log: SessionLog,
+    /// True if another node has relayed the session, which must not be relayed again.
+    pub(super) is_relayed: bool,
+}
+
+/// A new session on its way to its shard.
+pub struct SessionStart {
+    pub(super) speaks: SessionProtocol,
+    pub(super) client: Client,
+    pub(super) requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    pub(super) outlet: Outlet,
+    pub(super) flow: Arc<Flow>,
+}
+
+/// State that the SFTP and SCP sessions of a shard share.
+pub struct SftpService {
+    /// Store of the node.
+    pub store: Store,
+    /// Registry, which names the home node of an association.
+    pub registry: Arc<RegistryCache>,
+    /// Limits of accounts.
+    pub limits: Rc<ClientLimits>,
+    /// Signal for a shutdown.
+    pub drain: Rc<Drain>,
+    /// Time that running transfers get during a shutdown.
+    pub drain_time: Duration,
+    /// True if interrupted uploads are kept to be resumed.
+    pub keeps_partials: bool,
+}
+
+impl SftpService {
+    /// Serves arriving sessions until all senders are dropped.
+    pub async fn serve(self: Rc<Self>, mut starts: Mailbox<SessionStart>) {
+        while let Some(start) = starts.next().await {
+            uring::spawn(session::serve(Rc::clone(&self), start));
+        }
+    }
+}

@@ -1,0 +1,383 @@
+//! File that is open for writing: published when it is closed, kept if the session breaks off.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use filegrid_auth::session_log::Operation;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_files::{ContinuedUpload, NewContent, UploadRoom, UploadTarget, log_unless_kept};
+use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
+
+use super::file_writer::FileWriter;
+use super::queued_request::QueuedRequest;
+
+/// Mode in which a file is open for writing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct WriteMode {
+    /// Version of the existing file.
+    pub(super) version: Option<u64>,
+    /// True if the file is truncated to length 0.
+    pub(super) truncates: bool,
+    /// True if a missing file is created.
+    pub(super) creates: bool,
+    /// True if an existing file is an error.
+    pub(super) is_exclusive: bool,
+    /// True if each write appends to the file, whatever its offset.
+    pub(super) appends: bool,
+}
+
+/// A file that is open for writing.
+pub(super) struct Upload {
+    target: UploadTarget,
+    mode: WriteMode,
+    /// Content of the file; `None` before the first operation on it.
+    writer: Option<FileWriter>,
+    /// Interrupted upload that this one continues.
+    continued: Option<ContinuedUpload>,
+    /// Room for the file when the upload began; `None` before that.
+    room: Option<UploadRoom>,
+    /// Reason why the quota has refused a write. The file can then no longer be published.
+    refusal: Option<String>,
+    /// Modification time that the client has set, in Unix milliseconds.
+    mtime: Option<i64>,
+    /// Number of bytes that the client has written.
+    written: u64,
+    started: Instant,
+}
+
+impl Upload {
+    pub(super) fn new(target: UploadTarget, mode: WriteMode) -> Self {
+        Self {
+            target,
+            mode,
+            writer: None,
+            continued: None,
+            room: None,
+            refusal: None,
+            mtime: None,
+            written: 0,
+            started: clock::monotonic(),
+        }
+    }
+
+    /// Returns the room for the file. Refuses one with `announced` bytes, or any, that does not fit.
+    pub(super) fn check_room(&mut self, announced: Option<u64>) -> Result<UploadRoom, Error> {
+        let room = match self.room {
+            Some(room) => room,
+            None => self.target.check_room(announced)?,
+        };
+        self.room = Some(room);
+        Ok(room)
+    }
+
+    /// Returns the upload for the access log.
+    pub(super) fn operation(&self) -> Operation {
+        Operation {
+            bytes: self.written,
+            started: self.started,
+            ..Operation::new("upload", std::slice::from_ref(&self.target.path))
+        }
+    }
+
+    /// Renames the file while it is open.
+    ///
+    /// An existing file moves at once. The written content is published at the new path when the file is closed.
+    pub(super) async fn rename(&mut self, target: UploadTarget, replace: bool) -> Result<(), Error> {
+        let version = self.target.version()?;
+        if version.is_none() && !replace && target.version()?.is_some() {
+            return Err(TreeError::Exists(target.path.to_string()).into());
+        }
+        self.writer(self.resume_offset()?)?;
+        if !self.mode.truncates && self.base().is_some() && version != self.base() {
+            return Err(TreeError::Stale(self.target.path.to_string()).into());
+        }
+        let was_continued = self.continued.is_some();
+        self.end_continued().await?;
+        if version.is_some() {
+            let moves = vec![(self.target.path.clone(), target.path.clone())];
+            let change = Command::Move { moves, replace };
+            self.target.files.change(change).await?;
+        }
+        self.mode = WriteMode {
+            version: target.version()?,
+            truncates: self.mode.truncates || version.is_none(),
+            is_exclusive: version.is_none() && !replace,
+            ..self.mode
+        };
+        self.target = target;
+        if was_continued {
+            self.sync().await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the continued upload. Copies its content first, because the log drops its small blobs with it.
+    async fn end_continued(&mut self) -> Result<(), Error> {
+        if self.continued.take().is_some() {
+            if let Some(writer) = &mut self.writer {
+                writer.consolidate().await?;
+            }
+            self.target.end_interrupted().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the path of the file.
+    pub(super) fn path(&self) -> &TreePath {
+        &self.target.path
+    }
+
+    /// Sets the modification time that the file gets when it is published.
+    pub(super) fn set_time(&mut self, mtime: i64) {
+        self.mtime = Some(mtime);
+    }
+
+    /// Returns the modification time that the client has set.
+    pub(super) fn time(&self) -> Option<i64> {
+        self.mtime
+    }
+
+    /// Returns the current length of the file.
+    ///
+    /// Before the first operation that is the length of the resumable upload, if there is one.
+    pub(super) fn size(&self) -> Result<u64, Error> {
+        if let Some(writer) = &self.writer {
+            return Ok(writer.size());
+        }
+        if self.mode.truncates {
+            return Ok(0);
+        }
+        if let Some(upload) = self.target.resumable()? {
+            return Ok(upload.row.size);
+        }
+        match self.target.files.row(&self.target.path) {
+            Ok(Some(Row::File(row))) => Ok(row.size),
+            Ok(_) | Err(Error::NotFound(_)) => Ok(0),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes the bytes in a range of a packet at offset `at`.
+    pub(super) async fn write(
+        &mut self,
+        at: u64,
+        packet: QueuedRequest,
+        data: Range<usize>,
+    ) -> Result<(), Error> {
+        let at = if self.mode.appends { self.size()? } else { at };
+        let end = at.saturating_add(data.len() as u64);
+        let checked = self.check_room(None).and_then(|room| room.check(end));
+        if let Err(Error::QuotaExceeded(reason)) = &checked {
+            self.refusal = Some(reason.clone());
+        }
+        checked?;
+        self.written += data.len() as u64;
+        self.writer(Some(at))?.write(at, packet, data).await
+    }
+
+    /// Waits until all written bytes have left the queue.
+    pub(super) async fn settle(&self) {
+        if let Some(writer) = &self.writer {
+            writer.settle().await;
+        }
+    }
+
+    /// Truncates or extends the file to `size` bytes.
+    pub(super) fn resize(&mut self, size: u64) -> Result<(), Error> {
+        self.check_room(None)?.check(size)?;
+        self.writer(None)?.resize(size)
+    }
+
+    /// Reads bytes from offset `at` and returns their number; 0 at the end.
+    pub(super) async fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
+        self.writer(None)?.read(at, out).await
+    }
+
+    /// Returns the content, and opens it for the first operation, which is at offset `at`.
+    fn writer(&mut self, at: Option<u64>) -> Result<&mut FileWriter, Error> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => self.open_writer(at)?,
+        };
+        Ok(self.writer.insert(writer))
+    }
+
+    /// Opens the existing content.
+    ///
+    /// Only a write at the end of a resumable upload continues it. To all other operations it is no file.
+    fn open_writer(&mut self, at: Option<u64>) -> Result<FileWriter, Error> {
+        let files = &self.target.files;
+        if self.mode.truncates {
+            return Ok(FileWriter::new(files.clone(), None));
+        }
+        if let Some((upload, received)) = self.target.open_resumable()?
+            && at == Some(received.row.size)
+        {
+            self.continued = Some(upload);
+            return Ok(FileWriter::new(files.clone(), Some(received)));
+        }
+        let old = match files.open(&self.target.path) {
+            Ok(old) => Some(old),
+            Err(Error::NotFound(_)) => None,
+            Err(error) => return Err(error),
+        };
+        self.mode.version = old.as_ref().map(|old| old.row.version);
+        Ok(FileWriter::new(files.clone(), old))
+    }
+
+    /// Returns the version of the file that existed when the upload began.
+    fn base(&self) -> Option<u64> {
+        self.continued.map_or(self.mode.version, |upload| upload.base)
+    }
+
+    /// Publishes the file if it has changed.
+    ///
+    /// Calls `may_publish` when all content is on the disk. If that returns false, the file is not published.
+    pub(super) async fn close(mut self, may_publish: impl FnOnce() -> bool) -> Result<(), Error> {
+        if let Some(reason) = self.refusal.take() {
+            // Clients close the file after a refused write, and others would take it for complete.
+            return Err(Error::QuotaExceeded(reason));
+        }
+        let is_existing = self.mode.version.is_some() && !self.mode.truncates;
+        let is_changed = self.writer.as_ref().is_some_and(FileWriter::is_changed);
+        if is_existing && !is_changed && self.continued.is_none() {
+            if let Some(mtime) = self.mtime {
+                let path = self.target.path;
+                self.target.files.change(Command::SetTime { path, mtime }).await?;
+            }
+            return Ok(());
+        }
+        self.writer(self.resume_offset()?)?;
+        let Some(mut writer) = self.writer.take() else {
+            return Ok(());
+        };
+        let new = writer.build_content().await?;
+        if !may_publish() {
+            return Err(Error::Disconnected);
+        }
+        let published = self.publish(new).await;
+        if matches!(published, Err(Error::PreconditionFailed))
+            && (self.detach_if_ended(&mut writer).await? || self.copy_if_archived(&mut writer).await?)
+        {
+            let new = writer.build_content().await?;
+            return self.publish(new).await;
+        }
+        published
+    }
+
+    /// Copies the old content if the file still has its version, and returns true if so.
+    ///
+    /// Then its content has moved to a storage target, and new versions cannot refer to it any more.
+    async fn copy_if_archived(&self, writer: &mut FileWriter) -> Result<bool, Error> {
+        let version = self.base();
+        let is_archived = version.is_some() && self.target.version()? == version;
+        if is_archived {
+            writer.consolidate().await?;
+        }
+        Ok(is_archived)
+    }
+
+    /// Returns the offset at which a client continues that has no more bytes to write.
+    ///
+    /// Such a client has found all its bytes in a resumable upload, and only opens and closes the file. With
+    /// `creates` it wants an empty file instead.
+    fn resume_offset(&self) -> Result<Option<u64>, Error> {
+        if self.mode.creates {
+            return Ok(None);
+        }
+        self.size().map(Some)
+    }
+
+    /// Detaches this upload from the continued one if that has ended meanwhile, and returns true if so.
+    ///
+    /// Resumable uploads end when they are too old, or when newer ones need their place.
+    async fn detach_if_ended(&mut self, writer: &mut FileWriter) -> Result<bool, Error> {
+        if self.continued.is_none() || self.target.interrupted()?.is_some() {
+            return Ok(false);
+        }
+        let version = self.base();
+        self.continued = None;
+        self.mode = WriteMode {
+            version,
+            truncates: false,
+            is_exclusive: version.is_none(),
+            ..self.mode
+        };
+        writer.consolidate().await?;
+        Ok(true)
+    }
+
+    async fn publish(&self, new: NewContent) -> Result<(), Error> {
+        if let Some(upload) = self.continued {
+            return Ok(self.target.publish_continued(new, upload, self.mtime).await?);
+        }
+        let base = match self.mode.version {
+            _ if self.mode.is_exclusive => Precondition::Absent,
+            Some(version) if !self.mode.truncates => Precondition::Version(version),
+            _ => Precondition::Any,
+        };
+        Ok(self.target.publish(new, base, self.mtime).await?)
+    }
+
+    /// Makes the written bytes durable, by keeping them like those of an interrupted upload.
+    pub(super) async fn sync(&mut self) -> Result<(), Error> {
+        let Some(mut writer) = self.writer.take() else {
+            return Ok(());
+        };
+        let synced = self.sync_writer(&mut writer).await;
+        self.writer = Some(writer);
+        synced
+    }
+
+    async fn sync_writer(&mut self, writer: &mut FileWriter) -> Result<(), Error> {
+        if !writer.is_changed() {
+            return Ok(());
+        }
+        let mut synced = self.keep_content(writer).await;
+        if matches!(synced, Err(Error::PreconditionFailed)) && self.copy_if_archived(writer).await? {
+            synced = self.keep_content(writer).await;
+        }
+        let content = synced?;
+        let kept = self.target.interrupted()?;
+        let kept = kept.ok_or_else(|| Error::Conflict("the file has changed meanwhile".to_owned()))?;
+        self.continued = Some(ContinuedUpload {
+            id: kept.id,
+            base: kept.base,
+        });
+        writer.drop_logged_blobs(&content);
+        Ok(())
+    }
+
+    /// Keeps the written content and returns it.
+    async fn keep_content(&mut self, writer: &mut FileWriter) -> Result<FileContent, Error> {
+        self.detach_if_ended(writer).await?;
+        let new = writer.build_content().await?;
+        let content = new.content.clone();
+        if self.target.keep(new, self.base(), self.continued).await? {
+            return Ok(content);
+        }
+        let text = "there is no room to keep what was written before the file is closed";
+        Err(Error::Conflict(text.to_owned()))
+    }
+
+    /// Ends the upload without publishing it. Keeps the received bytes if the account can resume it.
+    pub(super) async fn abort(mut self) {
+        let Some(mut writer) = self.writer.take() else {
+            return;
+        };
+        let aborted = writer.abort().await;
+        let is_useful = writer.is_changed() && writer.size() > 0 && writer.is_beginning();
+        if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) {
+            let kept = self.keep(&mut writer).await;
+            log_unless_kept(&self.target.path, kept);
+        }
+    }
+
+    /// Keeps the received bytes. Returns false if there is no room for them.
+    async fn keep(&mut self, writer: &mut FileWriter) -> Result<bool, Error> {
+        self.detach_if_ended(writer).await?;
+        let new = writer.build_content().await?;
+        Ok(self.target.keep(new, self.base(), self.continued).await?)
+    }
+}

@@ -1,0 +1,166 @@
+//! Queue of written bytes between a session and the task that stores them in a blob.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+
+use filegrid_base::error::Error;
+use filegrid_base::metrics::ClientProtocol;
+use filegrid_files::Source;
+
+use super::queued_request::QueuedRequest;
+
+/// Bytes that wait to be stored.
+///
+/// They count as queued requests of the client until then: a slow disk slows the client down and does not
+/// fill the memory.
+#[derive(Default)]
+pub(super) struct WriteQueue(RefCell<State>);
+
+#[derive(Default)]
+struct State {
+    chunks: VecDeque<Chunk>,
+    end: Option<End>,
+    waker: Option<Waker>,
+    /// Woken when the queue is empty.
+    settled: Option<Waker>,
+}
+
+struct Chunk {
+    packet: QueuedRequest,
+    data: Range<usize>,
+}
+
+#[derive(Clone, Copy)]
+enum End {
+    /// All bytes are queued.
+    Whole,
+    /// The upload was aborted.
+    Broken,
+    /// The reader has stopped.
+    Over,
+}
+
+impl WriteQueue {
+    /// Queues the bytes in a range of a packet.
+    pub(super) fn push(&self, packet: QueuedRequest, data: Range<usize>) {
+        let mut state = self.0.borrow_mut();
+        if state.end.is_none() {
+            state.chunks.push_back(Chunk { packet, data });
+        }
+        state.wake();
+    }
+
+    /// Marks the queued bytes as complete.
+    pub(super) fn finish(&self) {
+        self.end(End::Whole);
+    }
+
+    /// Marks the upload as aborted: the reader gets an error after the queued bytes.
+    pub(super) fn abort(&self) {
+        self.end(End::Broken);
+    }
+
+    /// Returns true if the reader has stopped, because the disk has failed.
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self.0.borrow().end, Some(End::Over))
+    }
+
+    /// Waits until the queue is empty.
+    pub(super) async fn settle(&self) {
+        std::future::poll_fn(|cx| {
+            let mut state = self.0.borrow_mut();
+            if state.chunks.is_empty() {
+                return Poll::Ready(());
+            }
+            state.settled = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    fn end(&self, end: End) {
+        let mut state = self.0.borrow_mut();
+        state.end = Some(end);
+        state.wake();
+    }
+}
+
+impl State {
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+
+    /// Moves queued bytes to `out` and returns their number.
+    fn take(&mut self, out: &mut [u8]) -> usize {
+        let mut taken = 0;
+        while let (Some(chunk), Some(spare)) = (self.chunks.front_mut(), out.get_mut(taken..)) {
+            let bytes = chunk.packet.bytes().get(chunk.data.clone()).unwrap_or_default();
+            let n = bytes.len().min(spare.len());
+            let (Some(spare), Some(bytes)) = (spare.get_mut(..n), bytes.get(..n)) else {
+                break;
+            };
+            spare.copy_from_slice(bytes);
+            taken += n;
+            chunk.data.start += n;
+            if !chunk.data.is_empty() {
+                break;
+            }
+            self.chunks.pop_front();
+        }
+        if let Some(settled) = self.settled.take_if(|_| self.chunks.is_empty()) {
+            settled.wake();
+        }
+        taken
+    }
+}
+
+/// Reading end of a [`WriteQueue`].
+pub(super) struct WriteQueueReader {
+    feed: Rc<WriteQueue>,
+    via: ClientProtocol,
+}
+
+impl WriteQueueReader {
+    pub(super) fn new(feed: Rc<WriteQueue>, via: ClientProtocol) -> Self {
+        Self { feed, via }
+    }
+}
+
+impl Source for WriteQueueReader {
+    fn via(&self) -> Option<ClientProtocol> {
+        Some(self.via)
+    }
+
+    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+        std::future::poll_fn(|cx| {
+            let mut state = self.feed.0.borrow_mut();
+            match (state.take(out), state.end) {
+                (0, Some(End::Broken)) => Poll::Ready(Err(Error::Disconnected)),
+                (0, None) => {
+                    state.waker = Some(cx.waker().clone());
+                    Poll::Pending
+                }
+                (taken, _) => Poll::Ready(Ok(taken)),
+            }
+        })
+        .await
+    }
+}
+
+impl Drop for WriteQueueReader {
+    fn drop(&mut self) {
+        let mut state = self.feed.0.borrow_mut();
+        if state.end.is_none() {
+            state.end = Some(End::Over);
+        }
+        state.chunks.clear();
+        if let Some(settled) = state.settled.take() {
+            settled.wake();
+        }
+    }
+}

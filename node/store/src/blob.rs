@@ -1,0 +1,327 @@
+//! Files of large blobs, written with direct I/O.
+
+use std::cell::RefCell;
+use std::collections::{HashSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_tree::{BlobId, Extent};
+use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
+
+use super::StoreError;
+use super::pins::PinSet;
+use crate::disk::{Access, Disk, DiskFile, OpenHow};
+use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
+
+/// Writes of a blob that may run while its next buffer is filled.
+///
+/// With that one, an upload has three buffers, which stays below its 4 MiB.
+const WRITES_BEHIND_MAX_COUNT: usize = 2;
+
+/// A write that has begun, with its buffer.
+type StartedWrite = MaybeDone<LocalBoxFuture<'static, (io::Result<()>, AlignedBuf)>>;
+
+/// Returns the path of a blob, `blobs/ab/cd/<id>`.
+///
+/// The two directories are the low bytes of the ID. These count up, so the directories fill evenly.
+#[must_use]
+pub(super) fn blob_path(blobs: &Path, blob: BlobId) -> PathBuf {
+    let [.., outer, inner] = blob.0;
+    blobs
+        .join(format!("{outer:02x}"))
+        .join(format!("{inner:02x}"))
+        .join(blob.to_string())
+}
+
+/// State that all blob writers of a shard share.
+pub(super) struct BlobFiles {
+    disk: Rc<dyn Disk>,
+    /// Directories that this start has synced, by log and the two bytes of their names.
+    ///
+    /// A directory that exists is not enough: a killed process may have created it without syncing it.
+    durable: RefCell<HashSet<(u8, u8, u8)>>,
+    /// Free bytes that uploads must leave on the disk.
+    low_water_bytes: u64,
+}
+
+impl BlobFiles {
+    pub(super) fn new(disk: Rc<dyn Disk>, low_water_bytes: u64) -> Self {
+        Self {
+            disk,
+            durable: RefCell::default(),
+            low_water_bytes,
+        }
+    }
+
+    /// Creates the two directories above a blob, and syncs each into its parent.
+    async fn make_parents(&self, log: u8, blobs: &Path, blob: BlobId) -> Result<(), StoreError> {
+        let [.., outer, inner] = blob.0;
+        if self.durable.borrow().contains(&(log, outer, inner)) {
+            return Ok(());
+        }
+        let outer_path = blobs.join(format!("{outer:02x}"));
+        let inner_path = outer_path.join(format!("{inner:02x}"));
+        for (directory, above) in [(&outer_path, blobs), (&inner_path, outer_path.as_path())] {
+            let failed = |error: io::Error| StoreError::disk("create", directory, &error);
+            self.disk.create_dir(directory).await.map_err(failed)?;
+            self.disk.sync_dir(above).await.map_err(failed)?;
+        }
+        self.durable.borrow_mut().insert((log, outer, inner));
+        Ok(())
+    }
+}
+
+/// Writer of a large blob, or of further bytes of one.
+///
+/// The file is removed soon after its pin is dropped, unless a row refers to it.
+pub struct BlobWriter {
+    files: Rc<BlobFiles>,
+    path: PathBuf,
+    file: Rc<dyn DiskFile>,
+    blob: BlobId,
+    /// Offset of the first byte of this writer; 0 for a new blob.
+    start: u64,
+    /// Offset after the last written byte, without padding.
+    end: u64,
+    /// Bytes allocated to the file.
+    allocated: u64,
+    /// Offset up to which the client has announced bytes; 0 if it is unknown.
+    announced: u64,
+    /// True once the name of the file is durable.
+    has_durable_name: bool,
+    sum: crc32fast::Hasher,
+    /// Writes that are not known to have succeeded, oldest first.
+    writes: VecDeque<StartedWrite>,
+    pin: PinSet,
+}
+
+impl BlobWriter {
+    /// Creates the file of a blob. Its name is durable once [`BlobWriter::finish`] returns.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails. Only this upload fails then.
+    pub(super) async fn create(
+        files: Rc<BlobFiles>,
+        (log, blobs): (u8, &Path),
+        blob: BlobId,
+        pin: PinSet,
+    ) -> Result<Self, StoreError> {
+        files.make_parents(log, blobs, blob).await?;
+        let path = blob_path(blobs, blob);
+        let how = OpenHow {
+            access: Access::ReadWrite,
+            create_new: true,
+            direct: true,
+            dsync: false,
+        };
+        let opened = files.disk.open(&path, how).await;
+        let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
+        Ok(Self {
+            files,
+            path,
+            file,
+            blob,
+            start: 0,
+            end: 0,
+            allocated: 0,
+            announced: 0,
+            has_durable_name: false,
+            sum: crc32fast::Hasher::new(),
+            writes: VecDeque::new(),
+            pin,
+        })
+    }
+
+    /// Continues a blob at the end of the bytes that rows refer to, a multiple of [`BLOCK_BYTES`].
+    ///
+    /// These bytes never change, whatever happens to the new ones.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or the file is too short.
+    pub(super) async fn resume(
+        files: Rc<BlobFiles>,
+        blobs: &Path,
+        (blob, end): (BlobId, u64),
+        pin: PinSet,
+    ) -> Result<Self, StoreError> {
+        let path = blob_path(blobs, blob);
+        let how = OpenHow {
+            access: Access::ReadWrite,
+            create_new: false,
+            direct: true,
+            dsync: false,
+        };
+        let failed = |error: io::Error| StoreError::disk("continue", &path, &error);
+        let file = files.disk.open(&path, how).await.map_err(failed)?;
+        if file.size().map_err(failed)? < end {
+            return Err(StoreError::Damaged(format!(
+                "cannot continue {}: the file is too short",
+                path.display()
+            )));
+        }
+        // A killed process may have left bytes behind, and direct writes that are still in progress. `ftruncate` waits
+        // for these and removes both.
+        file.truncate(end).await.map_err(failed)?;
+        Ok(Self {
+            files,
+            path,
+            file,
+            blob,
+            start: end,
+            end,
+            allocated: end,
+            announced: 0,
+            has_durable_name: true,
+            sum: crc32fast::Hasher::new(),
+            writes: VecDeque::new(),
+            pin,
+        })
+    }
+
+    /// Announces the number of bytes that will follow, so that their space can be allocated at once.
+    pub fn announce(&mut self, bytes: u64) {
+        let end = self.end.saturating_add(bytes);
+        self.announced = end.checked_next_multiple_of(BLOCK_BYTES as u64).unwrap_or(0);
+    }
+
+    /// Begins to append a buffer, and returns when the caller may fill another one.
+    ///
+    /// It should create that only then, to get the memory of a finished write.
+    ///
+    /// All buffers but the last must hold a multiple of [`BLOCK_BYTES`].
+    ///
+    /// # Errors
+    ///
+    /// If this write or an earlier one has failed, or too little space would be left on the disk.
+    pub async fn write(&mut self, mut buffer: AlignedBuf) -> Result<(), StoreError> {
+        let bytes = buffer.len();
+        self.sum.update(&buffer);
+        let padded = bytes.next_multiple_of(BLOCK_BYTES);
+        buffer.resize_zeroed(padded);
+        let end = self.end + padded as u64;
+        if end > self.allocated {
+            let ahead = match self.announced.saturating_sub(self.allocated) {
+                0 => (self.allocated - self.start).max(BLOB_ALLOCATE_MIN_BYTES),
+                announced => announced,
+            };
+            let more = (end - self.allocated).max(ahead.min(BLOB_ALLOCATE_MAX_BYTES));
+            self.allocate(more).await?;
+        }
+        self.pin.begin_write(self.blob);
+        let (file, offset) = (Rc::clone(&self.file), self.end);
+        let mut write: StartedWrite =
+            maybe_done(Box::pin(async move { file.write_at(buffer, offset).await }));
+        // The first poll passes it to the disk.
+        poll_immediate(&mut write).await;
+        self.writes.push_back(write);
+        self.end += bytes as u64;
+        self.wait_for_writes(WRITES_BEHIND_MAX_COUNT).await
+    }
+
+    /// Waits until all writes have ended, which frees their buffers.
+    ///
+    /// # Errors
+    ///
+    /// If one has failed.
+    pub async fn settle(&mut self) -> Result<(), StoreError> {
+        self.wait_for_writes(0).await
+    }
+
+    /// Waits until at most `max_count` writes are left.
+    ///
+    /// One that has failed stays, so the blob can never be synced.
+    async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
+        while self.writes.len() > max_count
+            && let Some(oldest) = self.writes.front_mut()
+        {
+            (&mut *oldest).await;
+            if let MaybeDone::Done((Err(error), _)) = oldest {
+                return Err(StoreError::disk("write", &self.path, error));
+            }
+            self.writes.pop_front();
+            if self.writes.is_empty() {
+                self.pin.end_write(self.blob);
+            }
+        }
+        Ok(())
+    }
+
+    async fn allocate(&mut self, more: u64) -> Result<(), StoreError> {
+        // `fallocate` would wait for them, and block the shard meanwhile.
+        self.settle().await?;
+        // The log and the tree need the rest, however long this upload is.
+        let space = self.files.disk.space(&self.path).await;
+        let space = space.map_err(|error| self.failed("get the free space for", &error))?;
+        if space.free_bytes < self.files.low_water_bytes.saturating_add(more) {
+            return Err(StoreError::Full);
+        }
+        self.file
+            .allocate(self.allocated, more)
+            .await
+            .map_err(|error| self.failed("allocate", &error))?;
+        self.allocated += more;
+        Ok(())
+    }
+
+    /// Makes the blob durable, and returns the extent of the written bytes with the pin that keeps it.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn finish(mut self) -> Result<(Extent, PinSet), StoreError> {
+        self.settle().await?;
+        let padded = self.end.next_multiple_of(BLOCK_BYTES as u64);
+        if padded < self.allocated {
+            self.file
+                .truncate(padded)
+                .await
+                .map_err(|error| self.failed("truncate", &error))?;
+        }
+        let extent = self.sync().await?;
+        Ok((extent, self.pin))
+    }
+
+    /// Makes the bytes durable that were written so far, and returns their extent. More may follow.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn sync(&mut self) -> Result<Extent, StoreError> {
+        self.settle().await?;
+        self.pin.begin_write(self.blob);
+        self.file
+            .sync_data()
+            .await
+            .map_err(|error| self.failed("sync", &error))?;
+        self.pin.end_write(self.blob);
+        if let Some(parent) = self.path.parent().filter(|_| !self.has_durable_name) {
+            self.files
+                .disk
+                .sync_dir(parent)
+                .await
+                .map_err(|error| self.failed("sync the directory of", &error))?;
+            self.has_durable_name = true;
+        }
+        Ok(Extent {
+            blob: self.blob,
+            offset: self.start,
+            length: self.length(),
+            crc32: self.sum.clone().finalize(),
+        })
+    }
+
+    /// Returns the number of bytes that this writer has written.
+    #[must_use]
+    pub fn length(&self) -> u64 {
+        self.end - self.start
+    }
+
+    fn failed(&self, what: &str, error: &io::Error) -> StoreError {
+        StoreError::disk(what, &self.path, error)
+    }
+}

@@ -1,0 +1,385 @@
+//! Bins: lists their entries, and removes the oldest ones for good.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+
+use filegrid_base::uring;
+use filegrid_tree::{Bin, BinEntry, Command, DirId, Id, Protocol, ROOTS, View, keys};
+
+use super::commit::ChangePins;
+use super::{ChangeSource, Committer};
+use crate::usage::{QuotaExceeded, QuotaLimit, QuotaOwner, Usage, UsageKey, UsageTable};
+use crate::{Store, StoreError};
+
+/// Entries that one change removes: less than a millisecond of work.
+const PURGED_MAX_COUNT: usize = 250;
+
+/// Entry of a bin with its size.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeletedEntry {
+    /// The entry.
+    pub entry: BinEntry,
+    /// Bytes of the file, or of all files in the directory.
+    pub bytes: u64,
+}
+
+/// Selects entries of a bin to remove for good, the oldest first.
+struct BinPurge<'a> {
+    association: &'a [u8; 16],
+    /// Time in Unix milliseconds up to which entries are old enough.
+    until_ms: i64,
+    /// Bytes or entries to release. Entries that release none of that stay.
+    needed: Usage,
+    /// ID of an entry that stays.
+    kept: Option<&'a str>,
+    released: Usage,
+    /// ID of the last entry that was looked at.
+    after: Option<String>,
+    /// True until an entry stays.
+    are_oldest: bool,
+}
+
+impl<'a> BinPurge<'a> {
+    fn new(association: &'a [u8; 16], until_ms: i64, needed: Usage) -> Self {
+        Self {
+            association,
+            until_ms,
+            needed,
+            kept: None,
+            released: Usage::default(),
+            after: None,
+            are_oldest: true,
+        }
+    }
+
+    /// Returns the command for the next entries; `None` if enough is released, or nothing more can be.
+    async fn next(&mut self, view: impl Fn() -> Box<dyn View + Send>) -> Result<Option<Command>, StoreError> {
+        loop {
+            let Some(ids) = self.select(view().as_ref())? else {
+                return Ok(None);
+            };
+            if !ids.is_empty() {
+                let are_oldest = self.are_oldest;
+                return Ok(Some(Command::PurgeBin { ids, are_oldest }));
+            }
+            uring::yield_now().await;
+        }
+    }
+
+    /// Looks at some entries, and returns the IDs of those to remove; `None` at the end.
+    fn select(&mut self, view: &dyn View) -> Result<Option<Vec<String>>, StoreError> {
+        let Some(bin) = Bin::find(view, self.association)? else {
+            return Ok(None);
+        };
+        let (mut ids, mut last) = (Vec::new(), None);
+        for entry in bin.oldest(view, self.after.as_deref(), PURGED_MAX_COUNT)? {
+            let missing = self.needed.minus(&self.released);
+            if missing == Usage::default() || entry.deletion.time_ms > self.until_ms {
+                break;
+            }
+            let usage = UsageTable::default().entry_usage(self.association, &entry.row, view)?;
+            if (missing.entries > 0 || usage.bytes > 0) && self.kept != Some(entry.id.as_str()) {
+                self.released = self.released.plus(&usage);
+                ids.push(entry.id.clone());
+            } else {
+                // Otherwise the bin would begin after this entry, and not show it any more.
+                self.are_oldest = false;
+            }
+            last = Some(entry.id);
+        }
+        let Some(last) = last else { return Ok(None) };
+        self.after = Some(last);
+        Ok(Some(ids))
+    }
+}
+
+impl Store {
+    /// Returns at most `max` entries of a bin before the one with the ID `before`, the newest first.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn list_bin(
+        &self,
+        association: &[u8; 16],
+        before: Option<&str>,
+        max: usize,
+    ) -> Result<Vec<DeletedEntry>, StoreError> {
+        let view = self.view();
+        let Some(bin) = Bin::find(view.as_ref(), association)? else {
+            return Ok(Vec::new());
+        };
+        let entries = bin.newest(view.as_ref(), before, max)?.into_iter();
+        let entries = entries.map(|entry| {
+            let usage = UsageTable::default().entry_usage(association, &entry.row, view.as_ref())?;
+            let bytes = usage.bytes.saturating_add(usage.archived_bytes);
+            Ok(DeletedEntry { entry, bytes })
+        });
+        entries.collect()
+    }
+
+    /// Returns an entry of a bin; `None` if the bin does not have it.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn find_in_bin(&self, association: &[u8; 16], id: &str) -> Result<Option<BinEntry>, StoreError> {
+        let view = self.view();
+        match Bin::find(view.as_ref(), association)? {
+            Some(bin) => Ok(bin.entry(view.as_ref(), id)?),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the time of the oldest deletion in a bin, in Unix milliseconds; `None` if the bin is empty.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn oldest_deletion(&self, association: &[u8; 16]) -> Result<Option<i64>, StoreError> {
+        let view = self.view();
+        let Some(bin) = Bin::find(view.as_ref(), association)? else {
+            return Ok(None);
+        };
+        let oldest = bin.oldest(view.as_ref(), None, 1)?;
+        Ok(oldest.first().map(|entry| entry.deletion.time_ms))
+    }
+
+    /// Removes the oldest entries of a bin that were deleted up to a time, until they release `bytes`.
+    ///
+    /// Entries without bytes on this node stay. Returns the released bytes, which become free in the background.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Store::commit`].
+    pub async fn purge_bin(
+        &self,
+        association: &[u8; 16],
+        until_ms: i64,
+        bytes: u64,
+    ) -> Result<u64, StoreError> {
+        let needed = Usage {
+            bytes: bytes.min(self.usage(association)?.bin.bytes),
+            ..Usage::default()
+        };
+        self.run_purge(BinPurge::new(association, until_ms, needed)).await
+    }
+
+    /// Removes all entries of a bin that were deleted up to a time.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Store::commit`].
+    pub async fn expire_bin(&self, association: &[u8; 16], until_ms: i64) -> Result<(), StoreError> {
+        let all = Usage {
+            entries: u64::MAX,
+            ..Usage::default()
+        };
+        self.run_purge(BinPurge::new(association, until_ms, all))
+            .await
+            .map(drop)
+    }
+
+    /// Commits all commands of a purge, and returns the released bytes.
+    async fn run_purge(&self, mut purge: BinPurge<'_>) -> Result<u64, StoreError> {
+        while let Some(command) = purge.next(|| self.view()).await? {
+            self.commit(*purge.association, Protocol::Api, command, Vec::new(), Vec::new())
+                .await?;
+        }
+        Ok(purge.released.bytes)
+    }
+
+    /// Returns true if a deleted directory of any shard awaits its purge.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn is_purging(&self) -> Result<bool, StoreError> {
+        let ((from, to), mut is_purging) = (keys::all(b'q'), false);
+        self.view().scan(&from, &to, &mut |_, _| {
+            is_purging = true;
+            ControlFlow::Break(())
+        })?;
+        Ok(is_purging)
+    }
+}
+
+impl Committer {
+    /// Runs an attempt to append like [`Committer::when_ready`].
+    ///
+    /// Makes room in the bin if it exceeds the quota.
+    pub(super) async fn when_fits<T>(
+        &self,
+        association: &[u8; 16],
+        attempt: impl FnMut() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        self.when_fits_beside(association, None, attempt).await
+    }
+
+    /// Does the same as [`Committer::when_fits`], but keeps the entry of the bin with the ID `kept`.
+    pub(super) async fn when_fits_beside<T>(
+        &self,
+        association: &[u8; 16],
+        kept: Option<&str>,
+        mut attempt: impl FnMut() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        loop {
+            let attempted = self.when_ready(&mut attempt).await;
+            let Err(StoreError::Quota(exceeded)) = &attempted else {
+                return attempted;
+            };
+            if !self.make_room(association, exceeded, kept).await? {
+                return attempted;
+            }
+        }
+    }
+
+    /// Removes the oldest entries of a bin, but not `kept`. Returns false if that cannot help.
+    async fn make_room(
+        &self,
+        association: &[u8; 16],
+        exceeded: &QuotaExceeded,
+        kept: Option<&str>,
+    ) -> Result<bool, StoreError> {
+        let Some(needed) = needed_by(exceeded) else {
+            return Ok(false);
+        };
+        if !self.bin_can_help(association, exceeded, kept)? {
+            return Ok(false);
+        }
+        // Entries without bytes stay, and each upload at the quota would read all of them again.
+        let skips = needed.entries == 0 && kept.is_none();
+        let drained = self.bins_drained_until.borrow_mut().remove(association);
+        let mut purge = BinPurge {
+            kept,
+            after: drained.filter(|_| skips),
+            ..BinPurge::new(association, i64::MAX, needed)
+        };
+        purge.are_oldest = purge.after.is_none();
+        let has_skipped = !purge.are_oldest;
+        // The caller checks its change again after each command, because other changes may have made room.
+        let Some(command) = purge.next(|| self.rows.snapshot()).await? else {
+            // A skipped entry may have got its content back. The next attempt reads all.
+            return Ok(has_skipped);
+        };
+        if let Some(last) = purge.after.filter(|_| skips && !purge.are_oldest) {
+            self.bins_drained_until.borrow_mut().insert(*association, last);
+        }
+        let (source, mut pins) = (ChangeSource::from(Protocol::Api), ChangePins::default());
+        let submit = || self.submit(*association, &source, &command, &[], &mut pins);
+        let applied = self.when_ready(submit).await?;
+        applied.await.map_err(|_| StoreError::Fenced)??;
+        Ok(true)
+    }
+
+    /// Returns true if the bin without the entry `kept` has enough to release for a refused change.
+    pub(super) fn bin_can_help(
+        &self,
+        association: &[u8; 16],
+        exceeded: &QuotaExceeded,
+        kept: Option<&str>,
+    ) -> Result<bool, StoreError> {
+        let view = self.rows.snapshot();
+        let (Some(needed), Some(bin)) = (needed_by(exceeded), Bin::find(view.as_ref(), association)?) else {
+            return Ok(false);
+        };
+        let key = UsageKey {
+            association: *association,
+            directory: bin.directory,
+        };
+        let table = UsageTable::default();
+        let mut others = table.usage(&key, view.as_ref())?;
+        if let Some(id) = kept
+            && let Some(entry) = bin.entry(view.as_ref(), id)?
+        {
+            others = others.minus(&table.entry_usage(association, &entry.row, view.as_ref())?);
+        }
+        Ok(others.bytes >= needed.bytes && others.entries >= needed.entries)
+    }
+
+    /// Returns the source of a refused change without a bin for replaced files.
+    ///
+    /// If not even an empty bin leaves room for the old version of a file, the new one replaces it for good.
+    ///
+    /// # Errors
+    ///
+    /// Returns the refusal if that cannot help, or if removing entries from the bin can.
+    pub(super) fn without_replaced(
+        &self,
+        association: &[u8; 16],
+        source: &ChangeSource,
+        refusal: StoreError,
+    ) -> Result<ChangeSource, StoreError> {
+        let StoreError::Quota(exceeded) = &refusal else {
+            return Err(refusal);
+        };
+        let can_help = source.bin.keeps_replaced && exceeded.owner == QuotaOwner::Association;
+        if !can_help || self.bin_can_help(association, exceeded, None)? {
+            return Err(refusal);
+        }
+        let mut source = source.clone();
+        source.bin.keeps_replaced = false;
+        Ok(source)
+    }
+
+    /// Ends the resumable uploads to directories in bins.
+    ///
+    /// For a directory that is removed for good, the purge does that.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read, or the log is full or fenced.
+    pub async fn end_uploads_in_bins(&self) -> Result<(), StoreError> {
+        let uploads = self.resumable_uploads.borrow().below(b"p");
+        if uploads.is_empty() {
+            return Ok(());
+        }
+        let (mut known, mut ended) = (HashMap::new(), Vec::new());
+        {
+            let view = self.rows.snapshot();
+            for (key, _) in uploads {
+                let Some(directory) = key.get(1..).and_then(|key| key.first_chunk().map(|id| Id(*id))) else {
+                    continue;
+                };
+                let is_in_bin = match known.get(&directory) {
+                    Some(is_in_bin) => *is_in_bin,
+                    None => is_in_bin(view.as_ref(), directory)?,
+                };
+                known.insert(directory, is_in_bin);
+                if is_in_bin {
+                    ended.push(key);
+                }
+            }
+        }
+        self.end(ended).await
+    }
+}
+
+/// Returns the usage that a purge of the bin must release; `None` for an account, which has no bin.
+fn needed_by(exceeded: &QuotaExceeded) -> Option<Usage> {
+    let (bytes, entries) = match exceeded.limit {
+        QuotaLimit::Bytes(_) => (exceeded.excess, 0),
+        QuotaLimit::Files(_) => (0, exceeded.excess),
+    };
+    (exceeded.owner == QuotaOwner::Association).then_some(Usage {
+        bytes,
+        archived_bytes: 0,
+        entries,
+    })
+}
+
+/// Returns true if a directory is in a bin, or below a directory there.
+fn is_in_bin(view: &dyn View, directory: DirId) -> Result<bool, StoreError> {
+    let mut at = directory;
+    loop {
+        let mut place = Vec::new();
+        view.get(&keys::parent(at), &mut |value| place = value.to_vec())?;
+        let Some((above, name)) = place.split_first_chunk() else {
+            return Ok(false);
+        };
+        at = Id(*above);
+        if at == ROOTS {
+            return Ok(name.ends_with(b".bin"));
+        }
+    }
+}

@@ -1,0 +1,396 @@
+//! Commits commands: resolves each to a change, appends that to the log, and waits until it is applied.
+
+use std::rc::Rc;
+
+use filegrid_base::clock;
+use filegrid_tree::{
+    BlobId, Change, Command, IdGenerator, Origin, Protocol, Stamp, TreeError, TreePath, View, lookup, resolve,
+};
+use futures::channel::oneshot;
+
+use super::copy::CopyPin;
+use super::events::{ConsumerRow, encode_row};
+use super::queue::Queued;
+use super::recovery::latest_version;
+use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob};
+use crate::log::{NewRecord, RecordKind, RecordLocation, WritePriority};
+use crate::pins::{PinSet, Pinned};
+use crate::resumable::ResumableChange;
+use crate::usage::{FileSizes, UsageChange};
+use crate::{StoreError, record_payload};
+
+/// Keeps the blobs of a change until the tree refers to them, even if the client has disconnected.
+#[derive(Default)]
+pub(super) struct ChangePins {
+    /// Inline blobs that are already in the log.
+    pub staged: Vec<StagedBlob>,
+    /// Pins of the large blobs.
+    pub _large: PinSet,
+    /// Directory with copies that the change adds or publishes.
+    pub _copy: Option<Rc<CopyPin>>,
+    /// End of the upload resource whose file the change publishes.
+    pub published: Option<ResumableChange>,
+    /// Row that ends the signed link of the upload, or counts the use of its share link.
+    pub link_row: Option<ConsumerRow>,
+}
+
+/// A change that is ready to be appended.
+pub(super) struct ResolvedChange {
+    pub change: Change,
+    /// Its effect on the usage of directories.
+    pub usage: UsageChange,
+}
+
+/// Receives the ID of a change when it is durable and applied.
+pub(super) type ReplyReceiver = oneshot::Receiver<Result<ChangeId, StoreError>>;
+
+impl Committer {
+    /// Appends an inline blob to the log before its change.
+    ///
+    /// Does not wait until the blob is durable: that happens at the latest with the batch of its change. Waits
+    /// while many batches are unwritten, which limits the memory of the log.
+    ///
+    /// # Errors
+    ///
+    /// If there is no space for uploads, or the log is fenced.
+    pub async fn stage(&self, blob: &InlineBlob) -> Result<StagedBlob, StoreError> {
+        self.log.wait_for_room().await?;
+        self.when_ready(|| self.stage_now(blob)).await
+    }
+
+    fn stage_now(&self, blob: &InlineBlob) -> Result<StagedBlob, StoreError> {
+        self.check_writable(WritePriority::Upload)?;
+        if self.shipping.is_full() {
+            return Err(StoreError::Behind);
+        }
+        let parts: [&[u8]; 2] = [&blob.id.0, &blob.bytes];
+        let record = NewRecord {
+            kind: RecordKind::Blob,
+            sequence: 0,
+            parts: &parts,
+        };
+        let appended = self.log.append(&[record], WritePriority::Upload)?;
+        let place = appended.places.first().copied().ok_or_else(no_location)?;
+        let pin = self.pins.pin(Pinned::Inline {
+            blob: blob.id,
+            log: self.number,
+            place,
+        });
+        Ok(StagedBlob { id: blob.id, pin })
+    }
+
+    /// Creates the root directory of an association if it is missing.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Committer::commit`].
+    pub async fn ensure_root(&self, association: [u8; 16]) -> Result<(), StoreError> {
+        if lookup(self.rows.snapshot().as_ref(), association, &TreePath::root())?.is_some() {
+            return Ok(());
+        }
+        self.commit(
+            association,
+            Protocol::Api.into(),
+            Command::CreateRoot,
+            Vec::new(),
+            Vec::new(),
+            PinSet::default(),
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Commits a command. Returns when its change is durable and applied.
+    ///
+    /// `pins` keep the large blobs that it refers to until then.
+    ///
+    /// # Errors
+    ///
+    /// If the tree refuses the command, there is no space, or the log is fenced. Nothing has happened then, but
+    /// after [`StoreError::Fenced`] the outcome is unknown.
+    pub async fn commit(
+        &self,
+        association: [u8; 16],
+        source: ChangeSource,
+        command: Command,
+        inline_blobs: Vec<InlineBlob>,
+        staged: Vec<StagedBlob>,
+        pins: PinSet,
+    ) -> Result<ChangeId, StoreError> {
+        let mut pins = ChangePins {
+            staged,
+            _large: pins,
+            ..ChangePins::default()
+        };
+        let submit = || self.submit(association, &source, &command, &inline_blobs, &mut pins);
+        // The entry that comes back must not make room for its missing directories.
+        let kept = match &command {
+            Command::Restore { id, .. } => Some(id.as_str()),
+            _ => None,
+        };
+        let mut applied = match &command {
+            // A download must not cost entries of the bin.
+            Command::Recall { .. } => self.when_ready(submit).await,
+            _ => self.when_fits_beside(&association, kept, submit).await,
+        };
+        if let Command::Copy {
+            copies,
+            is_deep: true,
+            replace,
+            staging: None,
+        } = &command
+            && matches!(applied, Err(StoreError::Tree(TreeError::TooLarge)))
+        {
+            applied = self
+                .submit_large_copy(association, &source, copies, *replace)
+                .await;
+        }
+        if matches!(applied, Err(StoreError::Tree(_) | StoreError::Quota(_))) {
+            // The cause may be a change that no reader sees yet, such as a directory that another client
+            // creates.
+            self.wait_applied(self.sequence.get()).await;
+        }
+        let applied = applied?;
+        drop(inline_blobs);
+        applied.await.map_err(|_| StoreError::Fenced)?
+    }
+
+    /// Resolves a command, and appends its change. Takes `pins` only if that succeeds.
+    pub(super) fn submit(
+        &self,
+        association: [u8; 16],
+        source: &ChangeSource,
+        command: &Command,
+        inline_blobs: &[InlineBlob],
+        pins: &mut ChangePins,
+    ) -> Result<ReplyReceiver, StoreError> {
+        let priority = priority_of(command);
+        self.check_writable(priority)?;
+        self.check_shipping_limit(command)?;
+        let link = source.link.as_ref();
+        pins.link_row = link
+            .map(|link| self.use_up(&association, link, command))
+            .transpose()?;
+        let mut resolved = self.resolve(association, source, command)?;
+        // A directory that is emptied becomes an entry of the bin. Even then, a delete must not need a quota.
+        if priority != WritePriority::Delete
+            && let Err(refusal) = self.check_quota(source, &resolved, pins.published.as_ref())
+        {
+            let source = self.without_replaced(&association, source, refusal)?;
+            resolved = self.resolve(association, &source, command)?;
+            self.check_quota(&source, &resolved, pins.published.as_ref())?;
+        }
+        match command {
+            // Only these commands get blobs from a client.
+            Command::Publish { .. } => self.offloaded.check_change(&resolved.change)?,
+            Command::Offload { .. } => self.offloaded.add(&resolved.change, self.sequence.get() + 1),
+            _ => {}
+        }
+        let applied = self.append(resolved, inline_blobs, pins, priority)?;
+        self.forget_lost(&association, command);
+        Ok(applied)
+    }
+
+    /// Runs an attempt to append, and retries while the log waits for a segment.
+    ///
+    /// This slows down bursts that are faster than segments are made, instead of refusing them. `attempt` must
+    /// repeat all its checks.
+    pub(super) async fn when_ready<T>(
+        &self,
+        mut attempt: impl FnMut() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        loop {
+            match attempt() {
+                Err(StoreError::NotReady) => self.log.wait_for_segment().await,
+                done => return done,
+            }
+        }
+    }
+
+    fn resolve(
+        &self,
+        association: [u8; 16],
+        source: &ChangeSource,
+        command: &Command,
+    ) -> Result<ResolvedChange, StoreError> {
+        self.check_retention(&association, source, command)?;
+        self.resolve_with(source, &association, |view, stamp, ids| {
+            let mut change = resolve(view, association, stamp, ids, command)?;
+            self.remove_lost(view, command, &mut change)?;
+            Ok(change)
+        })
+    }
+
+    /// Calls `resolve` with the tree after all queued changes, and with the stamp of the next one.
+    pub(super) fn resolve_with(
+        &self,
+        source: &ChangeSource,
+        association: &[u8; 16],
+        resolve: impl FnOnce(&dyn View, Stamp<'_>, &mut IdGenerator) -> Result<Change, TreeError>,
+    ) -> Result<ResolvedChange, StoreError> {
+        let version = clock::now_us().max(self.version.get() + 1);
+        let view = self.rows.snapshot();
+        let stamp = Stamp {
+            now_ms: clock::now_ms(),
+            version,
+            protocol: source.protocol,
+            origin: source.origin.as_deref().unwrap_or(Origin::system()),
+            first_event: self.next_event(association),
+            bin: source.bin,
+        };
+        let overlay = self.overlay.borrow();
+        let tree = overlay.over(view.as_ref());
+        let files = FileSizes::of_command(&tree);
+        let change = resolve(&files, stamp, &mut self.ids.borrow_mut())?;
+        let usage = self.usage.borrow().after(&change, &files, view.as_ref())?;
+        self.version.set(version.max(latest_version(&change)));
+        Ok(ResolvedChange { change, usage })
+    }
+
+    /// Appends a resolved change and its inline blobs to the current batch, and queues it.
+    pub(super) fn append(
+        &self,
+        resolved: ResolvedChange,
+        inline_blobs: &[InlineBlob],
+        pins: &mut ChangePins,
+        priority: WritePriority,
+    ) -> Result<ReplyReceiver, StoreError> {
+        let ResolvedChange { change, usage } = resolved;
+        let sequence = self.sequence.get() + 1;
+        let staged = pins.staged.iter().map(|staged| {
+            let place = staged.pin.place(staged.id).ok_or_else(no_location)?;
+            Ok((staged.id, place))
+        });
+        let mut places = staged.collect::<Result<Vec<(BlobId, RecordLocation)>, StoreError>>()?;
+        let payload = record_payload::encode(&change, &places);
+        let blobs: Vec<[&[u8]; 2]> = inline_blobs
+            .iter()
+            .map(|blob| [blob.id.0.as_slice(), blob.bytes.as_slice()])
+            .collect();
+        let mut records: Vec<_> = blobs
+            .iter()
+            .map(|parts| NewRecord {
+                kind: RecordKind::Blob,
+                sequence: 0,
+                parts,
+            })
+            .collect();
+        let parts: [&[u8]; 1] = [&payload];
+        records.push(NewRecord {
+            kind: RecordKind::Change,
+            sequence,
+            parts: &parts,
+        });
+        let published = pins.published.as_ref().map(ResumableChange::encode);
+        let published = published.as_ref().map(|payload| [payload.as_slice()]);
+        records.extend(published.as_ref().map(|parts| NewRecord {
+            kind: RecordKind::Resumable,
+            sequence: 0,
+            parts,
+        }));
+        let link_row = pins.link_row.as_ref().map(encode_row);
+        let link_row = link_row.as_ref().map(|payload| [payload.as_slice()]);
+        records.extend(link_row.as_ref().map(|parts| NewRecord {
+            kind: RecordKind::Consumer,
+            sequence: 0,
+            parts,
+        }));
+        let appended = self.log.append(&records, priority)?;
+        self.resumable_uploads
+            .borrow_mut()
+            .note_change(&change, pins.published.as_ref());
+        places.extend(inline_blobs.iter().map(|blob| blob.id).zip(appended.places));
+        self.sequence.set(sequence);
+        self.note_events(&change);
+        self.overlay.borrow_mut().push(sequence, &change);
+        self.usage.borrow_mut().push(sequence, &usage);
+        let (reply, applied) = oneshot::channel();
+        let queued = Queued::Change {
+            change,
+            usage,
+            places,
+            pins: std::mem::take(pins),
+            sequence,
+            payload,
+            reply,
+        };
+        self.queue.borrow_mut().push_back((appended.batch, queued));
+        Ok(applied)
+    }
+
+    /// Refuses a write if the log is fenced or closing, or the disk has no space for uploads.
+    pub(super) fn check_writable(&self, priority: WritePriority) -> Result<(), StoreError> {
+        if self.fenced.get() || self.closing.get() {
+            return Err(StoreError::Fenced);
+        }
+        if priority == WritePriority::Upload && self.low_on_space.get() {
+            return Err(StoreError::Full);
+        }
+        Ok(())
+    }
+
+    /// Refuses commands of clients, archives and mirrors while too many changes wait to be shipped.
+    ///
+    /// Background jobs continue.
+    fn check_shipping_limit(&self, command: &Command) -> Result<(), StoreError> {
+        let is_refused = match command {
+            Command::Publish { .. }
+            | Command::MakeDir { .. }
+            | Command::Copy { .. }
+            | Command::Move { .. }
+            | Command::MoveOver { .. }
+            | Command::MoveVersion { .. }
+            | Command::SetTime { .. }
+            | Command::SetProperties { .. }
+            | Command::CreatePlaceholder { .. }
+            | Command::IfVersion { .. }
+            | Command::Delete { .. }
+            | Command::Remove { .. }
+            | Command::Restore { .. }
+            | Command::EmptyBin
+            | Command::Offload { .. }
+            | Command::Recall { .. }
+            | Command::Recover { .. } => true,
+            Command::SetSha256 { .. }
+            | Command::PurgeBin { .. }
+            | Command::CreateRoot
+            | Command::RecoverRoot { .. }
+            | Command::StoreEvents => false,
+        };
+        if is_refused && self.shipping.is_full() {
+            return Err(StoreError::Behind);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the priority of a command. Only commands that free space may use the reserve.
+fn priority_of(command: &Command) -> WritePriority {
+    match command {
+        Command::Publish { .. }
+        | Command::MakeDir { .. }
+        | Command::Copy { .. }
+        | Command::Recall { .. }
+        | Command::CreatePlaceholder { .. } => WritePriority::Upload,
+        Command::Move { .. }
+        | Command::MoveOver { .. }
+        | Command::MoveVersion { .. }
+        | Command::Restore { .. }
+        | Command::SetTime { .. }
+        | Command::SetProperties { .. }
+        | Command::SetSha256 { .. }
+        | Command::Recover { .. }
+        | Command::StoreEvents => WritePriority::Change,
+        Command::Delete { .. }
+        | Command::Remove { .. }
+        | Command::PurgeBin { .. }
+        | Command::EmptyBin
+        | Command::Offload { .. } => WritePriority::Delete,
+        Command::IfVersion { command, .. } => priority_of(command),
+        Command::CreateRoot | Command::RecoverRoot { .. } => WritePriority::Reclaim,
+    }
+}
+
+fn no_location() -> StoreError {
+    StoreError::Bug("the log returned no location for a record".to_owned())
+}

@@ -1,0 +1,584 @@
+//! Stamps and stores the events of changes.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use filegrid_base::{metrics, uring};
+use filegrid_tree::{Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
+use futures::channel::oneshot;
+
+use super::apply::Applier;
+use super::queue::Queued;
+use super::{ChangeId, Committer};
+use crate::StoreError;
+use crate::event_log::{
+    EventHeader, StoredEvent, checksum_key, event_key, last_event, oldest_event, oldest_event_key,
+};
+use crate::kv::KvBatch;
+use crate::limits::EVENTS_REMOVED_MAX_COUNT;
+use crate::log::{NewRecord, RecordKind, WritePriority};
+
+/// A row of a consumer of events, with its new value, or `None` to remove it.
+pub(super) type ConsumerRow = (Vec<u8>, Option<Vec<u8>>);
+
+/// Key and value of a stored event.
+type EventRow = (Vec<u8>, Vec<u8>);
+
+/// Associations whose events are stored.
+#[derive(Debug, Default)]
+pub(super) struct StoredAssociations(HashMap<[u8; 16], StoredEvents>);
+
+/// Extent of the stored events of an association.
+#[derive(Debug, Default)]
+struct StoredEvents {
+    /// Bytes of all events so far, also of removed ones.
+    end_bytes: u64,
+    /// Oldest event that is still stored.
+    oldest: Option<EventHeader>,
+    /// Version below which no late checksums are stored. Scans begin here, after the removed rows.
+    first_checksum: u64,
+}
+
+impl StoredEvents {
+    /// Removes late checksums whose events are before a sequence. Returns false if more of them remain.
+    fn remove_checksums(
+        &mut self,
+        view: &dyn View,
+        association: &[u8; 16],
+        before: u64,
+        rows: &mut KvBatch,
+    ) -> Result<bool, StoreError> {
+        let from = checksum_key(association, self.first_checksum);
+        let mut is_complete = true;
+        view.scan(&from, &checksum_key(association, u64::MAX), &mut |key, value| {
+            self.first_checksum = key.last_chunk().map_or(0, |version| u64::from_be_bytes(*version));
+            if value
+                .first_chunk()
+                .is_some_and(|last| u64::from_le_bytes(*last) >= before)
+            {
+                return ControlFlow::Break(());
+            }
+            is_complete = rows.entries.len() < EVENTS_REMOVED_MAX_COUNT;
+            if !is_complete {
+                return ControlFlow::Break(());
+            }
+            rows.delete(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        Ok(is_complete)
+    }
+}
+
+impl StoredAssociations {
+    /// Reads the associations that `is_own` accepts.
+    pub(super) fn read(view: &dyn View, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<Self, StoreError> {
+        let mut stored: HashMap<[u8; 16], StoredEvents> = HashMap::new();
+        let (from, to) = keys::all(b'f');
+        view.scan(&from, &to, &mut |key, _| {
+            if let Some(association) = key.last_chunk::<16>().filter(|key| is_own(key)) {
+                stored.insert(*association, StoredEvents::default());
+            }
+            ControlFlow::Continue(())
+        })?;
+        for (association, events) in &mut stored {
+            let oldest = event_key(association, oldest_event(view, association)?);
+            view.get(&oldest, &mut |value| {
+                events.oldest = Some(EventHeader::read(&oldest, value));
+            })?;
+            let last = event_key(association, last_event(view, association)?);
+            view.get(&last, &mut |value| {
+                events.end_bytes = EventHeader::read(&last, value).end_bytes;
+            })?;
+        }
+        Ok(Self(stored))
+    }
+}
+
+/// Reads the sequence of the last event of each association that `is_own` accepts.
+pub(super) fn read_last_events(
+    view: &dyn View,
+    is_own: &dyn Fn(&[u8; 16]) -> bool,
+) -> Result<HashMap<[u8; 16], u64>, StoreError> {
+    let mut last = HashMap::new();
+    let (from, to) = keys::all(b'e');
+    view.scan(&from, &to, &mut |key, value| {
+        if let (Some(association), Ok(sequence)) = (key.last_chunk::<16>(), value.try_into())
+            && is_own(association)
+        {
+            last.insert(*association, u64::from_le_bytes(sequence));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(last)
+}
+
+/// Change whose events are being stored.
+pub(super) struct EventSource {
+    change: String,
+    version: u64,
+    time_ms: i64,
+    protocol: &'static str,
+    origin: Origin,
+    /// Sequence of the next event.
+    next: u64,
+    index: u32,
+    count: u32,
+}
+
+/// Events that an applier collects.
+pub(super) struct EventRows<'a> {
+    node: u64,
+    stored: &'a mut StoredAssociations,
+    /// True if the events of the present change's association are stored. For others nothing is collected.
+    is_stored: bool,
+    source: Option<EventSource>,
+    /// Parents of the directories that this batch has created or moved, which the view does not show yet.
+    parents: HashMap<DirId, Vec<u8>>,
+    /// Paths of directories that were looked up.
+    paths: HashMap<DirId, String>,
+    /// Sequence of the last event of each association.
+    pub(super) last: HashMap<[u8; 16], u64>,
+    /// Associations with new stored events.
+    pub(super) changed: HashSet<[u8; 16]>,
+}
+
+impl<'a> EventRows<'a> {
+    pub(super) fn new(node: u64, stored: &'a mut StoredAssociations) -> Self {
+        Self {
+            node,
+            stored,
+            is_stored: false,
+            source: None,
+            parents: HashMap::new(),
+            paths: HashMap::new(),
+            last: HashMap::new(),
+            changed: HashSet::new(),
+        }
+    }
+
+    /// Starts with the events of a change, if those of its association are stored.
+    ///
+    /// `rows` are those of the changes before it in this batch.
+    pub(super) fn begin(
+        &mut self,
+        (log, sequence): (u8, u64),
+        change: &Change,
+        view: &dyn View,
+        rows: &mut KvBatch,
+    ) -> Result<(), StoreError> {
+        self.is_stored = self.stored.0.contains_key(&change.association);
+        if change.stores_events() && !self.is_stored {
+            self.enable(&change.association, view, rows)?;
+        }
+        let events = change.events().filter(|_| self.is_stored);
+        if self.is_stored && events.is_none() {
+            self.keep_checksums(change, view, rows)?;
+        }
+        self.source = events.map(|events| EventSource {
+            change: ChangeId {
+                sequence,
+                log,
+                node: self.node,
+            }
+            .to_string(),
+            version: change.version(),
+            time_ms: change.time,
+            protocol: change.protocol.name(),
+            origin: change.origin(),
+            next: events.first,
+            index: 0,
+            count: u32::try_from(events.count()).unwrap_or(u32::MAX),
+        });
+        Ok(())
+    }
+
+    /// Stores the checksums that a change adds to files, so that their events have them after a move.
+    fn keep_checksums(
+        &mut self,
+        change: &Change,
+        view: &dyn View,
+        rows: &mut KvBatch,
+    ) -> Result<(), StoreError> {
+        let association = &change.association;
+        let stored = self.stored.0.get_mut(association);
+        let Some(stored) = stored.filter(|stored| stored.oldest.is_some()) else {
+            return Ok(());
+        };
+        let mut last = self.last.get(association).copied();
+        for op in &change.ops {
+            if let Op::Put {
+                row: Row::File(file),
+                was_unsummed: true,
+                ..
+            } = op
+                && let Some(sha256) = &file.sha256
+            {
+                let sequence = last.map_or_else(|| last_event(view, association), Ok)?;
+                last = Some(sequence);
+                let value = [sequence.to_le_bytes().as_slice(), sha256].concat();
+                rows.put(checksum_key(association, file.version), value);
+                stored.first_checksum = stored.first_checksum.min(file.version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the events of an association from now on.
+    fn enable(
+        &mut self,
+        association: &[u8; 16],
+        view: &dyn View,
+        rows: &mut KvBatch,
+    ) -> Result<(), StoreError> {
+        self.is_stored = true;
+        // Nothing was collected about the directories that this batch has created or moved.
+        for (key, value) in &rows.entries {
+            if let (Some(b'd'), Some(value)) = (key.first(), value) {
+                self.set_parent(key, value);
+            }
+        }
+        let last = match self.last.get(association) {
+            Some(last) => *last,
+            None => last_event(view, association)?,
+        };
+        rows.put(oldest_event_key(association), (last + 1).to_le_bytes().to_vec());
+        self.stored.0.insert(*association, StoredEvents::default());
+        Ok(())
+    }
+
+    /// Notes the parent of a directory that this batch creates or moves.
+    pub(super) fn set_parent(&mut self, key: &[u8], value: &[u8]) {
+        if self.is_stored
+            && let Some((directory, _)) = keys::split(key)
+        {
+            self.parents.insert(directory, value.to_vec());
+            self.paths.clear();
+        }
+    }
+
+    fn parent(&self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
+        let mut parent = self.parents.get(&directory).cloned();
+        if parent.is_none() {
+            view.get(&keys::parent(directory), &mut |value| {
+                parent = Some(value.to_vec())
+            })?;
+        }
+        let split = |value: &[u8]| {
+            let (above, name) = value.split_first_chunk()?;
+            Some((Id(*above), std::str::from_utf8(name).ok()?.to_owned()))
+        };
+        parent.as_deref().and_then(split).ok_or_else(|| {
+            StoreError::Damaged(format!(
+                "cannot find the path of directory {directory}: it has no parent"
+            ))
+        })
+    }
+
+    /// Returns the path of an entry in the association's tree.
+    fn path(&mut self, view: &dyn View, directory: DirId, name: &str) -> Result<String, StoreError> {
+        if directory == ROOTS {
+            return Ok("/".to_owned());
+        }
+        if !self.paths.contains_key(&directory) {
+            let (mut names, mut at) = (Vec::new(), directory);
+            while at != ROOTS {
+                let (above, name) = self.parent(view, at)?;
+                names.push(name);
+                at = above;
+            }
+            // The last name is that of the association's root.
+            names.pop();
+            let path = names
+                .iter()
+                .rev()
+                .fold(String::new(), |path, name| path + "/" + name);
+            self.paths.insert(directory, path);
+        }
+        let above = self.paths.get(&directory).map_or("", String::as_str);
+        Ok(format!("{above}/{name}"))
+    }
+
+    /// Returns the row of an event, before its operation is applied. Nothing if the events are not stored.
+    pub(super) fn row(
+        &mut self,
+        view: &dyn View,
+        association: &[u8; 16],
+        kind: EventKind,
+        op: &Op,
+    ) -> Result<Option<EventRow>, StoreError> {
+        if self.source.is_none() {
+            return Ok(None);
+        }
+        let (path, from, row) = match op {
+            Op::Put {
+                directory, name, row, ..
+            } => (self.path(view, *directory, name)?, None, Some(row)),
+            // No path leads to the old directory: it had unfinished copies, or is the bin.
+            Op::Rename {
+                to_directory,
+                to_name,
+                row,
+                ..
+            } if matches!(kind, EventKind::DirectoryCopied | EventKind::FileCreated) => {
+                (self.path(view, *to_directory, to_name)?, None, Some(row))
+            }
+            // The new directory is the bin.
+            Op::Rename {
+                from_directory,
+                from_name,
+                ..
+            } if matches!(kind, EventKind::DirectoryDeleted | EventKind::FileDeleted) => {
+                (self.path(view, *from_directory, from_name)?, None, None)
+            }
+            Op::Rename {
+                from_directory,
+                from_name,
+                to_directory,
+                to_name,
+                row,
+            } => {
+                let from = self.path(view, *from_directory, from_name)?;
+                (self.path(view, *to_directory, to_name)?, Some(from), Some(row))
+            }
+            Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
+                (self.path(view, *directory, name)?, None, None)
+            }
+            Op::Purge { .. } => return Ok(None),
+        };
+        let (Some(source), Some(stored)) = (&mut self.source, self.stored.0.get_mut(association)) else {
+            return Ok(None);
+        };
+        let is_with_contents = matches!(kind, EventKind::DirectoryMoved | EventKind::DirectoryCopied);
+        let (version, size, crc32, directory) = match row {
+            Some(Row::File(row)) => {
+                let crc32 = row.has_crc32().then_some(row.crc32);
+                (row.version, row.size, crc32, None)
+            }
+            Some(Row::Dir(row)) if is_with_contents => (source.version, 0, None, Some(row.id.0)),
+            _ => (0, 0, None, None),
+        };
+        let mut event = StoredEvent {
+            sequence: source.next,
+            kind,
+            path,
+            from,
+            directory,
+            version,
+            size,
+            crc32,
+            sha256: match row {
+                Some(Row::File(row)) => row.sha256.as_ref().map(StoredEvent::checksum_text),
+                _ => None,
+            },
+            time_ms: source.time_ms,
+            change: source.change.clone(),
+            index: source.index,
+            count: source.count,
+            protocol: source.protocol.to_owned(),
+            actor: source.origin.actor.kind().to_owned(),
+            name: source.origin.actor.name().to_owned(),
+            address: source.origin.address,
+            request_id: source.origin.request_id,
+            reference: source.origin.reference.clone(),
+            end_bytes: stored.end_bytes,
+        };
+        let row = event.encode(association)?;
+        source.next += 1;
+        source.index += 1;
+        stored.end_bytes = event.end_bytes;
+        stored.oldest.get_or_insert(EventHeader {
+            sequence: event.sequence,
+            end_bytes: event.end_bytes,
+            time_ms: event.time_ms,
+        });
+        self.changed.insert(*association);
+        Ok(Some(row))
+    }
+}
+
+/// Stored events of an association that are too old, or beyond the limit of their size.
+#[derive(Debug, Clone, Copy)]
+pub struct ExpiredEvents {
+    /// UUID of the association.
+    pub association: [u8; 16],
+    /// Time in Unix milliseconds up to which events are too old.
+    until_ms: i64,
+    /// Value of [`StoredEvent::end_bytes`] below which events are beyond the limit.
+    until_bytes: u64,
+}
+
+impl ExpiredEvents {
+    fn contain(&self, event: &EventHeader) -> bool {
+        event.time_ms <= self.until_ms || event.end_bytes < self.until_bytes
+    }
+}
+
+impl Committer {
+    /// Returns the sequence of the next event of an association, after those of all queued changes.
+    pub(super) fn next_event(&self, association: &[u8; 16]) -> u64 {
+        let last_events = self.last_events.borrow();
+        last_events.get(association).map_or(1, |last| last + 1)
+    }
+
+    /// Notes the events of an appended change.
+    pub(super) fn note_events(&self, change: &Change) {
+        if let Some(events) = change.events() {
+            metrics::mine().events.add(events.count());
+            self.last_events
+                .borrow_mut()
+                .insert(change.association, events.last());
+        }
+    }
+
+    /// Writes rows of consumers. Returns when they are durable and applied.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced.
+    pub async fn write_consumer_rows(&self, rows: Vec<ConsumerRow>) -> Result<(), StoreError> {
+        let applied = self.when_ready(|| self.append_consumer_rows(&rows)).await?;
+        applied.await.map_err(|_| StoreError::Fenced)
+    }
+
+    /// Appends rows of consumers to the current batch, and queues them. The receiver gets the end.
+    pub(super) fn append_consumer_rows(
+        &self,
+        rows: &[ConsumerRow],
+    ) -> Result<oneshot::Receiver<()>, StoreError> {
+        self.check_writable(WritePriority::Change)?;
+        let payloads: Vec<_> = rows.iter().map(encode_row).collect();
+        let parts: Vec<[&[u8]; 1]> = payloads.iter().map(|payload| [payload.as_slice()]).collect();
+        let records: Vec<_> = parts
+            .iter()
+            .map(|parts| NewRecord {
+                kind: RecordKind::Consumer,
+                sequence: 0,
+                parts,
+            })
+            .collect();
+        let appended = self.log.append(&records, WritePriority::Change)?;
+        let (done, applied) = oneshot::channel();
+        let queued = Queued::ConsumerRows {
+            rows: rows.to_vec(),
+            done,
+        };
+        self.queue.borrow_mut().push_back((appended.batch, queued));
+        Ok(applied)
+    }
+
+    /// Returns the events up to a time, and those beyond `max_bytes` of each association.
+    ///
+    /// Reads no rows, so that it is fast with many associations.
+    #[must_use]
+    pub fn find_expired_events(&self, until_ms: i64, max_bytes: u64) -> Vec<ExpiredEvents> {
+        let stored = self.stored_events.borrow();
+        let expired = stored.0.iter().filter_map(|(association, events)| {
+            let expired = ExpiredEvents {
+                association: *association,
+                until_ms,
+                until_bytes: events.end_bytes.saturating_sub(max_bytes),
+            };
+            let oldest = events.oldest.as_ref();
+            oldest
+                .is_some_and(|oldest| expired.contain(oldest))
+                .then_some(expired)
+        });
+        expired.collect()
+    }
+
+    /// Removes some expired events, the oldest first. Returns true if more of them remain.
+    ///
+    /// # Errors
+    ///
+    /// The tree cannot be read, or not written, which fences the log.
+    pub fn remove_events(&self, expired: &ExpiredEvents) -> Result<bool, StoreError> {
+        let association = &expired.association;
+        let mut stored = self.stored_events.borrow_mut();
+        let events = stored.0.get_mut(association);
+        let Some((events, first)) = events.and_then(|events| {
+            let first = events.oldest?.sequence;
+            Some((events, first))
+        }) else {
+            return Ok(false);
+        };
+        let (mut rows, mut next, mut oldest) = (KvBatch::default(), first, None);
+        let (from, to) = (event_key(association, first), event_key(association, u64::MAX));
+        let view = self.rows.snapshot();
+        view.scan(&from, &to, &mut |key, value| {
+            let event = EventHeader::read(key, value);
+            if rows.entries.len() >= EVENTS_REMOVED_MAX_COUNT || !expired.contain(&event) {
+                oldest = Some(event);
+                return ControlFlow::Break(());
+            }
+            next = event.sequence + 1;
+            rows.delete(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        if next > first {
+            let mut checksums = KvBatch::default();
+            if !events.remove_checksums(view.as_ref(), association, next, &mut checksums)? {
+                // The events stay, so that another call follows.
+                self.rows
+                    .write(checksums)
+                    .map_err(|error| self.fenced_by(error))?;
+                return Ok(true);
+            }
+            rows.entries.append(&mut checksums.entries);
+            rows.put(oldest_event_key(association), next.to_le_bytes().to_vec());
+            self.rows.write(rows).map_err(|error| self.fenced_by(error))?;
+        }
+        events.oldest = oldest;
+        Ok(oldest.is_some_and(|oldest| expired.contain(&oldest)))
+    }
+
+    /// Removes all events of an association that is being deleted.
+    ///
+    /// Otherwise an association that is created with the same key would see them.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Committer::remove_events`].
+    pub async fn remove_all_events(&self, association: [u8; 16]) -> Result<(), StoreError> {
+        let all = ExpiredEvents {
+            association,
+            until_ms: i64::MAX,
+            until_bytes: u64::MAX,
+        };
+        while self.remove_events(&all)? {
+            uring::yield_now().await;
+        }
+        // Nobody would remove the events again that a crash brings back.
+        self.rows.persist().await.map_err(|error| self.fenced_by(error))
+    }
+}
+
+/// Encodes the record of a row.
+///
+/// # Layout
+///
+/// Length of the key (2, little endian), key, 1 if there is a value or 0 (1), value.
+pub(super) fn encode_row((key, value): &ConsumerRow) -> Vec<u8> {
+    let mut out = u16::try_from(key.len())
+        .unwrap_or(u16::MAX)
+        .to_le_bytes()
+        .to_vec();
+    out.extend_from_slice(key);
+    out.push(u8::from(value.is_some()));
+    out.extend_from_slice(value.as_deref().unwrap_or_default());
+    out
+}
+
+/// Decodes such a record; `None` if it is invalid.
+pub(super) fn decode_row(payload: &[u8]) -> Option<ConsumerRow> {
+    let (length, rest) = payload.split_first_chunk()?;
+    let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))?;
+    let (has_value, value) = rest.split_first()?;
+    Some((key.to_vec(), (*has_value == 1).then(|| value.to_vec())))
+}
+
+impl Applier<'_> {
+    /// Applies rows of a consumer.
+    pub(super) fn consumer_row(&mut self, (key, value): &ConsumerRow) {
+        self.out.entries.push((key.clone(), value.clone()));
+    }
+}

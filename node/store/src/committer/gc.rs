@@ -1,0 +1,221 @@
+//! Garbage collection: removes files of unused large blobs, and recycles segments without live bytes.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use filegrid_base::clock;
+
+use super::Committer;
+use super::apply::{AppliedState, note, read_row};
+use crate::StoreError;
+use crate::blob::blob_path;
+use crate::kv::{KvBatch, KvError};
+use crate::log::{SegmentInfo, WritePriority};
+
+/// Reported as the bytes kept for the tree's copy when the disk is nearly full.
+///
+/// Higher than the size of any copy, so that the copy is written anew at once, which frees these segments.
+const HELD_URGENT_BYTES: u64 = 1 << 50;
+/// Number of checks, one per second, after which compaction copies pinned blobs of a segment too.
+const PINNED_LOOKS_MAX: u32 = 10;
+/// Maximum time for removing files in one call.
+const REMOVING_MAX: Duration = Duration::from_millis(200);
+/// Maximum number of segments compacted in one call while most of a log is garbage.
+///
+/// Overwrites produce garbage faster than one segment per second.
+const COMPACTED_MAX_COUNT: usize = 32;
+
+impl Committer {
+    /// Removes the files of large blobs that no row refers to and nobody pins.
+    ///
+    /// The next call retries files that cannot be removed.
+    pub async fn remove_dead_blobs(&self) {
+        // After a fence the references of the log are unknown.
+        if self.fenced.get() {
+            return;
+        }
+        self.offloaded.forget(self.applied.get().sequence, &self.all_pins);
+        let mut dead = self.dead.take();
+        dead.extend(self.all_pins.take_written(self.number));
+        // Check pins before rows: a change pins its blobs until the tree refers to them.
+        let (pinned, free): (Vec<_>, Vec<_>) =
+            dead.into_iter().partition(|blob| self.all_pins.is_pinned(*blob));
+        self.dead.borrow_mut().extend(pinned);
+        let view = self.rows.snapshot();
+        let mut garbage = Vec::new();
+        for blob in free {
+            match read_row(view.as_ref(), blob) {
+                Ok(None) => garbage.push(blob),
+                Ok(Some(_)) => {}
+                Err(_) => self.dead.borrow_mut().push(blob),
+            }
+        }
+        drop(view);
+        // After a power cut no row may refer to a removed blob, so the deletes must be durable. Only with
+        // relaxed durability they may not be yet.
+        if garbage.is_empty() || self.log.sync().await.is_err() {
+            return;
+        }
+        let mut failed = None;
+        let end = clock::monotonic() + REMOVING_MAX;
+        for blob in garbage {
+            // Other background jobs must not wait for a slow disk.
+            if clock::monotonic() > end {
+                self.dead.borrow_mut().push(blob);
+                continue;
+            }
+            let path = blob_path(&self.blobs_directory(), blob);
+            match self.disk.remove(&path).await {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    self.dead.borrow_mut().push(blob);
+                    failed = Some((path, error));
+                }
+                _ => self.all_pins.forget_writes(blob),
+            }
+        }
+        let had_failed = self.cannot_remove.replace(failed.is_some());
+        if let Some((path, error)) = failed.filter(|_| !had_failed) {
+            tracing::warn!(path = %path.display(), %error, "cannot remove the blob of a deleted file; retrying");
+        }
+    }
+
+    /// Recycles segments without live bytes, and compacts a sparse one.
+    ///
+    /// Does nothing unless a segment may have become free since the last call.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be persisted, which fences the log, or the copies cannot be written.
+    pub async fn reclaim(self: &Rc<Self>) -> Result<(), StoreError> {
+        self.check_writable(WritePriority::Reclaim)?;
+        if !self.recheck_segments.replace(false) {
+            return Ok(());
+        }
+        // Without changes the stored position does not move, and all segments after it would be kept for the
+        // copy of the tree.
+        if self.noted.get().generation != self.applied.get().generation {
+            self.note_position()?;
+        }
+        let (free, mut sparse) = self.find_garbage();
+        if !free.is_empty() {
+            self.release(&free).await?;
+        }
+        for _ in 0..COMPACTED_MAX_COUNT {
+            let Some(segment) = sparse else { break };
+            // There may be more sparse segments, and this one becomes free.
+            self.recheck_segments.set(true);
+            self.compact(&segment).await?;
+            if !self.is_mostly_garbage() {
+                break;
+            }
+            // Copies need room, and on a full disk only recycled segments provide it.
+            self.check_writable(WritePriority::Reclaim)?;
+            let (free, next) = self.find_garbage();
+            sparse = next;
+            if sparse.is_some() && !free.is_empty() {
+                self.release(&free).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the log is larger than twice its live bytes.
+    fn is_mostly_garbage(&self) -> bool {
+        let mut all = 0;
+        self.log
+            .each_sealed(&mut |segment| all += u64::from(segment.bytes));
+        all > 2 * self.live.borrow().values().sum::<u64>()
+    }
+
+    /// Returns the segments that can be recycled, and the one that compaction should empty.
+    ///
+    /// That one is completely applied and less than half live, and has the fewest live bytes.
+    fn find_garbage(&self) -> (Vec<SegmentInfo>, Option<SegmentInfo>) {
+        let applied = self.applied.get().generation;
+        let (needs_from, mut held) = (self.rows.first_needed_generation(self.number), 0);
+        let (live, compacted) = (self.live.borrow(), self.compacted.borrow());
+        let pinned = self.check_pins();
+        let mut free = Vec::new();
+        let mut sparse: Option<(u64, SegmentInfo)> = None;
+        self.log.each_sealed(&mut |segment| {
+            let bytes = live.get(&segment.segment).copied().unwrap_or(0);
+            let better =
+                sparse.is_none_or(|(least, _)| bytes < least) && bytes < u64::from(segment.bytes) / 2;
+            if segment.generation >= applied || !better && bytes > 0 {
+                return;
+            }
+            let pinned = pinned.get(&segment.generation);
+            if segment.generation >= needs_from {
+                held += u64::from(segment.bytes);
+            } else if !self.shipping.has(self.log.last_sequence(&segment)) {
+                // Shipping needs it. An acknowledgement sets `recheck_segments`.
+            } else if pinned.is_some_and(|looks| *looks < PINNED_LOOKS_MAX) {
+                // Most readers finish soon, and then there is less to copy.
+                self.recheck_segments.set(true);
+            } else if bytes == 0 && pinned.is_none() {
+                free.push(segment);
+            } else if !compacted.contains(&segment.generation) {
+                sparse = Some((bytes, segment));
+            }
+        });
+        if held > 0 {
+            self.recheck_segments.set(true);
+        }
+        // A full disk needs all of this space.
+        let is_urgent = held > 0 && self.low_on_space.get();
+        self.rows
+            .report_held_bytes(self.number, if is_urgent { HELD_URGENT_BYTES } else { held });
+        (free, sparse.map(|(_, segment)| segment))
+    }
+
+    /// Returns the generations of segments with pinned records.
+    ///
+    /// The value is the number of checks in a row that found them.
+    fn check_pins(&self) -> HashMap<u64, u32> {
+        let mut before = self.pinned.borrow_mut();
+        let generations = self.all_pins.generations(self.number).into_iter();
+        let looks = |generation| (generation, before.get(&generation).map_or(1, |looks| looks + 1));
+        let pinned: HashMap<_, _> = generations.map(looks).collect();
+        before.clone_from(&pinned);
+        pinned
+    }
+
+    /// Recycles segments. The tree must be persisted first, since it may need their records until then.
+    async fn release(&self, free: &[SegmentInfo]) -> Result<(), StoreError> {
+        // After a restart, shipping must not look for recycled changes, so store the acknowledged sequence.
+        if self.noted.get() != self.applied.get() || self.shipping.shipped().is_some() {
+            self.note_position()?;
+        }
+        self.log.sync().await?;
+        self.rows.persist().await.map_err(|error| self.fenced_by(error))?;
+        for segment in free {
+            self.compacted.borrow_mut().remove(&segment.generation);
+            self.log.release(segment);
+        }
+        Ok(())
+    }
+
+    /// Stores the applied position of the log.
+    fn note_position(&self) -> Result<(), StoreError> {
+        let noted = AppliedState {
+            position: self.applied.get(),
+            version: self.version.get(),
+            shipped: self.shipping.shipped(),
+            has_usage: true,
+            has_references: true,
+        };
+        let mut rows = KvBatch::default();
+        note(self.number, &noted, &mut rows)?;
+        self.rows.write(rows).map_err(|error| self.fenced_by(error))?;
+        self.noted.set(noted.position);
+        Ok(())
+    }
+
+    /// Fences the log after a failed write to the tree, whose state is unknown then.
+    pub(super) fn fenced_by(&self, error: KvError) -> StoreError {
+        let error = error.into();
+        self.fence(&error);
+        error
+    }
+}

@@ -1,0 +1,153 @@
+//! Signed links that have ended: one for an upload ends with its file, and users revoke others.
+//!
+//! Nodes store no other links, because the URL of a link has all its facts.
+//!
+//! # Layout
+//!
+//! Row of a consumer: `w`, `s`, association (16), ID of the link as text; time in Unix milliseconds until which the row
+//! is needed (8, little endian).
+//!
+//! `wye`, association (16): time before which the node may have forgotten uses and revocations of links (8).
+//!
+//! # Crash
+//!
+//! The change of an uploaded file and the row of its link are in one batch of the log. After a crash there are both or
+//! none.
+
+use filegrid_base::clock;
+use filegrid_tree::{Command, View};
+use serde::{Deserialize, Serialize};
+
+use super::Committer;
+use super::events::ConsumerRow;
+use super::shares::ShareLimits;
+use crate::event_log::CONSUMER;
+use crate::{StoreError, log_of};
+
+/// Second byte of the keys, after that of all consumers.
+const LINK: u8 = b's';
+/// Start of the keys of associations whose links may have been used unnoticed.
+const FORGOTTEN: &[u8] = b"wye";
+
+/// Link by which a file is uploaded: a signed link, which ends with that file, or a share link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UploadLink {
+    /// ID of the link.
+    pub id: String,
+    /// Time in Unix milliseconds until which the upload must be complete.
+    pub until_ms: i64,
+    /// Maximum size of the file in bytes.
+    pub max_bytes: Option<u64>,
+    /// Text that the events of the upload have; may be empty.
+    pub reference: String,
+    /// Limits of a share link; `None` for a signed link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<ShareLimits>,
+}
+
+/// Returns the row that ends a link, for [`EventLog::write`](crate::EventLog::write).
+///
+/// `until_ms` is the time in Unix milliseconds until which the link could be used otherwise.
+#[must_use]
+pub fn ended_link_row(association: &[u8; 16], id: &str, until_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
+    (key(association, id), Some(until_ms.to_le_bytes().to_vec()))
+}
+
+/// Checks that a link was neither used up nor revoked.
+///
+/// # Errors
+///
+/// [`StoreError::LinkEnded`], or the tree cannot be read.
+pub fn check_link(view: &dyn View, association: &[u8; 16], id: &str) -> Result<(), StoreError> {
+    if view.get(&key(association, id), &mut |_| {})? {
+        return Err(StoreError::LinkEnded);
+    }
+    Ok(())
+}
+
+/// Returns the row that ends the links whose uses a node has lost: all that were created before a time.
+#[must_use]
+pub fn forgotten_uses_row(association: &[u8; 16], before_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
+    (
+        [FORGOTTEN, association].concat(),
+        Some(before_ms.to_le_bytes().to_vec()),
+    )
+}
+
+/// Returns the time before which uses of links may be forgotten, in Unix milliseconds; 0 if none are.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn uses_forgotten_at(view: &dyn View, association: &[u8; 16]) -> Result<i64, StoreError> {
+    let mut before_ms = 0;
+    view.get(&[FORGOTTEN, association].concat(), &mut |value| {
+        before_ms = value.try_into().map_or(0, i64::from_le_bytes);
+    })?;
+    Ok(before_ms)
+}
+
+fn key(association: &[u8; 16], id: &str) -> Vec<u8> {
+    [&[CONSUMER, LINK][..], association, id.as_bytes()].concat()
+}
+
+impl Committer {
+    /// Returns the row that ends the link of an upload, after checking that it has not ended yet.
+    ///
+    /// Another upload or a revocation may still be queued. A share link does not end, and counts the upload instead.
+    pub(super) fn use_up(
+        &self,
+        association: &[u8; 16],
+        link: &UploadLink,
+        command: &Command,
+    ) -> Result<ConsumerRow, StoreError> {
+        if let Some(limits) = &link.share {
+            return self.count_uploads(association, link, limits, command);
+        }
+        check_link(self.rows.snapshot().as_ref(), association, &link.id)?;
+        let row = ended_link_row(association, &link.id, link.until_ms);
+        let queue = self.queue.borrow();
+        let is_ending = queue
+            .iter()
+            .any(|(_, queued)| queued.consumer_value(&row.0).is_some());
+        if is_ending || link.until_ms <= clock::now_ms() {
+            return Err(StoreError::LinkEnded);
+        }
+        Ok(row)
+    }
+
+    /// Removes the rows of links that nobody could use any more.
+    ///
+    /// Reads a limited number after `cursor`, and sets that to the last one, or clears it at the end.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub fn forget_links(&self, cursor: &mut Vec<u8>, now_ms: i64) -> Result<(), StoreError> {
+        let is_over = |value: &[u8]| value.try_into().map_or(0, i64::from_le_bytes) <= now_ms;
+        self.forget_consumer_rows(LINK, cursor, &is_over)
+    }
+
+    /// Removes rows of consumers if `is_over` returns true for their value.
+    ///
+    /// `kind` is the second byte of their keys, which the association follows. Reads a limited number after `cursor`,
+    /// and sets that to the last one, or clears it at the end.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub fn forget_consumer_rows(
+        &self,
+        kind: u8,
+        cursor: &mut Vec<u8>,
+        is_over: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        let is_own = |key: &[u8]| {
+            let association = key.get(2..).and_then(|key| key.first_chunk());
+            association.is_some_and(|association| log_of(association, self.logs) == self.number)
+        };
+        let all = (vec![CONSUMER, kind], vec![CONSUMER, kind + 1]);
+        self.remove_rows(all, cursor, &|key, value| is_own(key) && is_over(value))
+    }
+}

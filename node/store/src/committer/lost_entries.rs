@@ -1,0 +1,111 @@
+//! Entries that this node has lost, and that the metadata cluster still lists.
+//!
+//! Anti-entropy finds them. A command that deletes their path also removes them from the cluster.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use filegrid_common::limits::LOST_MAX_COUNT;
+use filegrid_tree::{Actor, Change, Command, DirId, Op, RemoveKind, TreeError, View, keys};
+
+use super::{ChangeSource, Committer};
+
+/// Paths whose lost entries one command removes: some 100 KiB. A repetition removes more.
+const REMOVED_MAX_COUNT: usize = 1000;
+
+/// Directory and name of an entry.
+type EntryKey = (DirId, String);
+
+/// Lost entries of each association by path.
+#[derive(Debug, Default)]
+pub(super) struct LostEntries(HashMap<[u8; 16], BTreeMap<String, BTreeSet<EntryKey>>>);
+
+impl LostEntries {
+    /// Returns the paths of lost entries that a command deletes: its own paths, and those below them.
+    fn deleted_paths(&self, association: &[u8; 16], command: &Command) -> Vec<String> {
+        let paths = match command {
+            Command::Delete { paths, .. } => paths.as_slice(),
+            Command::Remove { path, .. } => std::slice::from_ref(path),
+            _ => &[],
+        };
+        let mut deleted = Vec::new();
+        let Some(lost) = self.0.get(association) else {
+            return deleted;
+        };
+        for path in paths {
+            let path = path.to_string();
+            let above = path.trim_end_matches('/');
+            // `0` follows the slash.
+            let below = lost.range(format!("{above}/")..format!("{above}0"));
+            deleted.extend(below.map(|(path, _)| path.clone()));
+            if lost.contains_key(&path) {
+                deleted.push(path);
+            }
+        }
+        deleted.truncate(REMOVED_MAX_COUNT);
+        deleted
+    }
+}
+
+impl Committer {
+    /// Notes an entry that only the metadata cluster has, at the path where it was lost.
+    pub fn note_lost(&self, association: [u8; 16], path: &str, directory: DirId, name: &str) {
+        let mut lost = self.lost.borrow_mut();
+        let lost = lost.0.entry(association).or_default();
+        if lost.len() < LOST_MAX_COUNT {
+            let entries = lost.entry(path.to_owned()).or_default();
+            entries.insert((directory, name.to_owned()));
+        }
+    }
+
+    /// Keeps retention rules from removing directories that only seem empty: lost files may come back.
+    pub(super) fn check_retention(
+        &self,
+        association: &[u8; 16],
+        source: &ChangeSource,
+        command: &Command,
+    ) -> Result<(), TreeError> {
+        let actor = source.origin.as_ref().map(|origin| &origin.actor);
+        if let (Some(Actor::Retention(_)), Command::Remove { path, what }) = (actor, command)
+            && matches!(what, RemoveKind::EmptyDirectory)
+            && !self.lost.borrow().deleted_paths(association, command).is_empty()
+        {
+            return Err(TreeError::NotEmpty(path.to_string()));
+        }
+        Ok(())
+    }
+
+    /// Adds operations to a resolved command that remove the lost entries it deletes from the cluster.
+    pub(super) fn remove_lost(
+        &self,
+        view: &dyn View,
+        command: &Command,
+        change: &mut Change,
+    ) -> Result<(), TreeError> {
+        let lost = self.lost.borrow();
+        for path in lost.deleted_paths(&change.association, command) {
+            let entries = lost.0.get(&change.association).and_then(|lost| lost.get(&path));
+            for (directory, name) in entries.into_iter().flatten() {
+                // A new entry may have the name. Its blobs must be released by the usual operations.
+                if !view.get(&keys::row(*directory, name), &mut |_| {})? {
+                    change.ops.push(Op::Remove {
+                        directory: *directory,
+                        name: name.clone(),
+                        released: Vec::new(),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the lost entries that an appended command deletes.
+    pub(super) fn forget_lost(&self, association: &[u8; 16], command: &Command) {
+        let mut lost = self.lost.borrow_mut();
+        let deleted = lost.deleted_paths(association, command);
+        if let Some(lost) = lost.0.get_mut(association) {
+            for path in deleted {
+                lost.remove(&path);
+            }
+        }
+    }
+}

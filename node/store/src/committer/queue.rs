@@ -1,0 +1,284 @@
+//! Queue of appended entries, which wait for their batches to be durable.
+//!
+//! They are applied to the tree in order, and then the clients get their replies.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use filegrid_base::{clock, uring};
+use filegrid_tree::{BlobId, Change};
+use futures::channel::oneshot;
+
+use super::apply::{AppliedState, Applier};
+use super::commit::ChangePins;
+use super::events::{ConsumerRow, EventRows};
+use super::{ChangeId, Committer};
+use crate::StoreError;
+use crate::kv::KvBatch;
+use crate::log::{Position, RecordLocation};
+use crate::pins::PinSet;
+use crate::resumable::ResumableChange;
+use crate::usage::UsageChange;
+
+/// Pause before the next check of a key-value store that is behind.
+const ROWS_WAIT: Duration = Duration::from_millis(5);
+/// Maximum number of pauses of one commit.
+const ROWS_WAITS_MAX_COUNT: usize = 1000;
+/// Operations after which a step ends with its batch: with long paths, their events need 40 MiB.
+const STEP_MAX_OPS: usize = 10_000;
+
+/// An entry of the queue that waits for its batch to be durable.
+#[allow(clippy::large_enum_variant, reason = "nearly all entries are changes")]
+pub(super) enum Queued {
+    /// A change of the tree.
+    Change {
+        change: Change,
+        /// Its effect on the usage of directories.
+        usage: UsageChange,
+        /// Locations of its inline blobs.
+        places: Vec<(BlobId, RecordLocation)>,
+        pins: ChangePins,
+        sequence: u64,
+        /// Payload of the change's record.
+        payload: Vec<u8>,
+        reply: oneshot::Sender<Result<ChangeId, StoreError>>,
+    },
+    /// Copies that compaction has made. No file refers to them yet.
+    Copies { done: oneshot::Sender<()> },
+    /// Rows of consumers of events.
+    ConsumerRows {
+        rows: Vec<ConsumerRow>,
+        done: oneshot::Sender<()>,
+    },
+    /// Changes of resumable uploads.
+    Resumable {
+        changes: Vec<ResumableChange>,
+        /// Locations of their inline blobs.
+        places: Vec<(BlobId, RecordLocation)>,
+        /// Keeps their large blobs until the tree refers to them.
+        pins: PinSet,
+        done: oneshot::Sender<()>,
+    },
+}
+
+impl Queued {
+    /// Returns the new value of a consumer's row, which is `None` if the entry removes it.
+    ///
+    /// Returns `None` if the entry does not change the row.
+    pub(super) fn consumer_value(&self, key: &[u8]) -> Option<&Option<Vec<u8>>> {
+        let rows = match self {
+            Self::Change { pins, .. } => pins.link_row.as_slice(),
+            Self::ConsumerRows { rows, .. } => rows.as_slice(),
+            Self::Copies { .. } | Self::Resumable { .. } => &[],
+        };
+        rows.iter().rev().find(|row| row.0 == key).map(|(_, value)| value)
+    }
+}
+
+impl Committer {
+    /// Applies durable changes and sends the replies. Returns when the log is fenced or closed.
+    pub async fn run(self: Rc<Self>) {
+        loop {
+            let applied = match self.log.durable().await {
+                Ok(batch) => self.apply_up_to(batch).await,
+                Err(error) => Err(error.into()),
+            };
+            if let Err(error) = applied {
+                // Another task may have fenced the log, and has reported the cause.
+                if !self.fenced.get() {
+                    self.fence(&error);
+                }
+                return;
+            }
+        }
+    }
+
+    /// Applies all changes up to a batch, in steps whose rows fit into memory.
+    async fn apply_up_to(&self, last: u64) -> Result<(), StoreError> {
+        loop {
+            self.wait_for_rows().await;
+            // The queue has lost its changes then, and the stored position must not pass them.
+            if self.fenced.get() {
+                return Err(StoreError::Fenced);
+            }
+            let batch = self.step_end(last);
+            self.apply(batch)?;
+            if batch == last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the last batch of the next step.
+    fn step_end(&self, last: u64) -> u64 {
+        let (mut ops, mut end) = (0, 0);
+        for (batch, queued) in self.queue.borrow().iter().take_while(|(batch, _)| *batch <= last) {
+            if ops >= STEP_MAX_OPS && *batch > end {
+                return end;
+            }
+            end = *batch;
+            if let Queued::Change { change, .. } = queued {
+                ops += change.ops.len();
+            }
+        }
+        last
+    }
+
+    /// Delays a commit while the key-value store is behind.
+    ///
+    /// If it stays behind, [`KvStore::write`](crate::kv::KvStore::write) blocks the shard.
+    async fn wait_for_rows(&self) {
+        for _ in 0..ROWS_WAITS_MAX_COUNT {
+            if !self.rows.is_behind() {
+                return;
+            }
+            uring::sleep(ROWS_WAIT).await;
+        }
+    }
+
+    /// Applies all changes up to a batch in one step that readers see as a whole, then replies.
+    fn apply(&self, last: u64) -> Result<(), StoreError> {
+        let mut ready = Vec::new();
+        {
+            let mut queue = self.queue.borrow_mut();
+            while queue.front().is_some_and(|(batch, _)| *batch <= last) {
+                ready.extend(queue.pop_front().map(|(_, queued)| queued));
+            }
+        }
+        let position = self.log.position_after(last);
+        if !ready.is_empty() {
+            self.write_changes(&ready, &position)?;
+            self.noted.set(position);
+            self.usage.borrow_mut().forget_applied(position.sequence);
+        }
+        if self.applied.replace(position).generation != position.generation {
+            self.recheck_segments.set(true);
+        }
+        self.send_replies(ready);
+        Ok(())
+    }
+
+    fn write_changes(&self, ready: &[Queued], position: &Position) -> Result<(), StoreError> {
+        let view = self.rows.snapshot();
+        let (mut live, mut uploads) = (self.live.borrow_mut(), self.resumable_uploads.borrow_mut());
+        let known: HashMap<BlobId, RecordLocation> = ready
+            .iter()
+            .filter_map(|queued| match queued {
+                Queued::Change { places, .. } | Queued::Resumable { places, .. } => Some(places),
+                Queued::Copies { .. } | Queued::ConsumerRows { .. } => None,
+            })
+            .flatten()
+            .copied()
+            .collect();
+        let places = |blob| known.get(&blob).copied();
+        let mut stored = self.stored_events.borrow_mut();
+        let events = EventRows::new(self.node, &mut stored);
+        let mut applier = Applier::new(
+            self.number,
+            view.as_ref(),
+            &mut live,
+            &mut uploads,
+            &places,
+            events,
+        );
+        for queued in ready {
+            match queued {
+                Queued::Change {
+                    change,
+                    usage,
+                    sequence,
+                    pins,
+                    ..
+                } => {
+                    applier.change(change, *sequence)?;
+                    applier.usage(usage);
+                    // The file refers to the blobs by now, so they stay.
+                    if let Some(upload) = &pins.published {
+                        applier.queued_resumable(upload)?;
+                    }
+                    if let Some(row) = &pins.link_row {
+                        applier.consumer_row(row);
+                    }
+                }
+                Queued::ConsumerRows { rows, .. } => rows.iter().for_each(|row| applier.consumer_row(row)),
+                Queued::Copies { .. } => {}
+                Queued::Resumable { changes, .. } => {
+                    for change in changes {
+                        applier.queued_resumable(change)?;
+                    }
+                }
+            }
+        }
+        self.write_rows(applier, position)
+    }
+
+    /// Writes the rows that an applier has collected, and the applied position.
+    pub(super) fn write_rows(&self, applier: Applier<'_>, position: &Position) -> Result<(), StoreError> {
+        let applied = applier.finish(&AppliedState {
+            position: *position,
+            version: self.version.get(),
+            shipped: self.shipping.shipped(),
+            has_usage: true,
+            has_references: true,
+        })?;
+        self.note_background_work(&applied.rows);
+        self.rows.write(applied.rows)?;
+        for association in &applied.events {
+            self.event_signal.notify(association);
+        }
+        self.dead.borrow_mut().extend(applied.dead);
+        if applied.released {
+            self.recheck_segments.set(true);
+        }
+        Ok(())
+    }
+
+    /// Records the background work that a batch creates.
+    ///
+    /// Background jobs then read the tree only if there is work: even an empty index is slow to scan after many
+    /// deletes.
+    fn note_background_work(&self, batch: &KvBatch) {
+        for (key, _) in batch.entries.iter().filter(|(_, value)| value.is_some()) {
+            match key.first() {
+                Some(b'x') => self.unhashed.set(self.unhashed.get() + 1),
+                Some(b'q') => self.detached.set(true),
+                _ => {}
+            }
+        }
+    }
+
+    fn send_replies(&self, ready: Vec<Queued>) {
+        let mut overlay = self.overlay.borrow_mut();
+        let now_ms = clock::now_ms();
+        for queued in ready {
+            match queued {
+                Queued::Change {
+                    sequence,
+                    reply,
+                    change,
+                    pins,
+                    payload,
+                    ..
+                } => {
+                    drop(pins);
+                    overlay.remove(sequence, &change);
+                    self.shipping.push(sequence, payload, now_ms);
+                    // A client that has disconnected does not undo its change.
+                    let _ = reply.send(Ok(ChangeId {
+                        sequence,
+                        log: self.number,
+                        node: self.node,
+                    }));
+                }
+                // The receiver is gone if compaction has failed or the client has disconnected.
+                Queued::Copies { done } | Queued::ConsumerRows { done, .. } => drop(done.send(())),
+                Queued::Resumable { pins, done, .. } => {
+                    drop(pins);
+                    let _ = done.send(());
+                }
+            }
+        }
+        self.shipping.notify();
+    }
+}

@@ -1,0 +1,274 @@
+//! Keeps, publishes and ends resumable uploads.
+//!
+//! The committer validates in log order what an upload builds on. A blob is removed with its last reference, so
+//! nothing may be published or kept that refers to an upload which is about to end.
+
+use filegrid_base::clock;
+use filegrid_tree::{
+    Command, FileContent, Id, Precondition, Protocol, Row, TreeError, TreePath, keys, lookup,
+};
+use futures::channel::oneshot;
+
+use super::commit::ChangePins;
+use super::queue::Queued;
+use super::{ChangeSource, Committer, InlineBlob};
+use crate::StoreError;
+use crate::log::{NewRecord, RecordKind, WritePriority};
+use crate::pins::PinSet;
+use crate::resumable::{self, ResumableChange, ResumableUpload, UploadOwner};
+
+/// A command for the resumable upload of an account to a path.
+#[derive(Debug, Clone)]
+pub struct ResumableCommand {
+    /// ID of the account.
+    pub account: u64,
+    /// Path of the file.
+    pub path: TreePath,
+    /// Operation.
+    pub op: ResumableOp,
+}
+
+/// Operation on a resumable upload.
+#[derive(Debug, Clone)]
+pub enum ResumableOp {
+    /// Keep the upload, replacing an earlier one.
+    Keep {
+        /// All received content, including that of the upload which it continues.
+        content: FileContent,
+        /// Version of the file at the path when the upload began; `None` if there was none.
+        base: Option<u64>,
+        /// ID of the upload that it continues.
+        from: Option<Id>,
+    },
+    /// Publish the upload with the rest of its content.
+    Publish {
+        /// Complete content.
+        content: FileContent,
+        /// Version of the file at the path when the upload began; `None` if there was none.
+        base: Option<u64>,
+        /// ID of the upload that it continues.
+        from: Id,
+        /// Modification time in Unix milliseconds; the time of the change if `None`.
+        mtime: Option<i64>,
+    },
+    /// End the upload, if there is one.
+    End,
+}
+
+impl Committer {
+    /// Commits a command for a resumable upload. Returns when it is durable and applied.
+    ///
+    /// Returns false if there is no room to keep the upload, also if a quota leaves none.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Committer::commit`]; [`TreeError::Stale`] if the file or the continued upload has changed.
+    pub async fn commit_resumable(
+        &self,
+        association: [u8; 16],
+        source: ChangeSource,
+        command: ResumableCommand,
+        inline_blobs: Vec<InlineBlob>,
+        mut pins: PinSet,
+    ) -> Result<bool, StoreError> {
+        let ResumableCommand { account, path, op } = command;
+        match op {
+            ResumableOp::Keep { content, base, from } => {
+                let upload = self.new_upload(association, source.protocol, base, content)?;
+                let keep = || {
+                    self.check_writable(WritePriority::Upload)?;
+                    let key = self.resolve_key(association, account, &path, Some(base), from)?;
+                    let uploads = &self.resumable_uploads;
+                    // The upload may build on the blobs of the file at its path.
+                    let mut linked = upload.blobs();
+                    if let Some(known) = uploads.borrow().get(&key) {
+                        linked.retain(|blob| !known.blobs.contains(blob));
+                    }
+                    self.offloaded.check(&path.to_string(), &linked)?;
+                    let owner = (association, account);
+                    let evicted = uploads.borrow().find_evictions(&owner, &key, upload.row.size);
+                    let Some(evicted) = evicted else { return Ok(None) };
+                    let mut changes: Vec<_> = evicted.into_iter().map(ResumableChange::Ended).collect();
+                    changes.push(ResumableChange::Kept(key, upload.clone()));
+                    self.check_upload_quota(&association, &source, &changes)?;
+                    self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
+                        .map(Some)
+                };
+                match self.when_fits(&association, keep).await {
+                    Ok(Some(applied)) => applied.await.map_err(|_| StoreError::Fenced)?,
+                    Ok(None) | Err(StoreError::Quota(_)) => return Ok(false),
+                    Err(error) => return Err(error),
+                }
+            }
+            ResumableOp::Publish {
+                content,
+                base,
+                from,
+                mtime,
+            } => {
+                let command = Command::Publish {
+                    files: vec![filegrid_tree::NewFile {
+                        path: path.clone(),
+                        content,
+                        base: base.map_or(Precondition::Absent, Precondition::Version),
+                        mtime,
+                    }],
+                    make_parents: false,
+                };
+                let mut pins = ChangePins {
+                    _large: pins,
+                    ..ChangePins::default()
+                };
+                let publish = || {
+                    self.resolve_key(association, account, &path, None, Some(from))?;
+                    self.submit(association, &source, &command, &inline_blobs, &mut pins)
+                };
+                let reply = self.when_fits(&association, publish).await?;
+                drop(inline_blobs);
+                reply.await.map_err(|_| StoreError::Fenced)??;
+            }
+            ResumableOp::End => {
+                self.check_writable(WritePriority::Reclaim)?;
+                let key = self.resolve_key(association, account, &path, None, None)?;
+                self.end(vec![key]).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Ends the uploads for which `is_over` returns true.
+    ///
+    /// Its arguments are the account and the time of the interruption in Unix milliseconds.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced.
+    pub async fn end_uploads(&self, is_over: &dyn Fn(&UploadOwner, i64) -> bool) -> Result<(), StoreError> {
+        let keys = self.resumable_uploads.borrow().find_expired(is_over);
+        self.end(keys).await
+    }
+
+    /// Ends the uploads under some keys that still exist.
+    pub(super) async fn end(&self, keys: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        let known = |key: &&Vec<u8>| self.resumable_uploads.borrow().get(key).is_some();
+        let end = || {
+            let known = keys.iter().filter(known).cloned();
+            let changes: Vec<_> = known.map(ResumableChange::Ended).collect();
+            if changes.is_empty() {
+                return Ok(None);
+            }
+            self.append_resumable(changes, &[], &mut PinSet::default(), WritePriority::Reclaim)
+                .map(Some)
+        };
+        match self.when_ready(end).await? {
+            Some(applied) => applied.await.map_err(|_| StoreError::Fenced),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the key of an upload after checking that the file and the upload are the expected ones.
+    ///
+    /// Reads the tree as it will be once all queued changes are applied.
+    fn resolve_key(
+        &self,
+        association: [u8; 16],
+        account: u64,
+        path: &TreePath,
+        base: Option<Option<u64>>,
+        from: Option<Id>,
+    ) -> Result<Vec<u8>, StoreError> {
+        let view = self.rows.snapshot();
+        let overlay = self.overlay.borrow();
+        let seen = overlay.over(view.as_ref());
+        let stale = || StoreError::from(TreeError::Stale(path.to_string()));
+        let name = path
+            .name()
+            .ok_or_else(|| TreeError::IsDirectory(path.to_string()))?;
+        let above = path.parent().unwrap_or_default();
+        let Some(Row::Dir(above)) = lookup(&seen, association, &above)? else {
+            return Err(TreeError::NotFound(above.to_string()).into());
+        };
+        if let Some(base) = base {
+            let mut row = Ok(None);
+            let read = filegrid_tree::View::get(&seen, &keys::row(above.id, name), &mut |bytes| {
+                row = Row::decode(bytes).map(Some);
+            });
+            read.map_err(TreeError::from)?;
+            let version = match row? {
+                Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
+                Some(Row::File(row)) => Some(row.version),
+                None => None,
+            };
+            if version != base {
+                return Err(stale());
+            }
+        }
+        let key = resumable::key(above.id, name, account);
+        let known = self.resumable_uploads.borrow().get(&key).map(|known| known.id);
+        if from.is_some() && from != known {
+            return Err(stale());
+        }
+        Ok(key)
+    }
+
+    fn new_upload(
+        &self,
+        association: [u8; 16],
+        protocol: Protocol,
+        base: Option<u64>,
+        content: FileContent,
+    ) -> Result<ResumableUpload, StoreError> {
+        Ok(ResumableUpload {
+            id: self.ids.borrow_mut().next_id()?,
+            association,
+            base,
+            row: resumable::content_row(protocol, content, clock::now_ms()),
+        })
+    }
+
+    /// Appends changes of uploads to the current batch. The receiver resolves when they are applied.
+    pub(super) fn append_resumable(
+        &self,
+        changes: Vec<ResumableChange>,
+        inline_blobs: &[InlineBlob],
+        pins: &mut PinSet,
+        priority: WritePriority,
+    ) -> Result<oneshot::Receiver<()>, StoreError> {
+        let blobs: Vec<[&[u8]; 2]> = inline_blobs
+            .iter()
+            .map(|blob| [blob.id.0.as_slice(), blob.bytes.as_slice()])
+            .collect();
+        let payloads: Vec<_> = changes.iter().map(ResumableChange::encode).collect();
+        let payloads: Vec<[&[u8]; 1]> = payloads.iter().map(|payload| [payload.as_slice()]).collect();
+        let blobs = blobs.iter().map(|parts| (RecordKind::Blob, parts.as_slice()));
+        let payloads = payloads
+            .iter()
+            .map(|parts| (RecordKind::Resumable, parts.as_slice()));
+        let records: Vec<_> = blobs
+            .chain(payloads)
+            .map(|(kind, parts)| NewRecord {
+                kind,
+                sequence: 0,
+                parts,
+            })
+            .collect();
+        let appended = self.log.append(&records, priority)?;
+        for change in &changes {
+            self.resumable_uploads.borrow_mut().note_queued(change);
+        }
+        let (done, applied) = oneshot::channel();
+        let places = inline_blobs
+            .iter()
+            .map(|blob| blob.id)
+            .zip(appended.places)
+            .collect();
+        let queued = Queued::Resumable {
+            changes,
+            places,
+            pins: std::mem::take(pins),
+            done,
+        };
+        self.queue.borrow_mut().push_back((appended.batch, queued));
+        Ok(applied)
+    }
+}

@@ -1,0 +1,237 @@
+//! Uses of share links.
+//!
+//! The committer counts them, so that parallel requests cannot exceed the limits of a link.
+//!
+//! # Layout
+//!
+//! Row of a consumer: `w`, `h`, association (16), ID of the link as text; numbers of downloads, of uploaded files, and
+//! of their bytes (8 each, little endian).
+//!
+//! # Crash
+//!
+//! Uploaded files and their count are in one batch of the log. A download is counted before its first byte, so one that
+//! a crash interrupts stays counted.
+
+use filegrid_base::clock;
+use filegrid_tree::{Command, View};
+use serde::{Deserialize, Serialize};
+
+use super::events::ConsumerRow;
+use super::{Committer, UploadLink};
+use crate::event_log::CONSUMER;
+use crate::limits::{SHARE_UPLOAD_IDLE_MS, SHARE_UPLOADS_MAX_COUNT};
+use crate::resumable::ResumableChange;
+use crate::{DownloadCount, StoreError};
+
+/// Second byte of the keys, after that of all consumers.
+const SHARE: u8 = b'h';
+
+/// Limits of the uploads by a share link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ShareLimits {
+    /// Maximum number of uploaded files; `None` for any.
+    pub max_uploads: Option<u64>,
+    /// Maximum size of all uploaded files together, in bytes.
+    pub max_bytes: u64,
+}
+
+/// Uses of a share link so far.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ShareUsage {
+    /// Number of downloads, those in progress included.
+    pub downloads: u64,
+    /// Number of uploaded files.
+    pub uploads: u64,
+    /// Size of these files in bytes.
+    pub uploaded_bytes: u64,
+}
+
+impl ShareUsage {
+    fn encode(&self) -> Vec<u8> {
+        let numbers = [self.downloads, self.uploads, self.uploaded_bytes];
+        numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+    }
+
+    /// Decodes a value. Missing numbers are 0.
+    fn decode(value: &[u8]) -> Self {
+        let mut numbers = value.chunks_exact(8);
+        let mut next = || {
+            let number = numbers.next().and_then(|bytes| bytes.try_into().ok());
+            number.map_or(0, u64::from_le_bytes)
+        };
+        Self {
+            downloads: next(),
+            uploads: next(),
+            uploaded_bytes: next(),
+        }
+    }
+}
+
+/// Returns the uses of a share link so far.
+///
+/// # Errors
+///
+/// The tree cannot be read.
+pub fn share_usage(view: &dyn View, association: &[u8; 16], id: &str) -> Result<ShareUsage, StoreError> {
+    let mut usage = ShareUsage::default();
+    view.get(&key(association, id), &mut |value| {
+        usage = ShareUsage::decode(value);
+    })?;
+    Ok(usage)
+}
+
+/// Returns the row that forgets a deleted share link.
+///
+/// It is for [`EventLog::write`](crate::EventLog::write).
+#[must_use]
+pub fn forgotten_share_row(association: &[u8; 16], id: &str) -> (Vec<u8>, Option<Vec<u8>>) {
+    (key(association, id), None)
+}
+
+fn key(association: &[u8; 16], id: &str) -> Vec<u8> {
+    [&[CONSUMER, SHARE][..], association, id.as_bytes()].concat()
+}
+
+impl Committer {
+    /// Returns the uses of a share link after all queued changes; `None` without any.
+    fn queued_share_usage(&self, key: &[u8]) -> Result<Option<ShareUsage>, StoreError> {
+        let queue = self.queue.borrow();
+        let mut queued = queue.iter().rev();
+        if let Some(value) = queued.find_map(|(_, queued)| queued.consumer_value(key)) {
+            return Ok(value.as_deref().map(ShareUsage::decode));
+        }
+        let mut usage = None;
+        self.rows.snapshot().get(key, &mut |value| {
+            usage = Some(ShareUsage::decode(value));
+        })?;
+        Ok(usage)
+    }
+
+    /// Counts a download by a share link, or takes one back. Returns when that is durable.
+    ///
+    /// # Errors
+    ///
+    /// See [`Store::count_download`](crate::Store::count_download).
+    pub async fn count_download(
+        &self,
+        association: [u8; 16],
+        id: String,
+        count: DownloadCount,
+    ) -> Result<(), StoreError> {
+        let key = key(&association, &id);
+        let append = || {
+            let known = self.queued_share_usage(&key)?;
+            let mut usage = known.unwrap_or_default();
+            match count {
+                DownloadCount::Begin { max } if max.is_some_and(|max| usage.downloads >= max) => {
+                    return Err(StoreError::ShareUsedUp("downloads"));
+                }
+                DownloadCount::Begin { .. } => usage.downloads += 1,
+                // The link was deleted meanwhile.
+                DownloadCount::Return if known.is_none() => return Ok(None),
+                DownloadCount::Return => usage.downloads = usage.downloads.saturating_sub(1),
+            }
+            let row = (key.clone(), Some(usage.encode()));
+            self.append_consumer_rows(&[row]).map(Some)
+        };
+        match self.when_ready(append).await? {
+            Some(applied) => applied.await.map_err(|_| StoreError::Fenced),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the row that counts the files of an upload by a share link.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::ShareUsedUp`] or [`StoreError::ShareFull`] if they exceed a limit, [`StoreError::LinkEnded`] if
+    /// the link has expired.
+    pub(super) fn count_uploads(
+        &self,
+        association: &[u8; 16],
+        link: &UploadLink,
+        limits: &ShareLimits,
+        command: &Command,
+    ) -> Result<ConsumerRow, StoreError> {
+        let Command::Publish { files, .. } = command else {
+            return Err(StoreError::Bug("a share link can only publish files".to_owned()));
+        };
+        if link.until_ms <= clock::now_ms() {
+            return Err(StoreError::LinkEnded);
+        }
+        let key = key(association, &link.id);
+        let mut usage = self.queued_share_usage(&key)?.unwrap_or_default();
+        usage.uploads += files.len() as u64;
+        for file in files {
+            usage.uploaded_bytes = usage.uploaded_bytes.saturating_add(file.content.size);
+        }
+        if limits.max_uploads.is_some_and(|max| usage.uploads > max) {
+            return Err(StoreError::ShareUsedUp("files"));
+        }
+        if usage.uploaded_bytes > limits.max_bytes {
+            return Err(StoreError::ShareFull);
+        }
+        Ok((key, Some(usage.encode())))
+    }
+
+    /// Returns the changes that end idle uploads of a share link, so that there is room for another one.
+    ///
+    /// `upload` is the key of the other upload, and `bytes` its length.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::ShareFull`] if there is no room all the same.
+    pub(super) fn make_share_room(
+        &self,
+        association: &[u8; 16],
+        link: &UploadLink,
+        limits: &ShareLimits,
+        upload: &[u8],
+        bytes: u64,
+    ) -> Result<Vec<ResumableChange>, StoreError> {
+        let usage = self.queued_share_usage(&key(association, &link.id))?;
+        let uploads = self.resumable_uploads.borrow();
+        let mut others = uploads.of_link(association, &link.id);
+        others.retain(|(other, _)| other.as_slice() != upload);
+        others.sort_by_key(|(_, known)| known.kept_at);
+        let mut count = others.len();
+        let mut total = usage.unwrap_or_default().uploaded_bytes.saturating_add(bytes);
+        for (_, known) in &others {
+            total = total.saturating_add(known.bytes);
+        }
+        let fits = |count: usize, total: u64| count < SHARE_UPLOADS_MAX_COUNT && total <= limits.max_bytes;
+        let idle_since_ms = clock::now_ms() - SHARE_UPLOAD_IDLE_MS;
+        let mut ended = Vec::new();
+        for (other, known) in others {
+            if fits(count, total) || known.kept_at > idle_since_ms {
+                break;
+            }
+            count -= 1;
+            total = total.saturating_sub(known.bytes);
+            ended.push(ResumableChange::Ended(other.clone()));
+        }
+        if fits(count, total) {
+            Ok(ended)
+        } else {
+            Err(StoreError::ShareFull)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_read_back() {
+        let usage = ShareUsage {
+            downloads: 1,
+            uploads: 1 << 40,
+            uploaded_bytes: u64::MAX,
+        };
+        assert_eq!(ShareUsage::decode(&usage.encode()), usage);
+        assert_eq!(ShareUsage::decode(b""), ShareUsage::default());
+    }
+}

@@ -1,0 +1,286 @@
+//! Stores, publishes and ends upload resources.
+//!
+//! Only the request that holds the [`UploadLock`](crate::UploadLock) of an upload changes it. But background
+//! jobs end uploads too, and a change of an earlier request may still be queued after its client has disconnected. So
+//! each command names the length that it continues.
+//!
+//! # Crash
+//!
+//! The change of the file and the end of its upload are in one batch of the log. After a crash there are both or none,
+//! and the file has exactly one event.
+
+use std::ops::ControlFlow;
+
+use filegrid_base::clock;
+use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
+
+use super::commit::ChangePins;
+use super::{ChangeId, ChangeSource, Committer, InlineBlob, UploadLink};
+use crate::StoreError;
+use crate::kv::KvBatch;
+use crate::limits::UPLOAD_RESOURCES_MAX_COUNT;
+use crate::log::WritePriority;
+use crate::pins::PinSet;
+use crate::resumable::{
+    PublishedUpload, ResumableChange, UploadInfo, UploadResource, published_keys, resource_key,
+};
+
+/// Uploads that end in one step of the expiry: some 100 KiB of records.
+const ENDED_MAX_COUNT: usize = 1000;
+/// Rows that the expiry reads in one step: a millisecond.
+const ROWS_STEP_COUNT: usize = 1000;
+
+/// A command for an upload resource.
+#[derive(Debug, Clone)]
+pub struct UploadCommand {
+    /// ID of the upload and its stored length in bytes; `None` creates an upload.
+    pub continued: Option<(Id, u64)>,
+    /// Operation.
+    pub op: UploadOp,
+}
+
+/// Operation on an upload resource.
+#[derive(Debug, Clone)]
+pub enum UploadOp {
+    /// Store the content that was received so far.
+    Store {
+        /// Facts about the upload.
+        info: UploadInfo,
+        /// All received content.
+        content: FileContent,
+    },
+    /// Publish the file, which ends the upload.
+    Publish {
+        /// Facts about the upload.
+        info: UploadInfo,
+        /// Complete content.
+        content: FileContent,
+    },
+    /// End the upload, and forget a published one.
+    End,
+}
+
+/// Result of a command for an upload resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadReply {
+    /// ID of the upload.
+    pub id: Id,
+    /// Change that has published the file.
+    pub change: Option<ChangeId>,
+}
+
+impl Committer {
+    /// Commits a command for an upload resource. Returns when it is durable and applied.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Committer::commit`]; [`TreeError::Stale`] if the upload does not have the given length.
+    pub async fn commit_upload(
+        &self,
+        association: [u8; 16],
+        source: ChangeSource,
+        command: UploadCommand,
+        inline_blobs: Vec<InlineBlob>,
+        mut pins: PinSet,
+    ) -> Result<UploadReply, StoreError> {
+        let UploadCommand { continued, op } = command;
+        let id = match continued {
+            Some((id, _)) => id,
+            None => self.ids.borrow_mut().next_id()?,
+        };
+        let (key, length) = (
+            resource_key(&association, id),
+            continued.map(|(_, length)| length),
+        );
+        let mut reply = UploadReply { id, change: None };
+        match op {
+            UploadOp::Store { info, content } => {
+                let now_ms = clock::now_ms();
+                let link = info.link.clone();
+                let bytes = match length {
+                    // There must be room for the whole file before its first byte.
+                    None => info.length.unwrap_or(content.size),
+                    Some(_) => content.size,
+                };
+                let upload = UploadResource::new((association, id), source.protocol, info, content, now_ms);
+                let store = || {
+                    self.check_writable(WritePriority::Upload)?;
+                    self.check_upload(&association, &key, length)?;
+                    let mut changes = match &link {
+                        Some(link) => self.end_others(&association, link, &key, length.is_none(), bytes)?,
+                        None => Vec::new(),
+                    };
+                    changes.push(ResumableChange::Stored(Box::new(upload.clone())));
+                    self.check_upload_quota(&association, &source, &changes)?;
+                    self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
+                };
+                let applied = self.when_fits(&association, store).await?;
+                applied.await.map_err(|_| StoreError::Fenced)?;
+            }
+            UploadOp::Publish { info, content } => {
+                let note = PublishedUpload {
+                    time_ms: clock::now_ms(),
+                    length: content.size,
+                    metadata: info.metadata.clone(),
+                };
+                let command = publish(&info, content);
+                let mut pins = ChangePins {
+                    _large: pins,
+                    published: Some(ResumableChange::Published(key.clone(), note)),
+                    ..ChangePins::default()
+                };
+                let publish = || {
+                    if length.is_some() {
+                        self.check_upload(&association, &key, length)?;
+                    }
+                    self.submit(association, &source, &command, &inline_blobs, &mut pins)
+                };
+                let applied = self.when_fits(&association, publish).await?;
+                reply.change = Some(applied.await.map_err(|_| StoreError::Fenced)??);
+            }
+            UploadOp::End => {
+                let end = || {
+                    self.check_writable(WritePriority::Reclaim)?;
+                    let changes = vec![ResumableChange::Ended(key.clone())];
+                    self.append_resumable(changes, &[], &mut pins, WritePriority::Reclaim)
+                };
+                let applied = self.when_ready(end).await?;
+                applied.await.map_err(|_| StoreError::Fenced)?;
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Checks that an upload has the length that a command continues, or that a new one may be created.
+    fn check_upload(
+        &self,
+        association: &[u8; 16],
+        key: &[u8],
+        length: Option<u64>,
+    ) -> Result<(), StoreError> {
+        let uploads = self.resumable_uploads.borrow();
+        match length {
+            Some(length) if uploads.get(key).is_some_and(|known| known.bytes == length) => Ok(()),
+            Some(_) => Err(TreeError::Stale("the upload".to_owned()).into()),
+            None if self.shipping.is_full() => Err(StoreError::Behind),
+            None if uploads.count_resources(association) >= UPLOAD_RESOURCES_MAX_COUNT => {
+                Err(StoreError::TooManyUploads)
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the changes that end other unfinished uploads of the same link.
+    ///
+    /// Otherwise whoever has the link could fill the disk with them. A signed link has one upload, and a share link has
+    /// room for `bytes` more.
+    fn end_others(
+        &self,
+        association: &[u8; 16],
+        link: &UploadLink,
+        key: &[u8],
+        is_new: bool,
+        bytes: u64,
+    ) -> Result<Vec<ResumableChange>, StoreError> {
+        if let Some(limits) = &link.share {
+            return self.make_share_room(association, link, limits, key, bytes);
+        }
+        let uploads = self.resumable_uploads.borrow();
+        let others = uploads.of_link(association, &link.id).into_iter();
+        let others = others.filter(|_| is_new);
+        Ok(others
+            .map(|(other, _)| ResumableChange::Ended(other.clone()))
+            .collect())
+    }
+
+    /// Ends upload resources for which `is_over` returns true. Returns true if more of them may remain.
+    ///
+    /// Its arguments are the association and the time of the last byte in Unix milliseconds.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced.
+    pub async fn end_upload_resources(
+        &self,
+        is_over: &dyn Fn(&[u8; 16], i64) -> bool,
+    ) -> Result<bool, StoreError> {
+        let keys = {
+            let uploads = self.resumable_uploads.borrow();
+            uploads.find_expired_resources(is_over, ENDED_MAX_COUNT)
+        };
+        let has_more = keys.len() >= ENDED_MAX_COUNT;
+        self.end(keys).await?;
+        Ok(has_more)
+    }
+
+    /// Removes notes about uploads that were published before `oldest_ms`, in Unix milliseconds.
+    ///
+    /// Reads a limited number after `cursor`, and sets that to the last one, or clears it at the end.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub fn forget_published_uploads(&self, cursor: &mut Vec<u8>, oldest_ms: i64) -> Result<(), StoreError> {
+        let is_over = |_: &[u8], value: &[u8]| {
+            let note = PublishedUpload::decode(value);
+            note.is_none_or(|note| note.time_ms < oldest_ms)
+        };
+        self.remove_rows(published_keys(self.number), cursor, &is_over)
+    }
+
+    /// Removes the rows of a range for which `is_over` returns true. Its arguments are key and value.
+    ///
+    /// Reads a limited number after `cursor`, and sets that to the last one, or clears it at the end.
+    pub(super) fn remove_rows(
+        &self,
+        (mut from, end): (Vec<u8>, Vec<u8>),
+        cursor: &mut Vec<u8>,
+        is_over: &dyn Fn(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.check_writable(WritePriority::Reclaim)?;
+        if !cursor.is_empty() {
+            from = std::mem::take(cursor);
+            from.push(0);
+        }
+        let (mut batch, mut count) = (KvBatch::default(), 0);
+        self.rows.snapshot().scan(&from, &end, &mut |key, value| {
+            count += 1;
+            if is_over(key, value) {
+                batch.delete(key.to_vec());
+            }
+            if count < ROWS_STEP_COUNT {
+                return ControlFlow::Continue(());
+            }
+            *cursor = key.to_vec();
+            ControlFlow::Break(())
+        })?;
+        // The log does not have these removals. After a crash some rows may be back, until the next round.
+        if !batch.entries.is_empty() {
+            self.rows.write(batch)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the command that publishes the file of an upload.
+fn publish(info: &UploadInfo, content: FileContent) -> Command {
+    let path = TreePath::from_walk(&info.path);
+    let file = NewFile {
+        base: if info.takes_free_name() {
+            // The root of an upload by a share link is the directory of the link.
+            let fixed = TreePath::from_walk(&info.root).components().len();
+            Precondition::Numbered { fixed }
+        } else if info.is_new {
+            Precondition::Absent
+        } else {
+            Precondition::Any
+        },
+        path,
+        content,
+        mtime: None,
+    };
+    Command::Publish {
+        files: vec![file],
+        make_parents: true,
+    }
+}

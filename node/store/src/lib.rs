@@ -1,0 +1,387 @@
+//! Makes changes durable, and reads files: the log, the local tree and the blobs.
+//!
+//! It must not know protocols, logins or other nodes.
+//!
+//! Each log has one [`Committer`], which resolves and writes its changes. Protocols use a [`Store`], one per
+//! shard: it sends commands to the committer, on whatever shard that runs, and reads the tree and the blobs
+//! itself.
+//!
+//! `docs/format.md` documents the bytes on disk.
+
+mod blob;
+mod blob_index;
+mod checksums;
+mod chunk_buffers;
+mod client;
+mod committer;
+mod committer_client;
+mod damaged_content;
+pub mod disk;
+mod error;
+mod event_log;
+mod file_reader;
+mod file_stream;
+mod garbage;
+mod hot_files;
+pub mod kv;
+pub mod limits;
+pub mod log;
+mod memory_file;
+mod node_state;
+mod notices;
+mod open_file;
+mod orphan_gc;
+mod pins;
+mod read_check;
+mod record_payload;
+mod references;
+mod remote_content;
+mod resumable;
+pub mod scrub;
+mod ship_progress;
+#[cfg(any(test, feature = "simulation"))]
+pub mod simulation;
+mod staged_content;
+mod start_numbers;
+mod usage;
+mod verifier;
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock, Weak};
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_tree::{BlobId, Extent, IdGenerator, View};
+
+use self::blob::BlobFiles;
+use self::chunk_buffers::ChunkBuffers;
+use self::file_reader::Reader;
+use self::hot_files::HotFiles;
+use self::kv::KvStore;
+use crate::disk::{Disk, DiskSpace};
+
+pub use self::blob::BlobWriter;
+pub use self::blob_index::BlobLocation;
+pub use self::checksums::{ChecksumCursor, sha256_of};
+pub use self::client::StoreClient;
+pub use self::committer::{
+    BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry, ExpiredEvents, InlineBlob,
+    ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, TailCursor, TailRead, UploadCommand,
+    UploadLink, UploadOp, UploadReply, check_link, ended_link_row, forgotten_share_row, forgotten_uses_row,
+    share_usage, uses_forgotten_at,
+};
+pub use self::committer_client::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
+pub use self::damaged_content::{DamagedContent, Recheck};
+pub use self::error::StoreError;
+pub use self::event_log::{
+    CONSUMER, EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent,
+};
+pub use self::file_reader::{BlobRange, FileChunk, FileReader};
+pub use self::file_stream::{FileSender, FileStream};
+pub use self::garbage::collect_garbage;
+pub use self::node_state::{FORMAT, NodeState};
+pub use self::notices::Notice;
+pub use self::open_file::{OpenFile, PinnedFile};
+pub use self::orphan_gc::{SweepStats, clean_quarantine, sweep};
+pub use self::pins::{AllPins, PinSet, Pinned, Pins};
+pub use self::references::{ARCHIVE_DIRECTORY, RemoteFile, RemoteFileScan, recovering_associations};
+pub use self::remote_content::RemoteStore;
+pub use self::resumable::{
+    OpenUpload, PublishedUpload, ResumableUpload, UploadInfo, UploadLock, UploadLocks, UploadResource,
+    UploadState,
+};
+pub use self::ship_progress::ShipProgress;
+pub use self::staged_content::{StagedContent, VersionRange, WantedFile, content_of};
+pub use self::start_numbers::StartNumbers;
+pub use self::usage::{
+    AccountQuota, AssociationUsage, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Usage,
+};
+
+/// Returns the directory of a log and its large blobs.
+#[must_use]
+pub fn log_directory(data: &Path, log: u8) -> PathBuf {
+    data.join(format!("shard-{log:02}"))
+}
+
+/// Returns the log of an association. Depends only on the number of logs, which is fixed for a `DATA`.
+#[must_use]
+pub fn log_of(association: &[u8; 16], logs: u8) -> u8 {
+    let sum = crc32fast::hash(association);
+    u8::try_from(sum % u32::from(logs.max(1))).unwrap_or(0)
+}
+
+/// State that all shards of a node share.
+#[derive(Clone)]
+pub struct Shared {
+    /// Identity and start number of the node.
+    pub state: NodeState,
+    /// Random part of the IDs, set if another start may have used this start number.
+    pub chance: Option<u32>,
+    /// Source of further start numbers.
+    pub starts: Arc<StartNumbers>,
+    /// `DATA`.
+    pub data: PathBuf,
+    /// The local tree.
+    pub rows: Arc<dyn KvStore>,
+    /// Pins of all shards.
+    pub pins: AllPins,
+    /// Wakes consumers of events.
+    pub events: Arc<EventSignal>,
+    /// Locks of the upload resources that requests work on.
+    pub uploads: UploadLocks,
+    /// One sender per log.
+    ///
+    /// The channels need no limit: a connection waits for the reply to one request before it sends the next.
+    pub committers: Vec<CommitterSender>,
+    /// Number of shards. Log `n` belongs to shard `n % shards`.
+    pub shards: usize,
+    /// Free bytes that uploads of large blobs must leave on the disk.
+    pub low_water_bytes: u64,
+    /// Storage targets with the content of archived files, see [`Shared::set_remote_store`].
+    pub remote: Arc<OnceLock<Arc<dyn RemoteStore>>>,
+    /// Content in which readers have found damage.
+    pub damaged: Arc<DamagedContent>,
+}
+
+impl Shared {
+    /// Returns a client that works on any thread.
+    #[must_use]
+    pub fn client(&self) -> StoreClient {
+        StoreClient {
+            damaged: Arc::clone(&self.damaged),
+            rows: Arc::clone(&self.rows),
+            committers: self.committers.clone(),
+        }
+    }
+
+    /// Sets the storage targets, which are opened after the store. Later calls have no effect.
+    pub fn set_remote_store(&self, remote: Arc<dyn RemoteStore>) {
+        let _ = self.remote.set(remote);
+    }
+
+    /// Returns the log of events.
+    #[must_use]
+    pub fn event_log(&self) -> EventLog {
+        EventLog {
+            rows: Arc::clone(&self.rows),
+            signal: Arc::clone(&self.events),
+            committers: self.committers.clone(),
+        }
+    }
+
+    /// Returns the generator for IDs of a shard's blobs, or of a log's directories.
+    #[must_use]
+    pub fn ids(&self, number: u8) -> IdGenerator {
+        let (node, starts) = (self.state.node, self.state.starts);
+        match self.chance {
+            None => IdGenerator::new(node, starts, number),
+            Some(chance) => IdGenerator::unconfirmed(node, starts, number, chance),
+        }
+    }
+}
+
+/// The store as one shard sees it. Cheap to clone.
+#[derive(Clone)]
+pub struct Store(Rc<Inner>);
+
+struct Inner {
+    shared: Shared,
+    disk: Rc<dyn Disk>,
+    files: Rc<BlobFiles>,
+    pins: Pins,
+    /// Committers of this shard, by log.
+    committers: RefCell<HashMap<u8, Rc<Committer>>>,
+    reader: Rc<Reader>,
+    hot_files: Rc<HotFiles>,
+    /// Memory for streams to other threads, while there are some.
+    chunk_buffers: RefCell<Weak<ChunkBuffers>>,
+    ids: RefCell<IdGenerator>,
+    /// Versions with damaged bytes: each is reported once per start, and not hashed again.
+    unreadable: RefCell<HashSet<u64>>,
+}
+
+impl Store {
+    /// Creates the store of a shard.
+    #[must_use]
+    pub fn new(shared: Shared, shard: u8, disk: Rc<dyn Disk>) -> Self {
+        let ids = shared.ids(shard);
+        let reader = Rc::new(Reader::new(
+            Rc::clone(&disk),
+            shared.data.clone(),
+            Arc::clone(&shared.damaged),
+        ));
+        let pins = shared.pins.of(usize::from(shard));
+        let files = Rc::new(BlobFiles::new(Rc::clone(&disk), shared.low_water_bytes));
+        let hot_files = HotFiles::new(shared.shards);
+        Self(Rc::new(Inner {
+            shared,
+            disk,
+            files,
+            pins,
+            committers: RefCell::default(),
+            reader,
+            hot_files,
+            chunk_buffers: RefCell::default(),
+            ids: RefCell::new(ids),
+            unreadable: RefCell::default(),
+        }))
+    }
+
+    /// Registers a committer that runs on this shard.
+    pub fn add_committer(&self, log: u8, committer: Rc<Committer>) {
+        self.0.committers.borrow_mut().insert(log, committer);
+    }
+
+    /// Returns the number of the log of an association.
+    #[must_use]
+    pub fn log_of(&self, association: &[u8; 16]) -> u8 {
+        log_of(association, self.0.shared.state.logs)
+    }
+
+    /// Returns true if this shard runs the committer of an association.
+    #[must_use]
+    pub fn owns(&self, association: &[u8; 16]) -> bool {
+        self.0.committers.borrow().contains_key(&self.log_of(association))
+    }
+
+    /// Returns the log of events.
+    #[must_use]
+    pub fn event_log(&self) -> EventLog {
+        self.0.shared.event_log()
+    }
+
+    /// Returns a snapshot of the tree.
+    #[must_use]
+    pub fn view(&self) -> Box<dyn View + Send> {
+        self.0.shared.rows.snapshot()
+    }
+
+    /// Returns the record of changed rows, for caches.
+    #[must_use]
+    pub fn row_changes(&self) -> &kv::RowChanges {
+        self.0.shared.rows.changes()
+    }
+
+    /// Creates the ID of a new blob.
+    ///
+    /// # Errors
+    ///
+    /// If this start has used up its IDs.
+    pub fn blob_id(&self) -> Result<BlobId, StoreError> {
+        Ok(self.0.ids.borrow_mut().next_id()?)
+    }
+
+    /// Claims a further start number for each ID generator of this shard that runs low.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or no start number is left.
+    pub async fn extend_ids(&self) -> Result<(), StoreError> {
+        self.extend_if_low(&self.0.ids).await?;
+        let committers: Vec<_> = self.0.committers.borrow().values().cloned().collect();
+        for committer in committers {
+            self.extend_if_low(committer.ids()).await?;
+        }
+        Ok(())
+    }
+
+    async fn extend_if_low(&self, ids: &RefCell<IdGenerator>) -> Result<(), StoreError> {
+        if ids.borrow().is_low() {
+            let starts = self.0.shared.starts.claim(&self.0.disk).await?;
+            tracing::info!(
+                start_number = starts,
+                "IDs run low: claimed a further start number"
+            );
+            ids.borrow_mut().extend(starts);
+        }
+        Ok(())
+    }
+
+    /// Returns the start number that is part of the IDs of this start.
+    #[must_use]
+    pub fn start_number(&self) -> u32 {
+        self.0.shared.state.starts
+    }
+
+    /// Makes later starts use higher start numbers than this one.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or no higher number exists.
+    pub async fn raise_start_number(&self, number: u32) -> Result<(), StoreError> {
+        self.0.shared.starts.raise(&self.0.disk, number).await
+    }
+
+    /// Returns the space of the disk with `DATA`; `None` if it is unknown.
+    pub async fn disk_space(&self) -> Option<DiskSpace> {
+        self.0.disk.space(&self.0.shared.data).await.ok()
+    }
+
+    /// Returns the free space that uploads must leave on the disk.
+    #[must_use]
+    pub fn low_water_bytes(&self) -> u64 {
+        self.0.shared.low_water_bytes
+    }
+
+    /// Starts writing a large blob.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn blob_writer(&self, association: &[u8; 16]) -> Result<BlobWriter, StoreError> {
+        let log = self.log_of(association);
+        let blobs = log_directory(&self.0.shared.data, log).join("blobs");
+        let blob = self.blob_id()?;
+        let pin = self.0.pins.pin_new(log, blob);
+        BlobWriter::create(Rc::clone(&self.0.files), (log, &blobs), blob, pin).await
+    }
+
+    /// Continues the large blob of an unfinished upload behind its last extent.
+    ///
+    /// Starts a new one if it cannot.
+    ///
+    /// The caller must hold the lock of the upload, and nothing but the upload may refer to the blob.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn continue_blob(
+        &self,
+        association: &[u8; 16],
+        last: &Extent,
+    ) -> Result<BlobWriter, StoreError> {
+        let end = last.offset + last.length;
+        if !end.is_multiple_of(BLOCK_BYTES as u64) || !self.0.shared.pins.may_continue(last.blob) {
+            return self.blob_writer(association).await;
+        }
+        let blobs = log_directory(&self.0.shared.data, self.log_of(association)).join("blobs");
+        let pin = self.0.pins.pin(Pinned::Large(last.blob));
+        BlobWriter::resume(Rc::clone(&self.0.files), &blobs, (last.blob, end), pin).await
+    }
+
+    /// Returns the locks of the upload resources, which all shards share.
+    #[must_use]
+    pub fn upload_locks(&self) -> &UploadLocks {
+        &self.0.shared.uploads
+    }
+
+    /// Returns the shard that runs an association's committer, if it is not this one.
+    #[must_use]
+    pub fn shard_of(&self, association: &[u8; 16]) -> Option<usize> {
+        let log = usize::from(self.log_of(association));
+        (!self.owns(association)).then(|| log % self.0.shared.shards.max(1))
+    }
+
+    fn is_unreadable(&self, version: u64) -> bool {
+        self.0.unreadable.borrow().contains(&version)
+    }
+
+    fn mark_unreadable(&self, version: u64) {
+        self.0.unreadable.borrow_mut().insert(version);
+    }
+}

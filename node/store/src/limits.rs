@@ -1,0 +1,109 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+/// Largest blob that is stored inline in a record of the log; a larger one gets a file.
+///
+/// Measured: the log is faster up to 512 KiB, but beyond 128 KiB the gain shrinks while compaction copies
+/// more.
+pub const INLINE_MAX_BYTES: usize = 128 << 10;
+/// Size at which a batch of the log is closed.
+///
+/// Measured: four writes of 256 KiB in flight are as fast as two of 1 MiB, and their replies are spread over
+/// time.
+pub const BATCH_TARGET_BYTES: usize = 256 << 10;
+/// Closed batches that may wait for the disk before staging further blobs waits too.
+///
+/// Together with the batches in flight this limits the memory of a log.
+pub(crate) const BACKLOG_MAX_BATCHES: usize = 8;
+/// Recycled segments that are kept beyond the configured number of ready ones.
+///
+/// Further segments are deleted, so that large blobs can use their space.
+pub(crate) const READY_SPARE_SEGMENTS: usize = 8;
+/// Disk space reserved for the local tree, the embedded member and the node state.
+///
+/// They cannot reserve their own. It holds some memtables and the tables that a compaction writes.
+pub(crate) const BALLAST_MAX_BYTES: u64 = 512 << 20;
+/// Disk space reserved while the local tree is small: more than a fast disk writes between two checks.
+pub(crate) const BALLAST_MIN_BYTES: u64 = 64 << 20;
+/// Size of the ballast as a multiple of the local tree.
+///
+/// The member has the same rows, and both may write all of them to a journal, a memtable's file and a compaction.
+pub(crate) const BALLAST_TREE_FACTOR: u64 = 8;
+/// Divisor that limits the ballast on small disks: at most 1/16 of the disk.
+pub(crate) const BALLAST_DISK_PART: u64 = 16;
+
+const _: () = assert!(INLINE_MAX_BYTES < BATCH_TARGET_BYTES);
+
+/// Divisor for the share of file descriptors reserved for files and data connections: a quarter.
+pub const FILES_DESCRIPTORS_PART: u64 = 4;
+/// Block cache of the local tree.
+pub(crate) const TREE_CACHE_BYTES: u64 = 256 << 20;
+/// Size at which the local tree writes a memtable to disk.
+pub(crate) const TREE_MEMTABLE_BYTES: u64 = 64 << 20;
+/// Newest changes of a log that stay in memory for log shipping: some 10,000.
+///
+/// A cursor that is further behind reads them from the log.
+pub(crate) const TAIL_MAX_BYTES: usize = 4 << 20;
+
+/// `Retry-After` while too many changes are not shipped.
+pub(crate) const SHIP_BACKLOG_RETRY_S: u64 = 5;
+/// `Retry-After` while the storage target of an archived file does not respond.
+pub(crate) const REMOTE_RETRY_S: u64 = 30;
+/// Longest `DATA/state`: some hundred bytes, and a position for each of at most 255 logs.
+pub(crate) const STATE_MAX_BYTES: usize = 64 << 10;
+/// Segments that a shard keeps open for reading.
+pub(crate) const OPEN_SEGMENTS_MAX_COUNT: usize = 1024;
+/// Entries removed in one purge step: some 100 KiB of record, a few milliseconds.
+pub(crate) const PURGE_STEP_ENTRIES: usize = 1000;
+/// Time that an orphan stays in quarantine: a file may be missed only after a weekend.
+pub const QUARANTINE_S: u64 = 72 * 3600;
+/// First allocation of a large blob. Each further one doubles the allocated space.
+pub(crate) const BLOB_ALLOCATE_MIN_BYTES: u64 = 1 << 20;
+/// Maximum space allocated for a large blob ahead of its bytes.
+pub(crate) const BLOB_ALLOCATE_MAX_BYTES: u64 = 64 << 20;
+/// Largest file whose SHA-256 is computed during the upload.
+///
+/// Measured: that takes some 4 microseconds, a later change of its own 15.
+pub(crate) const CHECKSUM_AT_UPLOAD_MAX_BYTES: usize = 8 << 10;
+/// Bytes of a file hashed before the job yields: some 150 microseconds of CPU.
+pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
+/// Checksums written in one change: some 100 KiB of record.
+pub(crate) const CHECKSUMS_PER_CHANGE_MAX_COUNT: usize = 512;
+/// Entries of the index of files without SHA-256 that are read in one step: a few milliseconds.
+pub(crate) const CHECKSUM_SEARCH_MAX_COUNT: usize = 10_000;
+/// Bytes hashed before finished checksums are committed, so that none waits for more than some seconds.
+pub(crate) const CHECKSUMS_PER_CHANGE_MAX_BYTES: u64 = 4 << 30;
+/// Tree entries that the scrub reads in one step: a few milliseconds.
+pub(crate) const SCRUB_LOOK_MAX_COUNT: usize = 10_000;
+/// Bytes that the scrub reads before it saves its position: a restart makes it read them again.
+pub(crate) const SCRUB_SAVE_BYTES: u64 = 256 << 20;
+/// Resumable uploads kept for one account: a client that interrupts more resumes none of them.
+pub(crate) const RESUMABLE_ACCOUNT_MAX_COUNT: usize = 64;
+/// Total size of the resumable uploads of one account.
+pub(crate) const RESUMABLE_ACCOUNT_MAX_BYTES: u64 = 256 << 30;
+/// Resumable uploads kept in one log. Each stays in memory, with up to `FTP_EXTENTS_MAX_COUNT` blobs.
+pub(crate) const RESUMABLE_MAX_COUNT: usize = 1024;
+/// Divisor for the share of `PARTIALS_MAX_COUNT` that one association may use.
+pub(crate) const RESUMABLE_ASSOCIATION_PART: usize = 8;
+/// Total size of the resumable uploads of one log. The low-water mark of the disk applies as well.
+pub(crate) const RESUMABLE_MAX_BYTES: u64 = 1 << 40;
+/// Unfinished upload resources of an association, part of the API contract.
+pub const UPLOAD_RESOURCES_MAX_COUNT: usize = 10_000;
+/// Time for which the URL of a published upload is still answered, in case the last response was lost.
+pub const PUBLISHED_UPLOAD_LIFETIME_MS: i64 = 3_600_000;
+/// Bytes of a file sent in one call, so that a fast client does not block the shard.
+pub const SEND_SLICE_BYTES: u64 = 1 << 20;
+/// Entries of a directory that are copied in one change: a millisecond.
+pub(crate) const COPY_STEP_ENTRIES: usize = 250;
+
+/// Maximum number of extents of a file. Resuming or appending beyond it copies them into one.
+pub const FILE_EXTENTS_MAX_COUNT: usize = 256;
+
+/// Events that the expiry removes in one step: half a millisecond.
+pub(crate) const EVENTS_REMOVED_MAX_COUNT: usize = 500;
+
+/// Unfinished uploads of a share link.
+///
+/// They count towards those of its association, which needs some itself.
+pub(crate) const SHARE_UPLOADS_MAX_COUNT: usize = 200;
+/// Time without bytes after which a later upload by the same share link may end one to get its room.
+pub(crate) const SHARE_UPLOAD_IDLE_MS: i64 = 3_600_000;

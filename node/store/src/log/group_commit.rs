@@ -1,0 +1,342 @@
+//! Group commit: gathers records into batches and writes these.
+
+use std::rc::Rc;
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_base::{clock, metrics};
+use filegrid_journal::codec::record_header;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use super::segments::Segment;
+use super::{
+    Appended, BATCH_HEADER_BYTES, BatchHeader, Durability, Log, LogError, NewRecord, Position,
+    RecordLocation, State, WritePriority, record_bytes,
+};
+
+/// Number of batches over which their length is averaged, roughly.
+const MEAN_BATCHES_COUNT: usize = 32;
+
+/// A batch that gathers records or waits to be written.
+pub(super) struct UnsealedBatch {
+    number: u64,
+    segment: Segment,
+    generation: u64,
+    offset: u32,
+    buffer: AlignedBuf,
+    records: u32,
+    /// Highest sequence before the batch.
+    base: u64,
+    /// Highest sequence up to and including the batch.
+    last: u64,
+}
+
+/// A complete batch with its header, ready to be written.
+struct Sealed {
+    number: u64,
+    segment: Segment,
+    offset: u32,
+    buffer: AlignedBuf,
+}
+
+impl Log {
+    /// Appends records to the current batch, all to the same one.
+    ///
+    /// # Errors
+    ///
+    /// If the log is fenced, or there is no room. Nothing is appended then.
+    pub fn append(&self, records: &[NewRecord<'_>], priority: WritePriority) -> Result<Appended, LogError> {
+        if self.is_fenced() {
+            return Err(LogError::Fenced);
+        }
+        let need: usize = records.iter().map(|record| record_bytes(length(record))).sum();
+        let mut state = self.state.borrow_mut();
+        self.make_room(&mut state, need, priority)?;
+        let State {
+            building, sequence, ..
+        } = &mut *state;
+        let batch = building.as_mut().ok_or(LogError::Full)?;
+        let places = records.iter().map(|record| batch.add(record)).collect();
+        *sequence = batch.last;
+        let number = batch.number;
+        drop(state);
+        self.work.notify();
+        Ok(Appended {
+            batch: number,
+            places,
+        })
+    }
+
+    /// Makes sure that the current batch has room for `need` bytes.
+    fn make_room(&self, state: &mut State, need: usize, priority: WritePriority) -> Result<(), LogError> {
+        if let Some(batch) = &state.building {
+            let after = batch.buffer.len() + need;
+            let room = batch.segment.bytes as usize - batch.offset as usize;
+            let target = self.options.batch_bytes.min(batch.buffer.capacity());
+            if after <= target && after.next_multiple_of(BLOCK_BYTES) <= room {
+                return Ok(());
+            }
+        }
+        let whole = (BATCH_HEADER_BYTES + need).next_multiple_of(BLOCK_BYTES);
+        let start = state
+            .building
+            .as_ref()
+            .map_or(state.end, UnsealedBatch::padded_end);
+        if start as usize + whole > state.active.bytes as usize {
+            if whole > self.options.segment_bytes as usize {
+                return Err(LogError::TooLarge);
+            }
+            self.rotate(state, whole, priority)?;
+        } else {
+            state.close_building();
+        }
+        state.begin(whole, self.options.batch_bytes);
+        Ok(())
+    }
+
+    /// Switches to the next ready segment, with a new generation.
+    fn rotate(&self, state: &mut State, whole: usize, priority: WritePriority) -> Result<(), LogError> {
+        let kept = match priority {
+            WritePriority::Upload | WritePriority::Change => self.options.reserve_segments,
+            WritePriority::Delete => self.options.reserve_segments / 2,
+            WritePriority::Reclaim => 0,
+        };
+        if !state.can_spare_ready(kept, self.options.segment_bytes) {
+            self.lacking.notify();
+            return Err(if self.making.get() {
+                LogError::NotReady
+            } else {
+                LogError::Full
+            });
+        }
+        let next = state.take_ready(whole).ok_or(LogError::Full)?;
+        state.close_building();
+        let full = std::mem::replace(&mut state.active, next);
+        state.sealed.insert(state.generation, full);
+        state.lasts.insert(state.generation, state.sequence);
+        state.generation += 1;
+        state.end = 0;
+        self.lacking.notify();
+        Ok(())
+    }
+
+    /// Writes batches until a write fails.
+    pub async fn run(&self) {
+        let mut writes = FuturesUnordered::new();
+        loop {
+            while self.may_write(writes.len())
+                && let Some(batch) = self.seal_next()
+            {
+                writes.push(write(batch));
+            }
+            let done = if writes.len() < 2 * self.options.in_flight {
+                let in_flight = writes.len();
+                let more = self.work.until(|| self.may_write(in_flight).then_some(()));
+                futures::pin_mut!(more);
+                match futures::future::select(more, writes.next()).await {
+                    futures::future::Either::Left(_) => continue,
+                    futures::future::Either::Right((Some(done), _)) => done,
+                    futures::future::Either::Right((None, more)) => {
+                        more.await;
+                        continue;
+                    }
+                }
+            } else if let Some(done) = writes.next().await {
+                done
+            } else {
+                continue;
+            };
+            match done {
+                Ok(batch) => self.written(batch),
+                Err(error) => return self.fence(&error),
+            }
+        }
+    }
+
+    /// Returns true if another batch may be written while `in_flight` others are.
+    ///
+    /// An open batch may still gain records, so it waits longer. A full one would gain nothing by waiting, and
+    /// a steady flow of replies keeps network and disk busy at the same time.
+    fn may_write(&self, in_flight: usize) -> bool {
+        let state = self.state.borrow();
+        if state.closed.is_empty() {
+            state.building.is_some() && in_flight < self.options.in_flight
+        } else {
+            in_flight < 2 * self.options.in_flight
+        }
+    }
+
+    /// Takes the oldest batch and writes its header.
+    fn seal_next(&self) -> Option<Sealed> {
+        let mut state = self.state.borrow_mut();
+        if state.closed.is_empty() {
+            state.close_building();
+        }
+        let batch = state.closed.pop_front()?;
+        // With relaxed durability nothing is known to be durable: a later batch may survive without this one.
+        let known = state.positions.get(&state.front);
+        let mark = known
+            .filter(|_| self.options.durability == Durability::Commit)
+            .map_or(0, |position| position.sequence);
+        let UnsealedBatch {
+            number,
+            segment,
+            generation,
+            offset,
+            mut buffer,
+            records,
+            base,
+            last,
+        } = batch;
+        let header = BatchHeader {
+            generation,
+            offset,
+            length: u32::try_from(buffer.len()).unwrap_or(u32::MAX),
+            records,
+            previous: state.crc,
+            mark,
+            base,
+            crc: 0,
+        };
+        state.crc = header.seal(&mut buffer);
+        buffer.resize_zeroed(buffer.len().next_multiple_of(BLOCK_BYTES));
+        state.mean_batch_bytes =
+            (state.mean_batch_bytes * (MEAN_BATCHES_COUNT - 1) + buffer.len()) / MEAN_BATCHES_COUNT;
+        let end = offset + u32::try_from(buffer.len()).unwrap_or(u32::MAX);
+        let position = Position {
+            generation,
+            segment: segment.number,
+            offset: end,
+            sequence: last,
+            crc: state.crc,
+        };
+        state.positions.insert(number, position);
+        Some(Sealed {
+            number,
+            segment,
+            offset,
+            buffer,
+        })
+    }
+
+    fn written(&self, batch: Sealed) {
+        let mut state = self.state.borrow_mut();
+        if self.options.durability == Durability::Relaxed {
+            state.unsynced.insert(batch.segment.number, batch.segment);
+        }
+        state.early.push(batch.number);
+        while let Some(next) = state.early.iter().position(|number| *number == state.front + 1) {
+            state.early.swap_remove(next);
+            state.front += 1;
+        }
+        drop(state);
+        self.moved.notify();
+    }
+}
+
+impl State {
+    /// Returns the highest sequence in a full segment.
+    pub(super) fn last_of(&self, generation: u64) -> u64 {
+        self.lasts.get(&generation).copied().unwrap_or(self.sequence)
+    }
+
+    /// Returns the lengths of the segments in use.
+    pub(super) fn used_segments(&self) -> impl Iterator<Item = u32> {
+        let used = self.sealed.values().chain([&self.active]);
+        used.map(|segment| segment.bytes)
+    }
+
+    /// Removes the shortest ready segment with room for `whole` bytes from the list, and returns it.
+    ///
+    /// So the reserve consists of the longest ones.
+    pub(super) fn take_ready(&mut self, whole: usize) -> Option<Segment> {
+        let ready = self.ready.iter().enumerate();
+        let fitting = ready.filter(|(_, segment)| segment.bytes as usize >= whole);
+        let (index, _) = fitting.min_by_key(|(_, segment)| segment.bytes)?;
+        Some(self.ready.swap_remove(index))
+    }
+
+    /// Returns true if `kept` ready segments remain after the shortest one is taken.
+    ///
+    /// They must have room for as many compactions, each of which copies up to half of a segment.
+    fn can_spare_ready(&self, kept: usize, segment_bytes: u32) -> bool {
+        let longest = self.used_segments().max().unwrap_or(0).min(segment_bytes);
+        let ready = || self.ready.iter().map(|segment| segment.bytes as usize);
+        let left_bytes = ready().sum::<usize>() - ready().min().unwrap_or(0);
+        self.ready.len() > kept && left_bytes >= kept * longest as usize / 2
+    }
+
+    fn close_building(&mut self) {
+        if let Some(batch) = self.building.take() {
+            self.end = batch.padded_end();
+            self.closed.push_back(batch);
+        }
+    }
+
+    fn begin(&mut self, whole: usize, target: usize) {
+        let mut buffer = AlignedBuf::with_capacity(whole.max(target));
+        buffer.resize_zeroed(BATCH_HEADER_BYTES);
+        self.building = Some(UnsealedBatch {
+            number: self.next_batch,
+            segment: self.active.clone(),
+            generation: self.generation,
+            offset: self.end,
+            buffer,
+            records: 0,
+            base: self.sequence,
+            last: self.sequence,
+        });
+        self.next_batch += 1;
+    }
+}
+
+impl UnsealedBatch {
+    fn padded_end(&self) -> u32 {
+        self.offset + u32::try_from(self.buffer.len().next_multiple_of(BLOCK_BYTES)).unwrap_or(u32::MAX)
+    }
+
+    /// Adds a record. [`Log::make_room`] has made sure that it fits.
+    fn add(&mut self, record: &NewRecord<'_>) -> RecordLocation {
+        let start = self.buffer.len();
+        let header = record_header(record.kind, self.generation, record.sequence, record.parts);
+        self.buffer.append(&header);
+        record.parts.iter().for_each(|part| {
+            self.buffer.append(part);
+        });
+        self.buffer.resize_zeroed(start + record_bytes(length(record)));
+        self.records += 1;
+        self.last = self.last.max(record.sequence);
+        RecordLocation {
+            segment: self.segment.number,
+            generation: self.generation,
+            offset: self.offset + u32::try_from(start).unwrap_or(u32::MAX),
+            length: u32::try_from(length(record)).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+fn length(record: &NewRecord<'_>) -> usize {
+    record.parts.iter().map(|part| part.len()).sum()
+}
+
+async fn write(batch: Sealed) -> std::io::Result<Sealed> {
+    let Sealed {
+        number,
+        segment,
+        offset,
+        buffer,
+    } = batch;
+    let file = Rc::clone(&segment.file);
+    let begun = clock::monotonic();
+    let (written, buffer) = file.write_at(buffer, u64::from(offset)).await;
+    let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+    metrics::mine().log_writes.add(micros);
+    metrics::mine().log_bytes.add(buffer.len() as u64);
+    written.map(|()| Sealed {
+        number,
+        segment,
+        offset,
+        buffer,
+    })
+}

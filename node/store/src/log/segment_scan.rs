@@ -1,0 +1,324 @@
+//! Scans the segments at a start, and follows the chain of batches through them.
+//!
+//! Segments are recycled, so old but intact batches lie after the end of the log. The chain tells them apart:
+//! each batch names the generation of its segment, its own offset, the CRC32 of the batch before it and the
+//! highest sequence before it. The log ends at the first batch that does not match.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_journal::codec::records;
+
+use super::segments::{self, Segment, failed, read, read_batch, segment_name, segment_number};
+use super::{BatchHeader, LogError, LogOptions, Position, RecordKind, RecordLocation};
+use crate::disk::Disk;
+
+/// Bytes read at a time in the search for damage.
+const SCAN_BYTES: u32 = 1 << 20;
+
+/// A record that recovery passes on.
+pub struct Replayed<'a> {
+    /// Location of the record.
+    pub place: RecordLocation,
+    /// Kind of the payload.
+    pub kind: RecordKind,
+    /// Sequence of a change; 0 for other records.
+    pub sequence: u64,
+    /// Payload of the record.
+    pub payload: &'a [u8],
+    /// Position after its batch.
+    pub after: Position,
+    /// True for the first record of a batch. All earlier batches are complete then.
+    pub first_of_batch: bool,
+}
+
+/// Receives the records in order. An error ends the recovery.
+pub(super) type Replay<'a, E> = dyn FnMut(Replayed<'_>) -> Result<(), E> + 'a;
+
+/// Segments of a log, as found at a start.
+pub(super) struct SegmentScan {
+    /// Segments by the generation in their first header.
+    pub(super) used: BTreeMap<u64, Segment>,
+    /// Highest sequence before each of those.
+    bases: BTreeMap<u64, u64>,
+    /// Segments without an intact header at offset 0.
+    pub(super) blank: Vec<Segment>,
+    /// Files of segments that were not completely made or removed.
+    pub(super) stale: Vec<PathBuf>,
+    /// Highest segment number.
+    pub(super) highest: u32,
+    /// Segment with the applied position, and its generation. Its first block may be damaged.
+    resumed: Option<(u64, Segment)>,
+}
+
+/// Result of looking for the next batch of the chain.
+enum Link {
+    Batch(BatchHeader, AlignedBuf),
+    Broken,
+}
+
+impl SegmentScan {
+    pub(super) async fn read(
+        disk: &Rc<dyn Disk>,
+        directory: &Path,
+        options: &LogOptions,
+    ) -> Result<Self, LogError> {
+        let mut found = Self {
+            used: BTreeMap::new(),
+            bases: BTreeMap::new(),
+            blank: Vec::new(),
+            stale: Vec::new(),
+            highest: 0,
+            resumed: None,
+        };
+        let entries = disk.list(directory).await.map_err(failed("list", directory))?;
+        let unfinished = entries.iter().filter(|(name, ..)| name.ends_with(".new"));
+        found
+            .stale
+            .extend(unfinished.map(|(name, ..)| directory.join(name)));
+        let mut numbers: Vec<_> = entries
+            .iter()
+            .filter_map(|(name, ..)| segment_number(name))
+            .collect();
+        numbers.sort_unstable();
+        for number in numbers {
+            found.highest = number;
+            let segment = segments::open(disk, directory, number, options).await?;
+            if (segment.bytes as usize) < BLOCK_BYTES {
+                found.stale.push(directory.join(segment_name(number)));
+                continue;
+            }
+            // Direct writes of a killed process may still be in progress and would change what is read here.
+            // `allocate` waits for them, a sync does not. Filesystems that cannot allocate have no such writes.
+            let _ = segment.file.allocate(0, segment.bytes.into()).await;
+            let head = read(&segment.file, 0, BLOCK_BYTES).await?;
+            match BatchHeader::decode(&head).filter(|header| header.offset == 0) {
+                Some(header) => found.add(&header, segment).await?,
+                None => found.blank.push(segment),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Adds a segment under the generation in its first header.
+    ///
+    /// If two segments have one generation, one of the headers is damaged, and its checksum tells which.
+    async fn add(&mut self, header: &BatchHeader, segment: Segment) -> Result<(), LogError> {
+        let generation = header.generation;
+        let Some(other) = self.used.remove(&generation) else {
+            self.used.insert(generation, segment);
+            self.bases.insert(generation, header.base);
+            return Ok(());
+        };
+        let first = read_batch(&other.file, 0, other.bytes).await?;
+        let (good, damaged) = if first.is_some_and(|(header, batch)| header.matches(&batch)) {
+            (other, segment)
+        } else {
+            self.bases.insert(generation, header.base);
+            (segment, other)
+        };
+        self.used.insert(generation, good);
+        self.blank.push(damaged);
+        Ok(())
+    }
+
+    /// Finds the segment with the applied position by its number.
+    ///
+    /// Its first block may be damaged, since the tree no longer needs that. The batches after it must still be
+    /// found, because no other batch may know that they are durable.
+    pub(super) fn resume(&mut self, from: Option<&Position>) {
+        let Some(from) = from else { return };
+        let segments = self.used.values().chain(&self.blank);
+        let resumed = segments.filter(|segment| segment.number == from.segment);
+        self.resumed = resumed.map(|segment| (from.generation, segment.clone())).next();
+    }
+
+    /// Returns the segment of a generation.
+    fn segment(&self, generation: u64) -> Option<&Segment> {
+        match &self.resumed {
+            Some((resumed, segment)) if *resumed == generation => Some(segment),
+            _ => self.used.get(&generation),
+        }
+    }
+
+    /// Follows the chain, passes its records to `replay`, and returns the end of the log.
+    pub(super) async fn follow<E: From<LogError>>(
+        &self,
+        from: Option<Position>,
+        replay: &mut Replay<'_, E>,
+    ) -> Result<Position, E> {
+        let mut end = from.unwrap_or_default();
+        loop {
+            let mut link = self.link(&end, end.generation, end.offset).await?;
+            if matches!(link, Link::Broken) {
+                for generation in self
+                    .used
+                    .range(end.generation + 1..)
+                    .map(|(generation, _)| *generation)
+                {
+                    link = self.link(&end, generation, 0).await?;
+                    if matches!(link, Link::Batch(..)) {
+                        break;
+                    }
+                }
+            }
+            let Link::Batch(header, batch) = link else {
+                return Ok(end);
+            };
+            end = self.replay_batch(&header, &batch, &end, replay)?;
+        }
+    }
+
+    /// Returns the highest sequence before the next segment, which limits those in each segment.
+    pub(super) fn lasts(&self, end: &Position) -> BTreeMap<u64, u64> {
+        let last = |generation: u64| {
+            let next = self.bases.range(generation + 1..).next();
+            let next = next.filter(|(next, _)| **next <= end.generation);
+            (generation, next.map_or(end.sequence, |(_, base)| *base))
+        };
+        let past = self.used.range(..=end.generation);
+        past.map(|(generation, _)| last(*generation)).collect()
+    }
+
+    /// Syncs all segments before the tree relies on them.
+    ///
+    /// The last batches of a killed process may not have reached the disk, and with relaxed durability any
+    /// batch may not have.
+    pub(super) async fn sync(&self) -> Result<(), LogError> {
+        for segment in self.used.values().chain(&self.blank) {
+            let synced = segment.file.sync_data().await;
+            synced.map_err(|error| {
+                LogError::Disk(format!("cannot sync segment {}: {error}", segment.number))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Reads the batch at an offset, and checks that it follows `end`.
+    async fn link(&self, end: &Position, generation: u64, offset: u32) -> Result<Link, LogError> {
+        let segment = self.segment(generation);
+        let Some(segment) = segment.filter(|segment| offset < segment.bytes) else {
+            return Ok(Link::Broken);
+        };
+        let Some((header, batch)) = read_batch(&segment.file, offset, segment.bytes).await? else {
+            return Ok(Link::Broken);
+        };
+        Ok(
+            if header.follows(end, generation, offset) && header.matches(&batch) {
+                Link::Batch(header, batch)
+            } else {
+                Link::Broken
+            },
+        )
+    }
+
+    fn replay_batch<E: From<LogError>>(
+        &self,
+        header: &BatchHeader,
+        batch: &[u8],
+        before: &Position,
+        replay: &mut Replay<'_, E>,
+    ) -> Result<Position, E> {
+        let segment = self.segment(header.generation);
+        let segment = segment.map_or(0, |segment| segment.number);
+        let damaged = |why: &str| {
+            LogError::Damaged(format!(
+                "cannot read segment {segment} at byte {}: {why}",
+                header.offset
+            ))
+        };
+        let mut found = Vec::with_capacity(header.records as usize);
+        for record in records::<RecordKind>(batch) {
+            found.push(record.map_err(|damage| damaged(&damage.to_string()))?);
+        }
+        let changes = found
+            .iter()
+            .filter(|(_, record)| record.kind == RecordKind::Change)
+            .count() as u64;
+        let after = Position {
+            generation: header.generation,
+            segment,
+            offset: header.offset + header.padded(),
+            sequence: before.sequence + changes,
+            crc: header.crc,
+        };
+        for (index, (at, record)) in found.iter().enumerate() {
+            let length = u32::try_from(record.payload.len()).unwrap_or(u32::MAX);
+            replay(Replayed {
+                place: RecordLocation {
+                    segment,
+                    generation: header.generation,
+                    offset: header.offset + at,
+                    length,
+                },
+                kind: record.kind,
+                sequence: record.sequence,
+                payload: record.payload,
+                after,
+                first_of_batch: index == 0,
+            })?;
+        }
+        Ok(after)
+    }
+
+    /// Tells a torn tail from damage: searches for a batch that knows a missing change to be durable.
+    ///
+    /// Sequences never restart, so such a batch is a proof wherever it lies, even in a segment with a damaged
+    /// or outdated first block.
+    pub(super) async fn check(
+        &self,
+        end: &Position,
+        closed: Option<&Position>,
+        live: &HashSet<u32>,
+    ) -> Result<(), LogError> {
+        if let Some(closed) = closed.filter(|closed| *closed != end) {
+            return Err(LogError::Damaged(format!(
+                "cannot read the log up to change {} (segment {} at byte {}), where it was closed: it ends at \
+                 change {} (segment {} at byte {})",
+                closed.sequence, closed.segment, closed.offset, end.sequence, end.segment, end.offset
+            )));
+        }
+        // Skip full segments with live bytes: their first block shows the right generation.
+        let past = |generation: u64, segment: &Segment| {
+            generation < end.generation && segment.number != end.segment && live.contains(&segment.number)
+        };
+        let suspects = self
+            .used
+            .iter()
+            .filter(|(generation, segment)| !past(**generation, segment));
+        for segment in suspects.map(|(_, segment)| segment).chain(&self.blank) {
+            if let Some((at, mark)) = find_later_mark(segment, end.sequence).await? {
+                return Err(LogError::Damaged(format!(
+                    "cannot read segment {} at byte {}: the batch is damaged, since segment {} at byte {at} knows that \
+                     changes up to {mark} are durable",
+                    end.segment, end.offset, segment.number
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the offset and the mark of the first intact batch whose mark is higher than a sequence.
+async fn find_later_mark(segment: &Segment, sequence: u64) -> Result<Option<(u32, u64)>, LogError> {
+    let mut start = 0;
+    while start < segment.bytes {
+        let length = (segment.bytes - start).min(SCAN_BYTES);
+        let blocks = read(&segment.file, start, length as usize).await?;
+        for (block, at) in blocks.chunks(BLOCK_BYTES).zip((start..).step_by(BLOCK_BYTES)) {
+            let suspect = BatchHeader::decode(block)
+                .is_some_and(|header| header.offset == at && header.mark > sequence);
+            if suspect
+                && let Some((header, batch)) = read_batch(&segment.file, at, segment.bytes).await?
+                && header.matches(&batch)
+            {
+                return Ok(Some((at, header.mark)));
+            }
+        }
+        start += length;
+    }
+    Ok(None)
+}

@@ -1,0 +1,147 @@
+//! Finds and opens resumable uploads.
+
+use std::sync::Arc;
+
+use filegrid_base::clock;
+use filegrid_tree::{Id, Row, TreePath, View, lookup};
+
+use super::{PublishedUpload, ResumableUpload, UploadResource, published_key, resource_key};
+use crate::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
+use crate::{BlobLocation, FileReader, Store, StoreError};
+
+/// State of an upload resource.
+pub enum UploadState {
+    /// The file is not published.
+    Unfinished(Box<OpenUpload>),
+    /// The file is published.
+    Published(PublishedUpload),
+}
+
+/// An unfinished upload resource with its content.
+pub struct OpenUpload {
+    /// The upload.
+    pub resource: UploadResource,
+    /// Reader of the received bytes.
+    pub content: FileReader,
+    /// Number of extents at the end of the content that are in the log.
+    pub logged_extents: usize,
+}
+
+impl Store {
+    /// Returns the state of an upload resource; `None` if it never existed, or was ended or forgotten.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn upload_state(&self, association: &[u8; 16], id: Id) -> Result<Option<UploadState>, StoreError> {
+        let key = resource_key(association, id);
+        let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
+            let view = self.view();
+            let decode = |value: &[u8]| UploadResource::decode(&key, value);
+            let Some(resource) = read_upload(view.as_ref(), &key, decode)? else {
+                return Ok(None);
+            };
+            let located = self.locate(association, view.as_ref(), &resource.row, pin)?;
+            Ok(Some((resource, located)))
+        });
+        if let Some((resource, located)) = found? {
+            let is_logged = |place: &BlobLocation| matches!(place, BlobLocation::Inline(_));
+            let logged_extents = located
+                .iter()
+                .rev()
+                .take_while(|located| is_logged(&located.place))
+                .count();
+            return Ok(Some(UploadState::Unfinished(Box::new(OpenUpload {
+                resource,
+                content: self.reader(association, located, Some(Arc::new(pins))),
+                logged_extents,
+            }))));
+        }
+        let Some(key) = published_key(self.log_of(association), &key) else {
+            return Ok(None);
+        };
+        let published = read_upload(self.view().as_ref(), &key, PublishedUpload::decode)?;
+        // The expiry may remove the note later.
+        let oldest_ms = clock::now_ms() - PUBLISHED_UPLOAD_LIFETIME_MS;
+        let published = published.filter(|note| note.time_ms > oldest_ms);
+        Ok(published.map(UploadState::Published))
+    }
+
+    /// Returns the resumable upload of an account to a path.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn resumable_upload(
+        &self,
+        association: &[u8; 16],
+        account: u64,
+        path: &TreePath,
+    ) -> Result<Option<ResumableUpload>, StoreError> {
+        find_upload(self.view().as_ref(), association, account, path)
+    }
+
+    /// Opens the resumable upload of an account to a path, with its content.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn open_resumable(
+        &self,
+        association: &[u8; 16],
+        account: u64,
+        path: &TreePath,
+    ) -> Result<Option<(ResumableUpload, FileReader)>, StoreError> {
+        let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
+            let view = self.view();
+            let Some(upload) = find_upload(view.as_ref(), association, account, path)? else {
+                return Ok(None);
+            };
+            let located = self.locate(association, view.as_ref(), &upload.row, pin)?;
+            Ok(Some((upload, located)))
+        });
+        Ok(found?.map(|(upload, located)| {
+            let content = self.reader(association, located, Some(Arc::new(pins)));
+            (upload, content)
+        }))
+    }
+}
+
+/// Reads a row with `decode`; returns `None` if it does not exist.
+fn read_upload<T>(
+    view: &dyn View,
+    key: &[u8],
+    decode: impl Fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, StoreError> {
+    let mut upload = None;
+    let found = view.get(key, &mut |value| upload = decode(value))?;
+    if found && upload.is_none() {
+        return Err(StoreError::Damaged(
+            "cannot read an upload resource: its row is invalid".to_owned(),
+        ));
+    }
+    Ok(upload)
+}
+
+fn find_upload(
+    view: &dyn View,
+    association: &[u8; 16],
+    account: u64,
+    path: &TreePath,
+) -> Result<Option<ResumableUpload>, StoreError> {
+    let (Some(name), Some(parent)) = (path.name(), path.parent()) else {
+        return Ok(None);
+    };
+    let Some(Row::Dir(parent)) = lookup(view, *association, &parent)? else {
+        return Ok(None);
+    };
+    let mut upload = None;
+    let key = super::key(parent.id, name, account);
+    let found = view.get(&key, &mut |bytes| upload = ResumableUpload::decode(bytes))?;
+    if found && upload.is_none() {
+        return Err(StoreError::Damaged(format!(
+            "cannot read the resumable upload to {path}: its row is invalid"
+        )));
+    }
+    Ok(upload)
+}

@@ -1,0 +1,262 @@
+//! Upload resources: resumable uploads with a URL of their own, as tus and the IETF draft define them.
+//!
+//! They belong to an association and have an ID, so an upload continues if another file takes its name. A published one
+//! leaves a note, from which a client learns the outcome if the last response was lost.
+//!
+//! # Layout
+//!
+//! Key of an upload: `u`, association (16), ID (16). Value: length of the JSON of [`UploadInfo`] (4, little endian),
+//! the JSON, then the content as a row of kind 1.
+//!
+//! Key of a published one: `c`, log, association (16), ID (16). Value: JSON of [`PublishedUpload`].
+
+use filegrid_tree::{BlobId, FileContent, FileRow, Id, Protocol, Row};
+use serde::{Deserialize, Serialize};
+
+use crate::UploadLink;
+
+/// Facts about an upload resource, besides its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UploadInfo {
+    /// Path of the file in the tree of the association.
+    pub path: String,
+    /// AccessKey of the API user that has created the upload, or `Username` of the account.
+    pub creator: String,
+    /// ID of the account; `None` for an API user.
+    pub account: Option<u64>,
+    /// Root directory of the creator, which the errors of the upload must not show.
+    pub root: String,
+    /// Length of the whole file in bytes; `None` until the client knows it.
+    pub length: Option<u64>,
+    /// True if the upload must not replace a file.
+    pub is_new: bool,
+    /// Metadata as the client has sent them.
+    pub metadata: String,
+    /// Signed link or share link that has begun the upload; `None` for one that needed a token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<UploadLink>,
+}
+
+impl UploadInfo {
+    /// Returns true if the file gets another name in place of one that is taken.
+    #[must_use]
+    pub fn takes_free_name(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.share.is_some())
+    }
+
+    /// Returns the maximum length of the file in bytes.
+    #[must_use]
+    pub fn max_length(&self) -> u64 {
+        let of_link = || self.link.as_ref().and_then(|link| link.max_bytes);
+        self.length.or_else(of_link).unwrap_or(u64::MAX)
+    }
+}
+
+/// A resumable upload with a URL of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UploadResource {
+    /// Its ID. The blob index uses it in place of a directory ID.
+    pub id: Id,
+    /// Association that the file will belong to.
+    pub association: [u8; 16],
+    /// Target and creator.
+    pub info: UploadInfo,
+    /// Received content, as the row of a file. `mtime` is the time of the last byte.
+    pub row: FileRow,
+}
+
+/// Note about an upload resource whose file was published.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PublishedUpload {
+    /// Time of the publication in Unix milliseconds.
+    pub time_ms: i64,
+    /// Length of the file in bytes.
+    pub length: u64,
+    /// Metadata as the client has sent them.
+    pub metadata: String,
+}
+
+/// Returns the key of an upload resource.
+#[must_use]
+pub(crate) fn resource_key(association: &[u8; 16], id: Id) -> Vec<u8> {
+    [b"u".as_slice(), association, &id.0].concat()
+}
+
+/// Returns the key of the note about a published upload, from the key of the upload.
+///
+/// Returns `None` for the upload of an account.
+#[must_use]
+pub(crate) fn published_key(log: u8, resource: &[u8]) -> Option<Vec<u8>> {
+    let rest = resource.strip_prefix(b"u")?;
+    Some([[b'c', log].as_slice(), rest].concat())
+}
+
+/// Returns the range of the notes of a log. The end is exclusive.
+#[must_use]
+pub(crate) fn published_keys(log: u8) -> (Vec<u8>, Vec<u8>) {
+    let end = [[b'c', log].as_slice(), &[0xff; 33]].concat();
+    (vec![b'c', log], end)
+}
+
+impl UploadResource {
+    /// Creates the state of an upload with some content. `now_ms` is the time in Unix milliseconds.
+    #[must_use]
+    pub(crate) fn new(
+        (association, id): ([u8; 16], Id),
+        protocol: Protocol,
+        info: UploadInfo,
+        content: FileContent,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            id,
+            association,
+            info,
+            row: super::content_row(protocol, content, now_ms),
+        }
+    }
+
+    /// Returns the content that was received so far.
+    #[must_use]
+    pub fn content(&self) -> FileContent {
+        FileContent {
+            extents: self.row.extents.clone(),
+            size: self.row.size,
+            crc32: self.row.crc32,
+            sha256: None,
+        }
+    }
+
+    /// Returns the key of the upload.
+    #[must_use]
+    pub(crate) fn key(&self) -> Vec<u8> {
+        resource_key(&self.association, self.id)
+    }
+
+    /// Returns the blobs that the upload refers to, sorted and each once.
+    pub(crate) fn blobs(&self) -> Vec<BlobId> {
+        Row::File(self.row.clone()).blobs()
+    }
+
+    /// Encodes the value of the upload.
+    #[must_use]
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        // Writing into memory does not fail. If it did, readers would reject the empty JSON.
+        let info = serde_json::to_vec(&self.info).unwrap_or_default();
+        let mut out = u32::try_from(info.len())
+            .unwrap_or(u32::MAX)
+            .to_le_bytes()
+            .to_vec();
+        out.extend_from_slice(&info);
+        out.extend_from_slice(&Row::File(self.row.clone()).encode());
+        out
+    }
+
+    /// Decodes key and value; returns `None` if they are invalid.
+    #[must_use]
+    pub(crate) fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
+        let (association, id) = key.strip_prefix(b"u")?.split_first_chunk()?;
+        let (length, rest) = value.split_first_chunk()?;
+        let (info, row) = rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
+        let Ok(Row::File(row)) = Row::decode(row) else {
+            return None;
+        };
+        Some(Self {
+            id: Id(id.try_into().ok()?),
+            association: *association,
+            info: serde_json::from_slice(info).ok()?,
+            row,
+        })
+    }
+}
+
+impl PublishedUpload {
+    /// Encodes the value of the note.
+    #[must_use]
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Decodes a value; returns `None` if it is invalid.
+    #[must_use]
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_tree::Extent;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::resumable::ResumableChange;
+
+    fn resource(path: &str, length: Option<u64>, received: u64) -> UploadResource {
+        let content = FileContent {
+            extents: vec![Extent {
+                blob: Id([3; 16]),
+                offset: 4096,
+                length: received,
+                crc32: 7,
+            }],
+            size: received,
+            crc32: 7,
+            sha256: None,
+        };
+        let info = UploadInfo {
+            path: path.to_owned(),
+            creator: "AK_1".to_owned(),
+            account: None,
+            root: "/".to_owned(),
+            length,
+            is_new: true,
+            metadata: "filename YQ==".to_owned(),
+            link: None,
+        };
+        UploadResource::new(([1; 16], Id([2; 16])), Protocol::Api, info, content, 5)
+    }
+
+    proptest! {
+        #[test]
+        fn uploads_read_back(
+            path in "/[a-zé\"/ ]{1,60}",
+            length in proptest::option::of(any::<u64>()),
+            received in any::<u64>(),
+        ) {
+            let upload = resource(&path, length, received);
+            let note = PublishedUpload {
+                time_ms: 5,
+                length: received,
+                metadata: upload.info.metadata.clone(),
+            };
+            let published = ResumableChange::Published(upload.key(), note);
+            prop_assert_eq!(ResumableChange::decode(&published.encode()), Some(published));
+            let stored = ResumableChange::Stored(Box::new(upload));
+            prop_assert_eq!(ResumableChange::decode(&stored.encode()), Some(stored));
+        }
+
+        #[test]
+        fn any_bytes_are_refused_or_read(
+            key in proptest::collection::vec(any::<u8>(), 0..40),
+            value in proptest::collection::vec(any::<u8>(), 0..200),
+        ) {
+            let _ = UploadResource::decode(&key, &value);
+            let _ = PublishedUpload::decode(&value);
+        }
+    }
+
+    #[test]
+    fn notes_are_in_the_range_of_their_log() {
+        let upload = resource("/a", None, 0);
+        let (from, to) = published_keys(3);
+        let key = published_key(3, &upload.key()).unwrap();
+        assert!(from < key && key < to);
+        assert!(published_key(4, &upload.key()).unwrap() > to);
+        assert_eq!(published_key(3, b"p"), None);
+        let last = published_key(3, &resource_key(&[0xff; 16], Id([0xff; 16]))).unwrap();
+        assert!(last < to);
+    }
+}

@@ -1,0 +1,279 @@
+//! The scrub reads all large blobs in rounds, and moves damaged ones away.
+//!
+//! Readers verify only what is read, and nothing that `sendfile` sends. The scrub finds the other damage.
+//! A damaged blob is moved to `damaged/`, where the operator can find it.
+//! From then on, also after a restart, reading it fails and no wrong byte is served.
+
+use std::ops::ControlFlow;
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::metrics;
+use filegrid_base::uring::AlignedBuf;
+use filegrid_tree::{BlobId, ROOTS, Row, TreeError, TreePath, list_dir, lookup, walk};
+
+use super::committer::read_row;
+use super::kv::KvBatch;
+use super::{FileChunk, FileReader, OpenFile, Store, StoreError, blob, log_directory};
+use crate::limits::{CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES};
+
+/// Result of one step of the scrub.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ScrubStep {
+    /// Number of bytes read. The round continues.
+    Bytes(u64),
+    /// The round is complete.
+    Round,
+}
+
+/// Progress of a shard's scrub. The position is stored, so that a restart continues there.
+#[derive(Default)]
+pub struct Scrub {
+    started: bool,
+    /// Association and path of the last file that was checked.
+    at: Option<([u8; 16], TreePath)>,
+    reading: Option<Reading>,
+    unsaved_bytes: u64,
+}
+
+/// A file that is being verified.
+struct Reading {
+    association: [u8; 16],
+    version: u64,
+    content: FileReader,
+    /// Number of bytes that were read.
+    at: u64,
+}
+
+impl Store {
+    /// Verifies the next slice of the large files whose committers run on this shard.
+    ///
+    /// # Errors
+    ///
+    /// If the tree or the disk cannot be read. The next step continues after the file.
+    pub async fn scrub_step(&self, scrub: &mut Scrub) -> Result<ScrubStep, StoreError> {
+        if !std::mem::replace(&mut scrub.started, true) {
+            scrub.at = self.saved_position()?;
+        }
+        let Some(mut reading) = scrub.reading.take() else {
+            return self.next_file(scrub);
+        };
+        // Stop at a deleted file: its pin would keep the space for as long as the read takes.
+        if let Some((_, located)) = reading.content.extent_at(reading.at)
+            && read_row(self.view().as_ref(), located.extent.blob)?.is_none()
+        {
+            return Ok(ScrubStep::Bytes(0));
+        }
+        let version = reading.version;
+        let read = match self
+            .scrub_slice(&reading.association, &reading.content, reading.at)
+            .await
+        {
+            // Reported in an earlier round of this start.
+            Err(StoreError::Damaged(_)) if self.is_unreadable(version) => 0,
+            Err(StoreError::Damaged(place)) => {
+                tracing::error!(place, "cannot read a file: its content is damaged");
+                self.mark_unreadable(version);
+                0
+            }
+            read => read?,
+        };
+        if read > 0 {
+            reading.at += read;
+            scrub.unsaved_bytes += read;
+            scrub.reading = Some(reading);
+        }
+        Ok(ScrubStep::Bytes(read))
+    }
+
+    /// Verifies all large blobs of a reader that was made [for that](FileReader::for_verification).
+    pub(super) async fn scrub_content(
+        &self,
+        association: &[u8; 16],
+        content: &FileReader,
+    ) -> Result<(), StoreError> {
+        let mut at = 0;
+        loop {
+            match self.scrub_slice(association, content, at).await? {
+                0 => return Ok(()),
+                read => at += read,
+            }
+        }
+    }
+
+    /// Finds the next large file. Checks a limited number of entries.
+    fn next_file(&self, scrub: &mut Scrub) -> Result<ScrubStep, StoreError> {
+        if scrub.unsaved_bytes >= SCRUB_SAVE_BYTES {
+            self.save_position(scrub.at.as_ref())?;
+            scrub.unsaved_bytes = 0;
+        }
+        let (association, after) = match scrub.at.take() {
+            Some((association, after)) => (association, Some(after)),
+            None => match self.association_after(None)? {
+                Some(first) => (first, None),
+                None => return Ok(ScrubStep::Round),
+            },
+        };
+        let view = self.view();
+        let (mut looked_at, mut found, mut last) = (0, None, None);
+        let root = TreePath::root();
+        walk(
+            view.as_ref(),
+            association,
+            &root,
+            after.as_ref(),
+            &mut |path, row| {
+                looked_at += 1;
+                let large = row.size() > INLINE_MAX_BYTES as u64 && !row.is_remote();
+                if large {
+                    found = Some(TreePath::from_walk(path));
+                }
+                if large || looked_at >= SCRUB_LOOK_MAX_COUNT {
+                    last = Some(TreePath::from_walk(path));
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(())
+            },
+        )?;
+        if let Some(path) = found {
+            scrub.reading = match self.open(&association, &path) {
+                Ok(OpenFile { row, content }) => Some(Reading {
+                    association,
+                    version: row.version,
+                    content: content.for_verification(),
+                    at: 0,
+                }),
+                Err(StoreError::Tree(TreeError::NotFound(_) | TreeError::IsDirectory(_))) => None,
+                Err(error) => {
+                    scrub.at = Some((association, path));
+                    return Err(error);
+                }
+            };
+        }
+        scrub.at = match last {
+            Some(path) => Some((association, path)),
+            None => self
+                .association_after(Some(&association))?
+                .map(|next| (next, root)),
+        };
+        if scrub.at.is_none() {
+            self.save_position(None)?;
+            return Ok(ScrubStep::Round);
+        }
+        Ok(ScrubStep::Bytes(0))
+    }
+
+    /// Reads the slice of a file at an offset, and returns its length: 0 at the end, and after damage.
+    async fn scrub_slice(
+        &self,
+        association: &[u8; 16],
+        content: &FileReader,
+        at: u64,
+    ) -> Result<u64, StoreError> {
+        // The file may have been archived since it was found.
+        if content.is_remote() {
+            return Ok(0);
+        }
+        let Some(chunk) = content.read_chunk(at, CHECKSUM_SLICE_BYTES as u64).await? else {
+            return Ok(0);
+        };
+        if let FileChunk::File(range) = &chunk {
+            let buffer = AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);
+            match range.read_blocks(buffer).await {
+                Err(StoreError::Damaged(_)) => {
+                    return self.quarantine(association, range.blob()).await.map(|()| 0);
+                }
+                read => drop(read?),
+            }
+        }
+        metrics::mine().scrubbed.add(chunk.length());
+        Ok(chunk.length())
+    }
+
+    /// Moves a blob that does not match its checksum to `damaged/`.
+    async fn quarantine(&self, association: &[u8; 16], blob: BlobId) -> Result<(), StoreError> {
+        let directory = log_directory(&self.0.shared.data, self.log_of(association));
+        let (from, damaged) = (
+            blob::blob_path(&directory.join("blobs"), blob),
+            directory.join("damaged"),
+        );
+        let to = damaged.join(blob.to_string());
+        tracing::error!(
+            %blob,
+            moved_to = %to.display(),
+            "a blob does not match its checksum: its files cannot be read; restore them from a backup"
+        );
+        metrics::mine().blobs_damaged.add(1);
+        let disk = &self.0.disk;
+        let failed = |error: std::io::Error| StoreError::disk("quarantine", &from, &error);
+        disk.create_dir(&damaged).await.map_err(failed)?;
+        disk.sync_dir(&directory).await.map_err(failed)?;
+        match disk.rename(&from, &to).await {
+            // Another job has found the same damage, or the file was deleted.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            renamed => renamed.map_err(failed)?,
+        }
+        disk.sync_dir(&damaged).await.map_err(failed)?;
+        let parent = from.parent().unwrap_or(&directory);
+        disk.sync_dir(parent).await.map_err(failed)
+    }
+
+    /// Returns the next association of this shard, in the order of the root names.
+    fn association_after(&self, after: Option<&[u8; 16]>) -> Result<Option<[u8; 16]>, StoreError> {
+        let after = after.map(filegrid_tree::root_name);
+        let mut next = None;
+        list_dir(self.view().as_ref(), ROOTS, after.as_deref(), &mut |name, _| {
+            next = uuid::Uuid::parse_str(name)
+                .ok()
+                .map(uuid::Uuid::into_bytes)
+                .filter(|association| self.owns(association));
+            if next.is_some() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        Ok(next)
+    }
+
+    /// Returns the key of the stored position: `v`, then the lowest log of this shard.
+    ///
+    /// The value is the association and the path, or empty at the end of a round.
+    fn position_key(&self) -> Option<Vec<u8>> {
+        let log = self.0.committers.borrow().keys().min().copied()?;
+        Some(vec![b'v', log])
+    }
+
+    fn saved_position(&self) -> Result<Option<([u8; 16], TreePath)>, StoreError> {
+        let Some(key) = self.position_key() else {
+            return Ok(None);
+        };
+        let mut found = None;
+        let view = self.view();
+        view.get(&key, &mut |value| {
+            found = value.split_first_chunk::<16>().and_then(|(association, path)| {
+                let path = TreePath::from_walk(std::str::from_utf8(path).ok()?);
+                Some((*association, path))
+            });
+        })?;
+        // Ignore an association that was deleted or belongs to another shard now.
+        let usable = |(association, _): &([u8; 16], TreePath)| {
+            let root = lookup(view.as_ref(), *association, &TreePath::root());
+            self.owns(association) && matches!(root, Ok(Some(Row::Dir(_))))
+        };
+        Ok(found.filter(usable))
+    }
+
+    fn save_position(&self, at: Option<&([u8; 16], TreePath)>) -> Result<(), StoreError> {
+        let Some(key) = self.position_key() else {
+            return Ok(());
+        };
+        let mut value = Vec::new();
+        if let Some((association, path)) = at {
+            value.extend_from_slice(association);
+            value.extend_from_slice(path.to_string().as_bytes());
+        }
+        let mut batch = KvBatch::default();
+        batch.put(key, value);
+        Ok(self.0.shared.rows.write(batch)?)
+    }
+}

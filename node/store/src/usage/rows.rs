@@ -1,0 +1,167 @@
+//! Keys and values of the rows, and functions that read them.
+
+use filegrid_tree::{DirId, ROOTS, Row, TreePath, View, lookup};
+
+use super::{AssociationUsage, Usage};
+use crate::StoreError;
+
+/// First byte of the keys.
+pub(super) const PREFIX: u8 = b'y';
+
+/// Key of the totals of a directory or an association.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct UsageKey {
+    pub association: [u8; 16],
+    /// The directory; [`ROOTS`] for the association.
+    pub directory: DirId,
+}
+
+impl UsageKey {
+    /// Returns the key of an association's totals.
+    pub(crate) fn total(association: &[u8; 16]) -> Self {
+        Self {
+            association: *association,
+            directory: ROOTS,
+        }
+    }
+
+    /// Encodes the key.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        [&[PREFIX][..], &self.association, &self.directory.0].concat()
+    }
+}
+
+/// Returns the key of the bytes of unfinished uploads, of an account or of the whole association.
+pub(super) fn upload_bytes_key(association: &[u8; 16], account: Option<u64>) -> Vec<u8> {
+    let mut key = [&[PREFIX][..], association].concat();
+    key.extend(account.into_iter().flat_map(u64::to_be_bytes));
+    key
+}
+
+/// Returns the association in any of the keys.
+pub(super) fn association_of(key: &[u8]) -> Option<&[u8; 16]> {
+    key.get(1..)?.first_chunk()
+}
+
+impl Usage {
+    /// Encodes the value of a row.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        [self.bytes, self.archived_bytes, self.entries]
+            .map(u64::to_le_bytes)
+            .concat()
+    }
+
+    fn decode(value: &[u8]) -> Option<Self> {
+        let (bytes, rest) = value.split_first_chunk()?;
+        let (archived_bytes, entries) = rest.split_first_chunk()?;
+        Some(Self {
+            bytes: u64::from_le_bytes(*bytes),
+            archived_bytes: u64::from_le_bytes(*archived_bytes),
+            entries: u64::from_le_bytes(entries.try_into().ok()?),
+        })
+    }
+}
+
+/// Reads the totals of a directory or an association; `None` if there is no row.
+pub(super) fn read_usage(view: &dyn View, key: &UsageKey) -> Result<Option<Usage>, StoreError> {
+    read(view, &key.encode(), &Usage::decode)
+}
+
+/// Reads the bytes of unfinished uploads, of an account or of the whole association.
+pub(super) fn read_upload_bytes(
+    view: &dyn View,
+    association: &[u8; 16],
+    account: Option<u64>,
+) -> Result<u64, StoreError> {
+    let decode = |value: &[u8]| value.try_into().ok().map(u64::from_le_bytes);
+    let bytes = read(view, &upload_bytes_key(association, account), &decode)?;
+    Ok(bytes.unwrap_or(0))
+}
+
+fn read<T>(
+    view: &dyn View,
+    key: &[u8],
+    decode: &dyn Fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, StoreError> {
+    let mut usage = None;
+    let found = view.get(key, &mut |value| usage = decode(value))?;
+    if found && usage.is_none() {
+        return Err(StoreError::Damaged(
+            "cannot read the usage of a directory: its row is invalid".to_owned(),
+        ));
+    }
+    Ok(usage)
+}
+
+/// Reads the usage of an association.
+pub(super) fn read_association(
+    view: &dyn View,
+    association: &[u8; 16],
+) -> Result<AssociationUsage, StoreError> {
+    let total = read_usage(view, &UsageKey::total(association))?.unwrap_or_default();
+    let files = read_path(view, association, &TreePath::root())?;
+    Ok(AssociationUsage {
+        files,
+        bin: total.minus(&files),
+        upload_bytes: read_upload_bytes(view, association, None)?,
+    })
+}
+
+/// Reads the usage of a path; zero if it does not exist.
+pub(super) fn read_path(
+    view: &dyn View,
+    association: &[u8; 16],
+    path: &TreePath,
+) -> Result<Usage, StoreError> {
+    match lookup(view, *association, path)? {
+        Some(Row::Dir(row)) => {
+            let key = UsageKey {
+                association: *association,
+                directory: row.id,
+            };
+            Ok(read_usage(view, &key)?.unwrap_or_default())
+        }
+        Some(Row::File(row)) => Ok(Usage::of_row(&row)),
+        None => Ok(Usage::default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_tree::Id;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn rows_read_back(bytes: u64, archived_bytes: u64, entries: u64) {
+            let usage = Usage { bytes, archived_bytes, entries };
+            prop_assert_eq!(Usage::decode(&usage.encode()), Some(usage));
+        }
+
+        #[test]
+        fn any_bytes_are_refused_or_read(value in proptest::collection::vec(any::<u8>(), 0..40)) {
+            prop_assert_eq!(Usage::decode(&value).is_some(), value.len() == 24);
+        }
+    }
+
+    #[test]
+    fn each_key_names_its_association() {
+        let association = [7; 16];
+        let directory = UsageKey {
+            association,
+            directory: Id([8; 16]),
+        };
+        let keys = [
+            directory.encode(),
+            UsageKey::total(&association).encode(),
+            upload_bytes_key(&association, None),
+            upload_bytes_key(&association, Some(1)),
+        ];
+        assert_eq!(keys.each_ref().map(Vec::len), [33, 33, 17, 25]);
+        for key in &keys {
+            assert_eq!(association_of(key), Some(&association));
+        }
+    }
+}

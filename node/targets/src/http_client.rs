@@ -1,0 +1,426 @@
+//! HTTP client of object stores. The requests are made by the crate `object_store`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use filegrid_base::rate_limit::RateLimit;
+use filegrid_outbound::{Connector, ReuseMark};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::http::response::Parts;
+use hyper::{Method, Request, StatusCode, Uri};
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+use object_store::path::Path;
+use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use tokio::time::{Sleep, sleep, sleep_until};
+
+use super::error::{Refusal, RequestKind, TargetError};
+use super::rate_limit::{CHUNK_MAX_BYTES, reserve};
+use super::upload_checksum::check_upload;
+
+/// Time that an idle connection is kept. Amazon closes its own after some 20 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Idle connections to one store.
+const IDLE_MAX_COUNT: usize = 64;
+/// Longest part that is read of an error response, or of the result of a copy or an upload in parts.
+const RESULT_MAX_BYTES: usize = 64 << 10;
+/// Longest response that `object_store` reads into memory: a list of 5000 objects with long names.
+const RESPONSE_MAX_BYTES: usize = 16 << 20;
+/// Longest text in such a response. Percent-encoded, it must fit the URL of a request: 64 KiB.
+const RESPONSE_TEXT_MAX_BYTES: usize = 12 << 10;
+/// Attempts for a request. Longer failures concern the callers, which can do something else meanwhile.
+const RETRIES_MAX_COUNT: usize = 3;
+/// Pause before the first repetition. Each further one is longer.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Factor by which the pauses grow.
+const RETRY_FACTOR: u32 = 4;
+/// Characters that need no encoding in the path of a URL (RFC 3986, section 2.3), and the slash.
+const PATH: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/');
+/// The same for a value in the query.
+const QUERY: &AsciiSet = &PATH.add(b'/');
+
+/// Client for the requests to one target.
+#[derive(Debug, Clone)]
+pub(super) struct ObjectClient(HttpClient);
+
+impl ObjectClient {
+    /// Creates a client. Its requests must be sent inside a tokio runtime.
+    pub(super) fn new(connector: Connector, limit: Option<Arc<RateLimit>>) -> Self {
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_MAX_COUNT)
+            .build(connector.clone());
+        Self(HttpClient::new(ObjectService {
+            connector,
+            client,
+            limit,
+        }))
+    }
+
+    /// Returns the settings by which `object_store` repeats requests.
+    pub(super) fn retries() -> RetryConfig {
+        RetryConfig {
+            backoff: BackoffConfig {
+                init_backoff: RETRY_PAUSE,
+                max_backoff: RETRY_PAUSE * RETRY_FACTOR.pow(2),
+                base: f64::from(RETRY_FACTOR),
+            },
+            max_retries: RETRIES_MAX_COUNT,
+            retry_timeout: Duration::from_secs(60),
+        }
+    }
+
+    /// Sends an idempotent request that `object_store` cannot make, and repeats it in the same way.
+    pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut pause = RETRY_PAUSE;
+        for _ in 0..RETRIES_MAX_COUNT {
+            match self.0.execute(request.clone()).await {
+                Err(error) if !matches!(error.kind(), HttpErrorKind::Unknown) => sleep(pause).await,
+                result => return result,
+            }
+            pause *= RETRY_FACTOR;
+        }
+        self.0.execute(request).await
+    }
+}
+
+/// Encodes the name of an object for the path of a URL.
+pub(super) fn encode_path(path: &Path) -> PercentEncode<'_> {
+    utf8_percent_encode(path.as_ref(), PATH)
+}
+
+/// Encodes the parameters of a URL.
+pub(super) fn encode_query(parameters: &[(&str, &str)]) -> String {
+    let encode = |(name, value): &(&str, &str)| format!("{name}={}", utf8_percent_encode(value, QUERY));
+    parameters.iter().map(encode).collect::<Vec<_>>().join("&")
+}
+
+/// Wraps an error for callers of `object_store`.
+pub(super) fn into_error(
+    store: &'static str,
+    error: impl std::error::Error + Send + Sync + 'static,
+) -> object_store::Error {
+    object_store::Error::Generic {
+        store,
+        source: Box::new(error),
+    }
+}
+
+/// Converts a response about an object to an error, as `object_store` does.
+pub(super) fn expect_success(
+    store: &'static str,
+    path: &Path,
+    response: &HttpResponse,
+) -> object_store::Result<()> {
+    let status = response.status();
+    if status.is_success() {
+        return Ok(());
+    }
+    let (path, source) = (path.to_string(), format!("status {status}").into());
+    Err(match status {
+        StatusCode::NOT_FOUND => object_store::Error::NotFound { path, source },
+        StatusCode::CONFLICT => object_store::Error::AlreadyExists { path, source },
+        StatusCode::PRECONDITION_FAILED => object_store::Error::Precondition { path, source },
+        _ => object_store::Error::Generic { store, source },
+    })
+}
+
+impl HttpConnector for ObjectClient {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(self.0.clone())
+    }
+}
+
+struct ObjectService {
+    connector: Connector,
+    client: Client<Connector, UploadBody>,
+    limit: Option<Arc<RateLimit>>,
+}
+
+impl std::fmt::Debug for ObjectService {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("ObjectService").finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl HttpService for ObjectService {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (mut head, body) = request.into_parts();
+        let agent = HeaderValue::from_static(concat!("filegrid/", env!("CARGO_PKG_VERSION")));
+        head.headers.insert(USER_AGENT, agent);
+        if let Some(authorization) = self.connector.proxy_authorization(&head.uri) {
+            head.headers.insert(PROXY_AUTHORIZATION, authorization.clone());
+        }
+        let method = head.method.clone();
+        let kind = RequestKind::of(&method, head.uri.query().unwrap_or_default(), &head.headers);
+        let check = (!returns_object(&method, &head.uri)).then(ResponseCheck::default);
+        let sent = UploadBody::new(body.clone(), self.limit.clone());
+        let response = self.client.request(Request::from_parts(head, sent)).await;
+        let response = response.map_err(|error| transport_error(&error))?;
+        if let Some(mark) = response.extensions().get::<ReuseMark>() {
+            mark.set();
+        }
+        let (head, incoming) = response.into_parts();
+        if !head.status.is_success() && head.status != StatusCode::NOT_MODIFIED {
+            let mut body = Vec::new();
+            // The status alone describes the error if the rest is lost.
+            let _ = read_result(incoming, &mut body).await;
+            return refused(kind, head, body);
+        }
+        if kind == RequestKind::Completion {
+            return completed(head, incoming).await;
+        }
+        if method == Method::PUT {
+            check_upload(&head.headers, body)?;
+        }
+        let body = HttpResponseBody::new(DownloadBody { incoming, check });
+        Ok(HttpResponse::from_parts(head, body))
+    }
+}
+
+/// Reads the beginning of a body.
+async fn read_result(mut incoming: Incoming, body: &mut Vec<u8>) -> Result<(), HttpError> {
+    while body.len() < RESULT_MAX_BYTES
+        && let Some(frame) = next_frame(&mut incoming).await
+    {
+        let frame = frame.map_err(|error| interrupted(&error))?;
+        body.extend_from_slice(frame.data_ref().map_or(&[][..], |bytes| bytes.as_ref()));
+    }
+    Ok(())
+}
+
+/// Accepts a response only if it reports the new object.
+///
+/// S3 sends the status 200 before it begins the work, and then either the result or an error document.
+async fn completed(head: Parts, incoming: Incoming) -> Result<HttpResponse, HttpError> {
+    let mut body = Vec::new();
+    read_result(incoming, &mut body).await?;
+    let text = String::from_utf8_lossy(&body);
+    if text.contains("<Error") {
+        return refused(RequestKind::Completion, head, body);
+    }
+    if !text.contains("</ETag>") {
+        let error = TargetError::of_request("the store has not reported the result of the request");
+        return Err(HttpError::new(HttpErrorKind::Interrupted, error));
+    }
+    Ok(HttpResponse::from_parts(head, body.into()))
+}
+
+/// Converts an error response. Only one that tells about an object stays a response.
+fn refused(kind: RequestKind, head: Parts, body: Vec<u8>) -> Result<HttpResponse, HttpError> {
+    let text = String::from_utf8_lossy(&body);
+    let refusal = Refusal::new(kind, head.status.as_u16(), &head.headers, &text);
+    if refusal.is_about_object() {
+        return Ok(HttpResponse::from_parts(head, body.into()));
+    }
+    let error = refusal.describe();
+    // `object_store` repeats a request that has failed with the first of these kinds.
+    let kind = if error.is_transient() {
+        HttpErrorKind::Request
+    } else {
+        HttpErrorKind::Unknown
+    };
+    Err(HttpError::new(kind, error))
+}
+
+async fn next_frame(body: &mut Incoming) -> Option<Result<Frame<Bytes>, hyper::Error>> {
+    std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await
+}
+
+fn interrupted(error: &hyper::Error) -> HttpError {
+    HttpError::new(HttpErrorKind::Interrupted, TargetError::from_connection(error))
+}
+
+fn transport_error(error: &legacy::Error) -> HttpError {
+    let cause = TargetError::from_connection(error);
+    let kind = if cause.is_permanent {
+        HttpErrorKind::Unknown
+    } else if error.is_connect() {
+        HttpErrorKind::Connect
+    } else if ReuseMark::is_in(error) {
+        HttpErrorKind::Request
+    } else {
+        HttpErrorKind::Interrupted
+    };
+    HttpError::new(kind, cause)
+}
+
+/// Body of a request, which waits for the limit of the bandwidth.
+struct UploadBody {
+    body: HttpRequestBody,
+    limit: Option<Arc<RateLimit>>,
+    /// Rest of a chunk that is sent in pieces.
+    chunk: Bytes,
+    /// Timer until the next piece may be sent.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl UploadBody {
+    fn new(body: HttpRequestBody, limit: Option<Arc<RateLimit>>) -> Self {
+        Self {
+            body,
+            limit,
+            chunk: Bytes::new(),
+            timer: None,
+        }
+    }
+}
+
+impl Body for UploadBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        let this = self.get_mut();
+        let Some(limit) = &this.limit else {
+            return Pin::new(&mut this.body).poll_frame(context);
+        };
+        while this.chunk.is_empty() {
+            match ready!(Pin::new(&mut this.body).poll_frame(context)) {
+                Some(Ok(frame)) => this.chunk = frame.into_data().unwrap_or_default(),
+                end => return Poll::Ready(end),
+            }
+        }
+        let length = this.chunk.len().min(CHUNK_MAX_BYTES);
+        let timer = this
+            .timer
+            .get_or_insert_with(|| Box::pin(sleep_until(reserve(limit, length))));
+        ready!(timer.as_mut().poll(context));
+        this.timer = None;
+        Poll::Ready(Some(Ok(Frame::data(this.chunk.split_to(length)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.chunk.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let rest = self.body.size_hint().exact().unwrap_or(0);
+        SizeHint::with_exact(rest + self.chunk.len() as u64)
+    }
+}
+
+/// Returns true if the response to a request is the content of an object.
+fn returns_object(method: &Method, url: &Uri) -> bool {
+    let query = url.query().unwrap_or_default();
+    *method == Method::GET && !query.contains("list-type=") && !query.contains("comp=list")
+}
+
+/// Check of a response that `object_store` reads into memory: XML or JSON.
+///
+/// Customers choose the server. Without a limit, its response could use up the memory. And a long text, such as the ID
+/// of an upload, comes back in the URL of the next request, where the crate would panic.
+#[derive(Default)]
+struct ResponseCheck {
+    bytes: usize,
+    /// Bytes since the last `<`.
+    text_bytes: usize,
+    last: u8,
+    /// True after the first tag.
+    has_tag: bool,
+}
+
+impl ResponseCheck {
+    /// Returns false if the response with these next bytes is not one of an object store.
+    fn accepts(&mut self, bytes: &[u8]) -> bool {
+        self.bytes += bytes.len();
+        self.bytes <= RESPONSE_MAX_BYTES && bytes.iter().all(|byte| self.accepts_byte(*byte))
+    }
+
+    fn accepts_byte(&mut self, byte: u8) -> bool {
+        let last = std::mem::replace(&mut self.last, byte);
+        if byte == b'<' {
+            self.text_bytes = 0;
+            return true;
+        }
+        self.text_bytes += 1;
+        // Comments and the like could divide a long text. No store sends them.
+        let divides_text = last == b'<' && (byte == b'!' || (byte == b'?' && self.has_tag));
+        self.has_tag |= last == b'<' && byte != b'?';
+        !divides_text && self.text_bytes <= RESPONSE_TEXT_MAX_BYTES
+    }
+}
+
+/// Body of a response.
+struct DownloadBody {
+    incoming: Incoming,
+    /// `None` for the content of an object.
+    check: Option<ResponseCheck>,
+}
+
+impl Body for DownloadBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        let this = self.get_mut();
+        let frame = ready!(Pin::new(&mut this.incoming).poll_frame(context));
+        if let (Some(Ok(frame)), Some(check)) = (&frame, &mut this.check)
+            && frame.data_ref().is_some_and(|bytes| !check.accepts(bytes))
+        {
+            let error = HttpError::new(HttpErrorKind::Unknown, TargetError::no_object_store());
+            return Poll::Ready(Some(Err(error)));
+        }
+        Poll::Ready(frame.map(|frame| frame.map_err(|error| interrupted(&error))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.incoming.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.incoming.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn responses_of_hostile_servers_are_refused() {
+        let accepts = |text: &str| ResponseCheck::default().accepts(text.as_bytes());
+        assert!(accepts("<?xml version=\"1.0\"?>\n<A><B>1</B><C/></A>"));
+        assert!(accepts("{\"access_token\": \"a\"}"));
+        let long = "a".repeat(RESPONSE_TEXT_MAX_BYTES);
+        assert!(!accepts(&format!("<A>{long}</A>")));
+        for wrong in ["<A>1<!-- -->2</A>", "<A>1<?a?>2</A>", "<!DOCTYPE a><A/>"] {
+            assert!(!accepts(wrong), "{wrong}");
+        }
+        let (mut check, page) = (ResponseCheck::default(), "<A>1</A>".repeat(1 << 17));
+        assert!((0..16).all(|_| check.accepts(page.as_bytes())));
+        assert!(!check.accepts(b"<"));
+    }
+
+    #[test]
+    fn only_the_content_of_objects_may_be_endless() {
+        let returns = |method: Method, url: &'static str| returns_object(&method, &Uri::from_static(url));
+        assert!(returns(Method::GET, "http://a/files/list?sv=1"));
+        assert!(!returns(Method::GET, "http://a/files?list-type=2&prefix=a"));
+        assert!(!returns(Method::GET, "http://a/files?comp=list"));
+        assert!(!returns(Method::POST, "http://a/files/a?uploads"));
+    }
+}

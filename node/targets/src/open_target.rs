@@ -1,0 +1,440 @@
+//! Storage target with its credentials, ready for requests.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_base::clock;
+use filegrid_base::rate_limit::RateLimit;
+use filegrid_outbound::Connector;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
+use object_store::azure::{
+    AzureAccessKey, AzureCredential, MicrosoftAzure, MicrosoftAzureBuilder, split_sas,
+};
+use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::multipart::MultipartStore;
+use object_store::path::Path;
+use object_store::{ObjectStore, StaticCredentialProvider};
+use serde_json::{Map, Value};
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::azure_requests::AzureRequests;
+use super::bucket_store::{BucketStore, OwnRequests};
+use super::error::TargetError;
+use super::files::{Directory, FileStore};
+use super::google_requests::GoogleRequests;
+use super::http_client::ObjectClient;
+use super::read_only::ReadOnlyStore;
+use super::s3_requests::S3Requests;
+use super::settings::{
+    AzureTarget, GcsTarget, S3Target, TargetCredentials, TargetKind, TargetSettings, UploadChecksum,
+};
+use super::sftp::{RemoteFiles, SeenHostKey, SftpConnection};
+
+/// Smallest part of an upload. Stores require 5 MiB.
+const PART_MIN_BYTES: u64 = 8 << 20;
+/// Parts of the largest objects. Stores accept 10,000.
+const PARTS_MAX_COUNT: u64 = 9_000;
+/// Largest object that S3 copies in one request.
+const S3_COPY_MAX_BYTES: u64 = 5 << 30;
+/// Time after which a client may ask again for an object that is being restored, which takes hours.
+const RESTORE_RETRY: Duration = Duration::from_secs(3600);
+/// Objects of cold storage classes that are examined at a time. A ZIP archive may need many thousands.
+const EXAMINED_MAX_COUNT: usize = 64;
+
+/// Storage target, ready for requests.
+pub struct OpenTarget {
+    /// ID of the target.
+    pub id: Uuid,
+    /// Objects of the target. Their names begin behind its prefix.
+    pub store: Arc<dyn ObjectStore>,
+    /// Uploads in parts, which can continue after a restart.
+    pub parts: Arc<dyn MultipartStore>,
+    /// Settings of the target.
+    pub settings: TargetSettings,
+    /// The same objects, if the target is an object store.
+    bucket: Option<Arc<BucketStore>>,
+    /// Host key of the SFTP server, after it was connected.
+    pub(super) host_key: SeenHostKey,
+    /// Limits the objects that are examined at a time.
+    pub(super) examinations: Arc<Semaphore>,
+    #[cfg(feature = "simulation")]
+    simulated: Option<Arc<dyn super::SimulatedStore>>,
+}
+
+/// Circumstances in which a target is opened.
+pub(super) struct OpenContext<'a> {
+    pub(super) id: Uuid,
+    /// Directory below the prefix of the settings, for an association in a target of the operator.
+    pub(super) subdirectory: Option<Uuid>,
+    /// True for a target of the operator, which may use the credentials of the machine.
+    pub(super) is_operators: bool,
+    pub(super) connector: Connector,
+    /// Directories of the node that targets may use.
+    pub(super) directories: &'a [PathBuf],
+}
+
+impl OpenTarget {
+    /// Prepares requests to a target. Connects to nothing.
+    pub(super) fn new(
+        settings: TargetSettings,
+        credentials: &TargetCredentials,
+        context: &OpenContext<'_>,
+    ) -> Result<Self, TargetError> {
+        let wrong =
+            |error: String| TargetError::of_target(format!("the settings of the target are wrong: {error}"));
+        settings
+            .check_fields(credentials, context.is_operators)
+            .map_err(wrong)?;
+        let prefix = Path::parse(&settings.prefix).map_err(|error| wrong(error.to_string()))?;
+        let prefix = match context.subdirectory {
+            Some(association) => prefix.join(association.to_string()),
+            None => prefix,
+        };
+        #[cfg(feature = "simulation")]
+        if let Some(store) = super::simulated::open(&settings, &prefix) {
+            return Ok(Self {
+                id: context.id,
+                store: store.clone(),
+                parts: store.clone(),
+                settings,
+                bucket: None,
+                host_key: SeenHostKey::default(),
+                examinations: Arc::new(Semaphore::new(EXAMINED_MAX_COUNT)),
+                simulated: Some(store),
+            });
+        }
+        let limit = settings
+            .max_bytes_per_second
+            .map(|limit| Arc::new(RateLimit::new(limit, clock::monotonic())));
+        let client = ObjectClient::new(context.connector.clone(), limit.clone());
+        let mut host_key = SeenHostKey::default();
+        let (store, parts, bucket): (Arc<dyn ObjectStore>, Arc<dyn MultipartStore>, _) = match &settings.kind
+        {
+            TargetKind::S3(target) => {
+                let (objects, requests) = open_s3(target, credentials, client)?;
+                let store = bucket(objects, OwnRequests::S3(requests), prefix, &settings);
+                (store.clone(), store.clone(), Some(store))
+            }
+            TargetKind::Azure(target) => {
+                let (objects, requests) = open_azure(target, credentials, client)?;
+                let store = bucket(objects, OwnRequests::Azure(requests), prefix, &settings);
+                (store.clone(), store.clone(), Some(store))
+            }
+            TargetKind::Gcs(target) => {
+                let (objects, requests) = open_gcs(target, credentials, client)?;
+                let store = bucket(objects, OwnRequests::Google(requests), prefix, &settings);
+                (store.clone(), store.clone(), Some(store))
+            }
+            TargetKind::Sftp(target) => {
+                let connector = context.connector.clone();
+                let connection = SftpConnection::new(target.clone(), credentials.clone(), connector);
+                host_key = Arc::clone(&connection.seen);
+                let files = RemoteFiles {
+                    connection: Arc::new(connection),
+                    root: target.path.clone(),
+                    limit,
+                };
+                let store = Arc::new(FileStore::new(files, &prefix));
+                (store.clone(), store, None)
+            }
+            TargetKind::Directory(target) => {
+                let files = Directory::open(&target.path, context.directories, limit)?;
+                let store = Arc::new(FileStore::new(files, &prefix));
+                (store.clone(), store, None)
+            }
+        };
+        Ok(Self {
+            id: context.id,
+            store,
+            parts,
+            settings,
+            bucket,
+            host_key,
+            #[cfg(feature = "simulation")]
+            simulated: None,
+            examinations: Arc::new(Semaphore::new(EXAMINED_MAX_COUNT)),
+        })
+    }
+
+    /// Removes every way to change something at the target.
+    pub(super) fn into_read_only(self) -> Self {
+        let store = Arc::new(ReadOnlyStore(self.store));
+        Self {
+            store: store.clone(),
+            parts: store,
+            bucket: None,
+            ..self
+        }
+    }
+
+    /// Returns the length of all parts but the last of an object with this size.
+    #[must_use]
+    pub fn part_bytes(&self, size: u64) -> u64 {
+        let least = size.div_ceil(PARTS_MAX_COUNT).next_multiple_of(1 << 20);
+        least.max(PART_MIN_BYTES)
+    }
+
+    /// Returns true if the target can copy an object of this size by itself.
+    #[must_use]
+    pub fn can_copy(&self, size: u64) -> bool {
+        match &self.settings.kind {
+            // A copy would get the default storage class.
+            TargetKind::S3(_) => size <= S3_COPY_MAX_BYTES && self.settings.storage_class.is_none(),
+            TargetKind::Azure(_) | TargetKind::Gcs(_) => self.settings.storage_class.is_none(),
+            TargetKind::Sftp(_) => false,
+            TargetKind::Directory(_) => true,
+        }
+    }
+
+    /// Returns true if the target renames an object in one step. Others copy and delete it.
+    #[must_use]
+    pub fn can_rename(&self) -> bool {
+        !self.has_metadata()
+    }
+
+    /// Returns true if objects have metadata.
+    #[must_use]
+    pub fn has_metadata(&self) -> bool {
+        !matches!(self.settings.kind, TargetKind::Sftp(_) | TargetKind::Directory(_))
+    }
+
+    /// Returns true if new objects must be restored before they can be read.
+    pub(super) fn has_cold_class(&self) -> bool {
+        let cold: &[&str] = match self.settings.kind {
+            TargetKind::S3(_) => &["GLACIER", "DEEP_ARCHIVE"],
+            TargetKind::Azure(_) => &["Archive"],
+            // The class `ARCHIVE` of Google is readable at once.
+            TargetKind::Gcs(_) | TargetKind::Sftp(_) | TargetKind::Directory(_) => &[],
+        };
+        let class = self.settings.storage_class.as_deref().unwrap_or_default();
+        cold.iter().any(|cold| cold.eq_ignore_ascii_case(class))
+    }
+
+    /// Makes an object of a cold storage class readable. Returns the time after which to try again.
+    ///
+    /// # Errors
+    ///
+    /// If the target refuses it or does not respond.
+    pub async fn restore(&self, location: &Path) -> Result<Duration, TargetError> {
+        #[cfg(feature = "simulation")]
+        if let Some(store) = &self.simulated {
+            store.restore(location).await?;
+            return Ok(RESTORE_RETRY);
+        }
+        let Some(bucket) = &self.bucket else {
+            return Ok(Duration::ZERO);
+        };
+        let path = bucket.full_path(location);
+        match &*bucket.requests {
+            OwnRequests::S3(requests) => requests.restore(&path).await?,
+            OwnRequests::Azure(requests) => requests.restore(&path).await?,
+            OwnRequests::Google(_) => return Ok(Duration::ZERO),
+        }
+        Ok(RESTORE_RETRY)
+    }
+
+    /// Returns a restored object to the storage class of the target.
+    ///
+    /// Only Azure needs that: its restore changes the blob, while that of S3 makes a copy that expires.
+    ///
+    /// # Errors
+    ///
+    /// If the object does not exist, or if the target refuses the request or does not respond.
+    pub async fn return_to_class(&self, location: &Path) -> Result<(), TargetError> {
+        if let (Some(bucket), Some(class)) = (&self.bucket, &self.settings.storage_class)
+            && let Some(azure) = bucket.azure()
+        {
+            azure.return_to_tier(&bucket.full_path(location), class).await?;
+        }
+        Ok(())
+    }
+}
+
+fn bucket<S: ObjectStore + MultipartStore>(
+    objects: S,
+    requests: OwnRequests,
+    prefix: Path,
+    settings: &TargetSettings,
+) -> Arc<BucketStore> {
+    let objects = Arc::new(objects);
+    Arc::new(BucketStore {
+        objects: objects.clone(),
+        parts: objects,
+        requests: Arc::new(requests),
+        prefix,
+        storage_class: settings.storage_class.clone(),
+    })
+}
+
+fn open_s3(
+    target: &S3Target,
+    credentials: &TargetCredentials,
+    client: ObjectClient,
+) -> Result<(AmazonS3, S3Requests), TargetError> {
+    let is_https = target
+        .endpoint
+        .as_ref()
+        .is_none_or(|url| url.starts_with("https:"));
+    // Amazon knows all checksums. Many other stores refuse requests with unknown ones.
+    let default = if target.endpoint.is_none() {
+        UploadChecksum::Crc64nvme
+    } else {
+        UploadChecksum::Signature
+    };
+    let checksum = target.checksum.unwrap_or(default);
+    let mut builder = match (&credentials.access_key_id, &credentials.secret_access_key) {
+        (Some(id), Some(secret)) => {
+            let key = AwsCredential {
+                key_id: id.clone(),
+                secret_key: secret.clone(),
+                token: None,
+            };
+            AmazonS3Builder::new().with_credentials(Arc::new(StaticCredentialProvider::new(key)))
+        }
+        // Variables, or the metadata service of the machine.
+        _ => AmazonS3Builder::from_env(),
+    };
+    let endpoint = bucket_endpoint(target);
+    builder = builder
+        .with_bucket_name(&target.bucket)
+        .with_region(&target.region)
+        // A variable of the machine must not replace it.
+        .with_config(AmazonS3ConfigKey::S3Endpoint, &endpoint)
+        // The endpoint has the bucket.
+        .with_virtual_hosted_style_request(true)
+        .with_unsigned_payload(is_https && checksum != UploadChecksum::Signature)
+        .with_disable_bulk_delete(true)
+        .with_retry(ObjectClient::retries())
+        .with_http_connector(client.clone());
+    builder = match checksum {
+        UploadChecksum::Crc64nvme => builder.with_checksum_algorithm(Checksum::CRC64NVME),
+        UploadChecksum::Sha256 => builder.with_checksum_algorithm(Checksum::SHA256),
+        UploadChecksum::Signature | UploadChecksum::None => builder,
+    };
+    let payer = builder.get_config_value(&AmazonS3ConfigKey::RequestPayer);
+    let objects = builder.build()?;
+    let requests = S3Requests {
+        client,
+        credentials: objects.credentials().clone(),
+        region: target.region.clone(),
+        bucket_url: endpoint,
+        is_payer: payer.is_some_and(|payer| payer == "true" || payer.eq_ignore_ascii_case("requester")),
+    };
+    Ok((objects, requests))
+}
+
+/// Returns the URL of an S3 bucket, without a slash at its end.
+pub(super) fn bucket_endpoint(target: &S3Target) -> String {
+    let amazon = format!("https://s3.{}.amazonaws.com", target.region);
+    let endpoint = target.endpoint.as_ref().unwrap_or(&amazon).trim_end_matches('/');
+    match endpoint.split_once("://") {
+        Some((scheme, host)) if !target.path_style => format!("{scheme}://{}.{host}", target.bucket),
+        _ => format!("{endpoint}/{}", target.bucket),
+    }
+}
+
+fn open_azure(
+    target: &AzureTarget,
+    credentials: &TargetCredentials,
+    client: ObjectClient,
+) -> Result<(MicrosoftAzure, AzureRequests), TargetError> {
+    let credential = match (&credentials.account_key, &credentials.sas_token) {
+        (Some(key), _) => Some(AzureCredential::AccessKey(
+            AzureAccessKey::try_new(key)
+                .map_err(|_| TargetError::of_target("accountKey is wrong: it is not Base64"))?,
+        )),
+        (None, Some(token)) => Some(AzureCredential::SASToken(split_sas(
+            token.trim_start_matches('?'),
+        )?)),
+        (None, None) => None,
+    };
+    let builder = match credential {
+        Some(credential) => {
+            MicrosoftAzureBuilder::new().with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
+        }
+        None => MicrosoftAzureBuilder::from_env(),
+    };
+    let public = format!("https://{}.blob.core.windows.net", target.account);
+    let endpoint = target.endpoint.as_ref().unwrap_or(&public).trim_end_matches('/');
+    let objects = builder
+        .with_account(&target.account)
+        .with_container_name(&target.container)
+        .with_endpoint(endpoint.to_owned())
+        .with_retry(ObjectClient::retries())
+        .with_http_connector(client.clone())
+        .build()?;
+    let requests = AzureRequests {
+        client,
+        credentials: objects.credentials().clone(),
+        account: target.account.clone(),
+        container_url: format!("{endpoint}/{}", target.container),
+    };
+    Ok((objects, requests))
+}
+
+/// Returns the JSON of a service account with only the fields that its requests need.
+///
+/// `object_store` has further ones for its tests, such as a URL that it does not check.
+fn service_account(key: &str) -> Result<String, TargetError> {
+    let fields: Result<Map<String, Value>, _> = serde_json::from_str(key);
+    let mut fields =
+        fields.map_err(|_| TargetError::of_target("serviceAccountKey is wrong: it is not a JSON object"))?;
+    fields.retain(|name, _| matches!(name.as_str(), "client_email" | "private_key" | "private_key_id"));
+    Ok(Value::Object(fields).to_string())
+}
+
+fn open_gcs(
+    target: &GcsTarget,
+    credentials: &TargetCredentials,
+    client: ObjectClient,
+) -> Result<(GoogleCloudStorage, GoogleRequests), TargetError> {
+    let mut builder = match &credentials.service_account_key {
+        Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(service_account(key)?),
+        None => GoogleCloudStorageBuilder::from_env(),
+    };
+    if let Some(endpoint) = &target.endpoint {
+        builder = builder.with_base_url(endpoint.trim_end_matches('/'));
+    }
+    let endpoint = builder.get_config_value(&GoogleConfigKey::BaseUrl);
+    let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
+    let objects = builder
+        .with_bucket_name(&target.bucket)
+        .with_retry(ObjectClient::retries())
+        .with_http_connector(client.clone())
+        .build()
+        .map_err(|_| TargetError::of_target("serviceAccountKey is wrong: its private key cannot be read"))?;
+    let requests = GoogleRequests {
+        client,
+        credentials: objects.credentials().clone(),
+        bucket_url: format!("{endpoint}/{}", target.bucket),
+    };
+    Ok((objects, requests))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn s3(endpoint: Option<&str>, path_style: bool) -> String {
+        bucket_endpoint(&S3Target {
+            endpoint: endpoint.map(str::to_owned),
+            region: "eu-west-1".to_owned(),
+            bucket: "files".to_owned(),
+            path_style,
+            checksum: None,
+            conditional_writes: true,
+        })
+    }
+
+    #[test]
+    fn the_bucket_is_a_part_of_the_path_or_the_host() {
+        assert_eq!(s3(None, true), "https://s3.eu-west-1.amazonaws.com/files");
+        assert_eq!(s3(None, false), "https://files.s3.eu-west-1.amazonaws.com");
+        let endpoint = Some("http://[::1]:9000/");
+        assert_eq!(s3(endpoint, true), "http://[::1]:9000/files");
+        let endpoint = Some("https://example.com/storage/v1/s3");
+        assert_eq!(s3(endpoint, false), "https://files.example.com/storage/v1/s3");
+    }
+}

@@ -1,0 +1,258 @@
+//! Reads archived files from their targets, for the store.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use filegrid_store::{FileSender, FileStream, RemoteStore, StoreError};
+use filegrid_tree::{RemoteContent, TreePath};
+use futures::{SinkExt as _, StreamExt as _};
+use object_store::path::Path;
+use object_store::{GetOptions, GetResult};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{OpenTarget, TargetError, Targets};
+
+/// Longest chunk for the store.
+const CHUNK_MAX_BYTES: usize = 1 << 20;
+/// Time for which an object of a cold storage class counts as readable. Copies stay for days.
+const READABLE_TIME: Duration = Duration::from_secs(3600);
+/// Time after which a client asks again while the state of an object is not known.
+const EXAMINE_RETRY: Duration = Duration::from_secs(5);
+/// States of objects in memory.
+const STATES_MAX_COUNT: usize = 100_000;
+
+/// A client reads an archived file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileAccess {
+    /// AssociationKey.
+    pub association: [u8; 16],
+    /// Path of the file.
+    pub path: TreePath,
+    /// Version that was read.
+    pub version: u64,
+}
+
+/// Reads archived files. Cheap to clone.
+#[derive(Clone)]
+pub struct TargetReader {
+    targets: Arc<Targets>,
+    accesses: mpsc::UnboundedSender<FileAccess>,
+    states: Arc<Mutex<HashMap<ObjectKey, ObjectState>>>,
+}
+
+/// Object of a target: association, ID of the target and key.
+type ObjectKey = (Uuid, Uuid, String);
+
+/// State of an object in a cold storage class.
+#[derive(Debug, Clone, Copy)]
+struct ObjectState {
+    is_readable: bool,
+    /// Time at which the state must be examined again.
+    until: Instant,
+}
+
+impl TargetReader {
+    /// Creates a reader, which sends each access of a client to `accesses`.
+    #[must_use]
+    pub fn new(targets: Arc<Targets>, accesses: mpsc::UnboundedSender<FileAccess>) -> Arc<Self> {
+        Arc::new(Self {
+            targets,
+            accesses,
+            states: Arc::default(),
+        })
+    }
+
+    fn note_state(&self, key: ObjectKey, is_readable: bool, time: Duration) {
+        let now = Instant::now();
+        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        if states.len() >= STATES_MAX_COUNT {
+            states.retain(|_, state| state.until > now);
+        }
+        // Without any state, objects are examined again.
+        if states.len() >= STATES_MAX_COUNT {
+            states.clear();
+        }
+        let until = now + time;
+        states.insert(key, ObjectState { is_readable, until });
+    }
+
+    /// Sends an object to the store, from the start of a range that ends at its expected size.
+    async fn send(self, key: ObjectKey, range: Range<u64>, mut sender: FileSender) {
+        if let Err(error) = self.try_send(&key, range, &mut sender).await {
+            // The client may be gone.
+            let _ = sender.send(Err(error)).await;
+        }
+    }
+
+    /// Begins to read an object, or a range of it.
+    async fn get(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Result<GetResult, StoreError> {
+        let (association, id, name) = key;
+        let target = self
+            .targets
+            .open_to_read(*association, *id)
+            .map_err(unavailable)?;
+        let path = Path::parse(name).map_err(|error| StoreError::Damaged(error.to_string()))?;
+        match target
+            .store
+            .get_opts(&path, GetOptions::new().with_range(range))
+            .await
+        {
+            Ok(found) => Ok(found),
+            Err(error) => Err(self.refused(key, &target, &path, error).await),
+        }
+    }
+
+    async fn try_send(
+        &self,
+        key: &ObjectKey,
+        range: Range<u64>,
+        sender: &mut FileSender,
+    ) -> Result<(), StoreError> {
+        let size = range.end;
+        // An empty object refuses every range, without naming its size.
+        let found = self.get(key, (range.start > 0).then_some(range)).await?;
+        if found.meta.size != size {
+            return Err(StoreError::Damaged(format!(
+                "it has {} bytes instead of {size}",
+                found.meta.size
+            )));
+        }
+        let mut chunks = found.into_stream();
+        while let Some(chunk) = chunks.next().await {
+            let mut chunk = chunk.map_err(|error| unavailable(error.into()))?;
+            while !chunk.is_empty() {
+                let part = chunk.split_to(chunk.len().min(CHUNK_MAX_BYTES));
+                if sender.send(Ok(part)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the error for clients. Begins to restore an object in a cold storage class.
+    async fn refused(
+        &self,
+        key: &ObjectKey,
+        target: &OpenTarget,
+        path: &Path,
+        error: object_store::Error,
+    ) -> StoreError {
+        if let object_store::Error::NotFound { .. } = error {
+            tracing::error!(target = %target.id, key = %path, "an archived file is missing at its storage target");
+        }
+        let error = TargetError::from(error);
+        if !error.is_cold {
+            return unavailable(error);
+        }
+        if self.targets.is_read_only {
+            return StoreError::Unavailable(format!(
+                "the file is archived in a cold storage class, and a passive node restores nothing: restore the \
+                 object {path} at the store"
+            ));
+        }
+        match target.restore(path).await {
+            Ok(retry_after) => {
+                self.note_state(key.clone(), false, retry_after);
+                StoreError::Restoring { retry_after }
+            }
+            Err(error) => unavailable(error),
+        }
+    }
+
+    /// Reads the first byte of an object to learn if it is readable.
+    async fn examine(self, key: ObjectKey) {
+        match self.get(&key, Some(0..1)).await {
+            Ok(found) => {
+                // The connection is kept only after the whole response. A read reports a failure.
+                let _ = found.bytes().await;
+                self.note_state(key, true, READABLE_TIME);
+            }
+            // The object is noted already.
+            Err(StoreError::Restoring { .. }) => {}
+            // A read reports the failure.
+            Err(_) => self.note_state(key, true, EXAMINE_RETRY),
+        }
+    }
+}
+
+fn unavailable(error: TargetError) -> StoreError {
+    StoreError::Unavailable(format!("the file is archived, and cannot be read: {error}"))
+}
+
+impl RemoteStore for TargetReader {
+    fn read(&self, association: [u8; 16], remote: RemoteContent, range: Range<u64>) -> FileStream {
+        let Some(runtime) = self.targets.runtime.get() else {
+            return FileStream::failed(StoreError::Unavailable(
+                "the node is starting: try again".to_owned(),
+            ));
+        };
+        let (sender, stream) = FileStream::channel(range.end.saturating_sub(range.start));
+        if !range.is_empty() {
+            let key = (
+                Uuid::from_bytes(association),
+                Uuid::from_bytes(remote.target),
+                remote.key,
+            );
+            runtime.spawn(self.clone().send(key, range, sender));
+        }
+        stream
+    }
+
+    fn note_access(&self, association: [u8; 16], path: TreePath, version: u64) {
+        // A passive node runs no recalls, so the queue would only grow.
+        if self.targets.is_read_only {
+            return;
+        }
+        // Nobody receives it while the node stops.
+        let _ = self.accesses.send(FileAccess {
+            association,
+            path,
+            version,
+        });
+    }
+
+    fn check(&self, association: [u8; 16], remote: &RemoteContent) -> Result<(), StoreError> {
+        let (association, id) = (Uuid::from_bytes(association), Uuid::from_bytes(remote.target));
+        let key = (association, id, remote.key.clone());
+        let now = Instant::now();
+        // The lock ends with the statement: `note_state` takes it, too.
+        let state = self
+            .states
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&key)
+            .copied();
+        match state.filter(|state| state.until > now) {
+            Some(state) if state.is_readable => return Ok(()),
+            Some(state) => {
+                return Err(StoreError::Restoring {
+                    retry_after: state.until - now,
+                });
+            }
+            None => {}
+        }
+        let target = self.targets.open_to_read(association, id).map_err(unavailable)?;
+        if !target.has_cold_class() {
+            return Ok(());
+        }
+        // Further objects are examined when the client tries again.
+        if let Ok(permit) = Arc::clone(&target.examinations).try_acquire_owned() {
+            self.note_state(key.clone(), false, EXAMINE_RETRY);
+            if let Some(runtime) = self.targets.runtime.get() {
+                let examination = self.clone().examine(key);
+                runtime.spawn(async move {
+                    examination.await;
+                    drop(permit);
+                });
+            }
+        }
+        Err(StoreError::Restoring {
+            retry_after: EXAMINE_RETRY,
+        })
+    }
+}

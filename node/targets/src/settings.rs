@@ -1,0 +1,581 @@
+//! Settings and credentials of storage targets, as clients send them.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use filegrid_common::key_file;
+use hyper::Uri;
+use object_store::path::Path as ObjectPath;
+use object_store::signer::Url;
+use russh::keys::ssh_key::Kdf;
+use russh::keys::{Algorithm, HashAlg, PrivateKey, PublicKey, decode_secret_key};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use super::open_target::bucket_endpoint;
+
+/// Longest name of a target.
+const NAME_MAX_BYTES: usize = 255;
+/// Longest URL of a store, and longest prefix.
+///
+/// `object_store` panics if the URL of a request has more than 64 KiB.
+const ADDRESS_MAX_BYTES: usize = 512;
+/// Longest part of credentials that requests contain as they are.
+const WORD_MAX_BYTES: usize = 4096;
+/// Longest private key: RSA with 16,384 bits.
+const PRIVATE_KEY_MAX_BYTES: usize = 16 << 10;
+/// Maximum number of rounds for the passphrase of a private key, each of which takes milliseconds.
+const PASSPHRASE_MAX_ROUNDS: u32 = 256;
+/// Lowest limit of the bandwidth. A slower upload would count as dead.
+const BYTES_PER_SECOND_MIN: u64 = 10_000;
+/// Region of stores that have none.
+const DEFAULT_REGION: &str = "us-east-1";
+
+/// Settings of a storage target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetSettings {
+    /// Name for people.
+    pub name: String,
+    /// Kind of the target, with its address.
+    #[serde(flatten)]
+    pub kind: TargetKind,
+    /// Directory of the target below which all objects are.
+    #[serde(default)]
+    pub prefix: String,
+    /// Storage class of new objects; `None` for that of the bucket.
+    #[serde(default)]
+    pub storage_class: Option<String>,
+    /// Limit of uploads to the target from one node; `None` for no limit.
+    #[serde(default)]
+    pub max_bytes_per_second: Option<u64>,
+}
+
+/// Kind and address of a storage target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+pub enum TargetKind {
+    /// Amazon S3, and stores that speak its protocol.
+    S3(S3Target),
+    /// Azure Blob Storage.
+    Azure(AzureTarget),
+    /// Google Cloud Storage.
+    Gcs(GcsTarget),
+    /// An SFTP server.
+    Sftp(SftpTarget),
+    /// A directory of the node.
+    Directory(DirectoryTarget),
+}
+
+/// Bucket of Amazon S3, or of a store that speaks its protocol.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct S3Target {
+    /// URL of the store; `None` for Amazon.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// Region of the bucket.
+    #[serde(default = "default_region")]
+    pub region: String,
+    /// Name of the bucket.
+    pub bucket: String,
+    /// True if the bucket is the first part of the path, false if it is part of the host name.
+    #[serde(default = "default_true")]
+    pub path_style: bool,
+    /// Checksum of uploads; `None` for the one that the store surely accepts.
+    #[serde(default)]
+    pub checksum: Option<UploadChecksum>,
+    /// Has no effect, as no request is conditional. Clients may send and expect it.
+    #[serde(default = "default_true")]
+    pub conditional_writes: bool,
+}
+
+/// Checksum by which an S3 store verifies an upload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UploadChecksum {
+    /// Header `x-amz-checksum-crc64nvme`. The cheapest one, but not all stores know it.
+    Crc64nvme,
+    /// Header `x-amz-checksum-sha256`.
+    Sha256,
+    /// SHA-256 as a part of the signature, which all stores verify.
+    Signature,
+    /// No checksum: only TLS protects the bytes.
+    None,
+}
+
+/// Container of Azure Blob Storage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AzureTarget {
+    /// URL of the account; `None` for the public cloud.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// Name of the storage account.
+    pub account: String,
+    /// Name of the container.
+    pub container: String,
+}
+
+/// Bucket of Google Cloud Storage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GcsTarget {
+    /// URL of the service; `None` for that of Google.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// Name of the bucket.
+    pub bucket: String,
+}
+
+/// Directory of an SFTP server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SftpTarget {
+    /// Name or address of the server.
+    pub host: String,
+    /// Port of the server.
+    #[serde(default = "default_port")]
+    pub port: u16,
+    /// Name of the account.
+    pub username: String,
+    /// Public key of the server in OpenSSH format, or its SHA-256 fingerprint. Only a test works without.
+    #[serde(default)]
+    pub host_key: Option<String>,
+    /// Directory below which all objects are. A relative path begins at the home directory of the account.
+    #[serde(default)]
+    pub path: String,
+}
+
+/// Directory of the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DirectoryTarget {
+    /// Absolute path, at or below one of the setting `target_directories`.
+    pub path: String,
+}
+
+/// Credentials of a storage target. Responses never have them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TargetCredentials {
+    /// S3: ID of the access key.
+    pub access_key_id: Option<String>,
+    /// S3: secret of the access key.
+    pub secret_access_key: Option<String>,
+    /// Azure: key of the storage account.
+    pub account_key: Option<String>,
+    /// Azure: shared access signature for the container.
+    pub sas_token: Option<String>,
+    /// Google: content of the JSON file with the key of a service account.
+    #[serde(deserialize_with = "text_or_json")]
+    pub service_account_key: Option<String>,
+    /// SFTP: password of the account.
+    pub password: Option<String>,
+    /// SFTP: private key of the account in PEM or OpenSSH format.
+    pub private_key: Option<String>,
+    /// SFTP: passphrase of the private key.
+    pub passphrase: Option<String>,
+}
+
+fn default_region() -> String {
+    DEFAULT_REGION.to_owned()
+}
+
+fn default_true() -> bool {
+    true
+}
+
+fn default_port() -> u16 {
+    22
+}
+
+/// Accepts the content of a JSON file as text, or as the object that it is.
+fn text_or_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(match Option::<Value>::deserialize(deserializer)? {
+        None | Some(Value::Null) => None,
+        Some(Value::String(text)) => Some(text),
+        Some(other) => Some(other.to_string()),
+    })
+}
+
+/// Host key that an SFTP server must have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ExpectedHostKey {
+    /// SHA-256 fingerprint, with its prefix.
+    pub(super) fingerprint: String,
+    /// Algorithm of the key, if it is known. The server may have others.
+    pub(super) algorithm: Option<Algorithm>,
+}
+
+impl ExpectedHostKey {
+    /// Parses a public key in OpenSSH format, or a fingerprint.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let text = text.trim();
+        if let Some(hash) = text.strip_prefix("SHA256:") {
+            // Base64 of 32 bytes, without padding.
+            let is_hash = hash.len() == 43
+                && hash
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
+            return is_hash.then(|| Self {
+                fingerprint: text.to_owned(),
+                algorithm: None,
+            });
+        }
+        let key = PublicKey::from_openssh(text).ok()?;
+        Some(Self {
+            fingerprint: key.fingerprint(HashAlg::Sha256).to_string(),
+            algorithm: Some(key.algorithm()),
+        })
+    }
+}
+
+/// Parses a private key in PEM or OpenSSH format, which may still be encrypted.
+///
+/// Customers send these keys. Most formats with a passphrase let them choose the time and the memory for it, so only
+/// that of OpenSSH with a limit is accepted, and the old one of RSA keys, which is fast.
+pub(super) fn parse_private_key(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, String> {
+    if text.trim().len() > PRIVATE_KEY_MAX_BYTES {
+        return Err(format!("longer than {PRIVATE_KEY_MAX_BYTES} bytes"));
+    }
+    let text = key_file::parse_ssh_private_key(text.as_bytes())?;
+    if text.starts_with(key_file::PUTTY_START) {
+        return Err(
+            "it is a key of PuTTY; convert it with puttygen FILE -O private-openssh -o NEW".to_owned(),
+        );
+    }
+    parse_pem_key(&text, passphrase).ok_or_else(|| {
+        "cannot be read; check the passphrase, or convert the key with ssh-keygen -p -f FILE".to_owned()
+    })
+}
+
+/// Parses one block of strict PEM.
+fn parse_pem_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
+    let begin = text.lines().next()?;
+    if begin != "-----BEGIN OPENSSH PRIVATE KEY-----" {
+        let passphrase = passphrase.filter(|_| begin == "-----BEGIN RSA PRIVATE KEY-----");
+        return decode_secret_key(text, passphrase).ok();
+    }
+    let (_, body) = text.split_once(begin)?;
+    let (body, _) = body.split_once("-----END ")?;
+    let body: String = body.split_whitespace().collect();
+    let key = PrivateKey::from_bytes(&STANDARD.decode(body).ok()?).ok()?;
+    let is_usable = match key.kdf() {
+        Kdf::Bcrypt { rounds, .. } => *rounds <= PASSPHRASE_MAX_ROUNDS && passphrase.is_some(),
+        _ => true,
+    };
+    is_usable.then_some(key)
+}
+
+/// Parses a private key and decrypts it. Blocks for up to some seconds.
+pub(super) fn decrypt_private_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
+    let key = parse_private_key(text, passphrase).ok()?;
+    if key.is_encrypted() {
+        key.decrypt(passphrase?).ok()
+    } else {
+        Some(key)
+    }
+}
+
+impl TargetSettings {
+    /// Refuses settings and credentials that cannot work.
+    ///
+    /// `is_operators` is true for a target of the operator, which may use a directory and the credentials of the
+    /// machine.
+    ///
+    /// # Errors
+    ///
+    /// A message for clients, which begins with the name of the field.
+    pub fn check_fields(&self, credentials: &TargetCredentials, is_operators: bool) -> Result<(), String> {
+        if self.name.trim().is_empty() || self.name.len() > NAME_MAX_BYTES {
+            return Err(format!("name: expected 1 to {NAME_MAX_BYTES} bytes"));
+        }
+        if self.prefix.len() > ADDRESS_MAX_BYTES || ObjectPath::parse(&self.prefix).is_err() {
+            return Err("prefix: too long, or not a path such as backups/filegrid".to_owned());
+        }
+        if let Some(limit) = self.max_bytes_per_second
+            && limit < BYTES_PER_SECOND_MIN
+        {
+            return Err(format!(
+                "maxBytesPerSecond: expected at least {BYTES_PER_SECOND_MIN}, or null"
+            ));
+        }
+        if let Some(class) = &self.storage_class {
+            if matches!(self.kind, TargetKind::Sftp(_) | TargetKind::Directory(_)) {
+                return Err("storageClass: only object stores have storage classes".to_owned());
+            }
+            check_word("storageClass", class)?;
+        }
+        match &self.kind {
+            TargetKind::S3(target) => target.check(credentials, is_operators),
+            TargetKind::Azure(target) => target.check(credentials, is_operators),
+            TargetKind::Gcs(target) => target.check(credentials, is_operators),
+            TargetKind::Sftp(target) => target.check(credentials),
+            TargetKind::Directory(target) if is_operators => target.check(),
+            TargetKind::Directory(_) => {
+                Err("kind: only the operator can use a directory of the node".to_owned())
+            }
+        }
+    }
+
+    /// Returns true if server and place of the objects are the same as with `old` settings.
+    ///
+    /// Else the credentials must be sent again: they could open another bucket, or be sent to another server.
+    #[must_use]
+    pub fn has_same_address(&self, old: &Self) -> bool {
+        let has_same_address = match (&self.kind, &old.kind) {
+            (TargetKind::S3(new), TargetKind::S3(old)) => {
+                (&new.endpoint, &new.bucket, new.path_style) == (&old.endpoint, &old.bucket, old.path_style)
+            }
+            (TargetKind::Sftp(new), TargetKind::Sftp(old)) => {
+                let host_key = match &old.host_key {
+                    Some(key) => Some(key.clone()),
+                    // Without one, no credentials were sent.
+                    None => new.host_key.clone(),
+                };
+                let expected = SftpTarget {
+                    host_key,
+                    ..old.clone()
+                };
+                *new == expected
+            }
+            (new, old) => new == old,
+        };
+        has_same_address && self.prefix == old.prefix
+    }
+}
+
+impl S3Target {
+    fn check(&self, credentials: &TargetCredentials, is_operators: bool) -> Result<(), String> {
+        check_name("bucket", &self.bucket, b"-._")?;
+        check_name("region", &self.region, b"-_")?;
+        if let Some(endpoint) = &self.endpoint {
+            let host = check_endpoint(endpoint)?;
+            if host.starts_with(&format!("{}.", self.bucket)) {
+                return Err(format!(
+                    "endpoint: the host name contains the bucket; expected the URL of the store, without {}.",
+                    self.bucket
+                ));
+            }
+        }
+        // `object_store` would panic.
+        if Url::parse(&bucket_endpoint(self)).is_err() {
+            let reason = "the URL of the bucket is not valid; an endpoint with an IP address needs pathStyle";
+            return Err(format!("endpoint: {reason}"));
+        }
+        match (&credentials.access_key_id, &credentials.secret_access_key) {
+            (Some(id), Some(secret)) => {
+                check_word("accessKeyId", id).and_then(|()| check_word("secretAccessKey", secret))
+            }
+            (None, None) if is_operators => Ok(()),
+            (None, _) => Err("accessKeyId: missing; send both parts of the access key".to_owned()),
+            _ => Err("secretAccessKey: missing; send both parts of the access key".to_owned()),
+        }
+    }
+}
+
+impl AzureTarget {
+    fn check(&self, credentials: &TargetCredentials, is_operators: bool) -> Result<(), String> {
+        check_name("account", &self.account, b"-")?;
+        check_name("container", &self.container, b"-$")?;
+        if let Some(endpoint) = &self.endpoint {
+            check_endpoint(endpoint)?;
+        }
+        match (&credentials.account_key, &credentials.sas_token) {
+            (Some(key), None) => check_word("accountKey", key),
+            (None, Some(token)) => check_word("sasToken", token),
+            (None, None) if is_operators => Ok(()),
+            _ => Err("accountKey: send the key of the account, or a sasToken".to_owned()),
+        }
+    }
+}
+
+impl GcsTarget {
+    fn check(&self, credentials: &TargetCredentials, is_operators: bool) -> Result<(), String> {
+        /// Fields of the file that requests need.
+        #[derive(Deserialize)]
+        #[allow(dead_code, reason = "only their presence is checked")]
+        struct ServiceAccount {
+            client_email: String,
+            private_key: String,
+            private_key_id: String,
+        }
+
+        check_name("bucket", &self.bucket, b"-._")?;
+        if let Some(endpoint) = &self.endpoint {
+            check_endpoint(endpoint)?;
+        }
+        match &credentials.service_account_key {
+            Some(key) => serde_json::from_str::<ServiceAccount>(key).map(drop).map_err(|_| {
+                "serviceAccountKey: expected the content of the JSON file that Google creates for a service account"
+                    .to_owned()
+            }),
+            None if is_operators => Ok(()),
+            None => Err("serviceAccountKey: missing".to_owned()),
+        }
+    }
+}
+
+impl SftpTarget {
+    fn check(&self, credentials: &TargetCredentials) -> Result<(), String> {
+        let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
+        if self.host.is_empty() || !self.host.bytes().all(is_host) {
+            return Err("host: expected a name or an address, without a port".to_owned());
+        }
+        if self.username.is_empty() {
+            return Err("username: missing".to_owned());
+        }
+        if self.path.split('/').any(|name| name == "..") || self.path.contains('\0') {
+            return Err("path: expected a path without ..".to_owned());
+        }
+        if let Some(key) = &self.host_key
+            && ExpectedHostKey::parse(key).is_none()
+        {
+            return Err("hostKey: expected a public key such as ssh-ed25519 AAAA…, or SHA256:…".to_owned());
+        }
+        match (&credentials.private_key, &credentials.password) {
+            // Trying the passphrase would take too long here.
+            (Some(key), _) => match parse_private_key(key, credentials.passphrase.as_deref()) {
+                Ok(_) => Ok(()),
+                Err(cause) => Err(format!("privateKey: {cause}")),
+            },
+            (None, Some(_)) => Ok(()),
+            (None, None) => Err("password: send a password or a privateKey".to_owned()),
+        }
+    }
+}
+
+impl DirectoryTarget {
+    fn check(&self) -> Result<(), String> {
+        if !self.path.starts_with('/') || self.path.split('/').any(|name| name == "..") {
+            return Err("path: expected an absolute path without ..".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Checks the URL of a store, and returns its host.
+fn check_endpoint(endpoint: &str) -> Result<String, String> {
+    let wrong = || {
+        "endpoint: expected a URL such as https://s3.example.com, without a user name and a query".to_owned()
+    };
+    let uri: Uri = endpoint.parse().map_err(|_| wrong())?;
+    let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
+    let authority = uri
+        .authority()
+        .filter(|authority| !authority.as_str().contains('@'));
+    match authority {
+        Some(authority) if is_http && uri.query().is_none() && endpoint.len() <= ADDRESS_MAX_BYTES => {
+            Ok(authority.host().to_ascii_lowercase())
+        }
+        _ => Err(wrong()),
+    }
+}
+
+/// Checks a name that becomes a part of URLs: letters, digits and `marks`.
+fn check_name(field: &str, name: &str, marks: &[u8]) -> Result<(), String> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || marks.contains(&byte);
+    if name.is_empty() || name.len() > 255 || !name.bytes().all(is_valid) {
+        return Err(format!("{field}: {name:?} is not a valid name"));
+    }
+    Ok(())
+}
+
+/// Refuses credentials that were copied with a space: the store would only say that they are wrong.
+fn check_word(field: &str, text: &str) -> Result<(), String> {
+    let is_word = text.bytes().all(|byte| byte.is_ascii_graphic());
+    if !(1..=WORD_MAX_BYTES).contains(&text.len()) || !is_word {
+        return Err(format!(
+            "{field}: empty, too long, or has a space or line break; copy it again"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn sftp(host: &str, host_key: Option<&str>) -> TargetSettings {
+        let fields = json!({"name": "a", "kind": "sftp", "host": host, "username": "b", "hostKey": host_key});
+        serde_json::from_value(fields).unwrap()
+    }
+
+    #[test]
+    fn urls_that_would_end_the_program_are_refused() {
+        let check = |endpoint: &str, path_style: bool| {
+            let fields = json!({
+                "name": "a", "kind": "s3", "endpoint": endpoint, "bucket": "files", "pathStyle": path_style,
+            });
+            let settings: TargetSettings = serde_json::from_value(fields).unwrap();
+            settings.check_fields(&TargetCredentials::default(), true)
+        };
+        assert_eq!(check("http://10.0.0.1:9000", true), Ok(()));
+        assert_eq!(check("https://s3.example.com", false), Ok(()));
+        let long = format!("http://a/{}", "a".repeat(ADDRESS_MAX_BYTES));
+        for (endpoint, path_style) in [
+            ("http://10.0.0.1:9000", false),
+            ("http://10.0.0.999", true),
+            (long.as_str(), true),
+        ] {
+            let error = check(endpoint, path_style).unwrap_err();
+            assert!(error.starts_with("endpoint: "), "{error}");
+        }
+    }
+
+    #[test]
+    fn private_keys_cannot_take_long() {
+        let key = |rounds: u32| {
+            let mut bytes = b"openssh-key-v1\0".to_vec();
+            let mut add = |field: &[u8]| {
+                bytes.extend_from_slice(&u32::try_from(field.len()).unwrap().to_be_bytes());
+                bytes.extend_from_slice(field);
+            };
+            add(b"aes256-ctr");
+            add(b"bcrypt");
+            add(&[&[0, 0, 0, 16][..], &[7; 16], &rounds.to_be_bytes()].concat());
+            bytes.extend_from_slice(&1_u32.to_be_bytes());
+            let public = [&[0, 0, 0, 11][..], b"ssh-ed25519", &[0, 0, 0, 32], &[7; 32]].concat();
+            for field in [public, vec![7; 144]] {
+                bytes.extend_from_slice(&u32::try_from(field.len()).unwrap().to_be_bytes());
+                bytes.extend_from_slice(&field);
+            }
+            let body = STANDARD.encode(bytes);
+            format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body}\n-----END OPENSSH PRIVATE KEY-----\n")
+        };
+        assert!(parse_private_key(&key(24), Some("secret")).is_ok());
+        assert!(parse_private_key(&key(24), None).is_err());
+        assert!(parse_private_key(&key(u32::MAX), Some("secret")).is_err());
+        let pasted = format!("\u{feff}{}", key(24).replace('\n', "\r\n  "));
+        assert!(parse_private_key(&pasted, Some("secret")).is_ok());
+        let putty = format!("PuTTY-User-Key-File-3: ssh-ed25519\n{}", key(24));
+        assert!(parse_private_key(&putty, Some("secret")).is_err());
+    }
+
+    #[test]
+    fn a_first_host_key_is_no_new_address() {
+        let (old, new) = (sftp("a.example", None), sftp("a.example", Some("SHA256:1")));
+        assert!(new.has_same_address(&old));
+        assert!(!old.has_same_address(&new));
+        assert!(!sftp("a.example", Some("SHA256:2")).has_same_address(&new));
+        assert!(!sftp("b.example", None).has_same_address(&old));
+    }
+
+    #[test]
+    fn host_keys_are_public_keys_or_fingerprints() {
+        let fingerprint = "SHA256:fOxbLQzSCD1wqNN/j26oMnmvZd/ARYAmrfLAXb8HGKI";
+        let text = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIB37kqlKPExNY5U+qCg9ht3+ANqoyoL5y1kyRsqDFOl1 host\n";
+        let key = ExpectedHostKey::parse(text).unwrap();
+        assert_eq!(key.fingerprint, fingerprint);
+        assert_eq!(key.algorithm, Some(Algorithm::Ed25519));
+        assert_eq!(
+            ExpectedHostKey::parse(fingerprint).unwrap().fingerprint,
+            fingerprint
+        );
+        for wrong in ["", "SHA256:", "SHA256:abc=", "MD5:00", "ssh-ed25519 AAAA"] {
+            assert_eq!(ExpectedHostKey::parse(wrong), None, "{wrong}");
+        }
+    }
+}

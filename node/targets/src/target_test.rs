@@ -1,0 +1,167 @@
+//! Test of a target for users: writes, reads, lists and deletes an object.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use futures::StreamExt as _;
+use object_store::path::Path;
+use object_store::{Attribute, Attributes, ObjectStoreExt as _, PutOptions};
+use serde::Serialize;
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::{OpenTarget, TargetError, Targets};
+
+/// Content of the object.
+const CONTENT: &str = "filegrid writes this object to test the storage target, and deletes it.\n";
+/// Metadata of the object. A proxy may remove such.
+const ATTRIBUTE: &str = "filegrid-test";
+/// Timeout of a test, with all its requests and their repetitions.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Result of a test.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetTest {
+    /// Duration in milliseconds.
+    pub duration_ms: u64,
+    /// Reason why the target cannot be used; `None` if it works.
+    pub error: Option<String>,
+    /// Public key of an SFTP server, for the setting `hostKey`.
+    pub host_key: Option<String>,
+}
+
+impl Targets {
+    /// Tests a target with the rights of an association. The nil association is the operator.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TooManyRequests`] during another test of the association, [`Error::Unavailable`] while the node starts.
+    pub async fn test(
+        self: &Arc<Self>,
+        association: Uuid,
+        resource: Arc<Resource>,
+    ) -> Result<TargetTest, Error> {
+        let running = RunningTest::begin(self, association)?;
+        let begun = clock::monotonic();
+        let targets = Arc::clone(self);
+        let test = self.run(async move {
+            // The test goes on if the client leaves.
+            let _running = running;
+            let target = match targets.open_resource(association, &resource) {
+                Ok(target) => target,
+                Err(error) => return (Some(error.text), None),
+            };
+            let result = timeout(TIMEOUT, try_requests(&target)).await;
+            let result = result.unwrap_or_else(|_| Err("the target does not respond in time".to_owned()));
+            let host_key = target.host_key.lock().unwrap_or_else(PoisonError::into_inner);
+            (result.err(), host_key.clone())
+        });
+        let (error, host_key) = test.await?;
+        Ok(TargetTest {
+            duration_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
+            error,
+            host_key,
+        })
+    }
+}
+
+/// Mark of a running test. Each association may have one: more could scan networks quickly.
+struct RunningTest {
+    targets: Arc<Targets>,
+    association: Uuid,
+}
+
+impl RunningTest {
+    fn begin(targets: &Arc<Targets>, association: Uuid) -> Result<Self, Error> {
+        let mut testing = targets.testing.lock().unwrap_or_else(PoisonError::into_inner);
+        if !testing.insert(association) {
+            return Err(Error::TooManyRequests {
+                detail: "another target is being tested: try again when that is done".to_owned(),
+                retry_after: Duration::from_secs(1),
+            });
+        }
+        Ok(Self {
+            targets: Arc::clone(targets),
+            association,
+        })
+    }
+}
+
+impl Drop for RunningTest {
+    fn drop(&mut self) {
+        let mut testing = self
+            .targets
+            .testing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        testing.remove(&self.association);
+    }
+}
+
+/// Writes, reads, lists and deletes an object. Returns the first failure in words.
+async fn try_requests(target: &OpenTarget) -> Result<(), String> {
+    // A directory of its own keeps the listing short.
+    let directory = Path::from(format!("filegrid-test-{}", Uuid::new_v4().simple()));
+    let object = directory.clone().join("object.txt");
+    let attributes = [(Attribute::Metadata(ATTRIBUTE.into()), "1")];
+    let options = PutOptions {
+        attributes: Attributes::from_iter(attributes),
+        ..PutOptions::default()
+    };
+    let written = target.store.put_opts(&object, CONTENT.into(), options).await;
+    written.map_err(|error| match error {
+        object_store::Error::NotFound { .. } => {
+            "cannot write an object: the store does not find the bucket; check endpoint and bucket".to_owned()
+        }
+        error => failed("write", error),
+    })?;
+    let checked = check_object(target, &directory, &object).await;
+    let deleted = target.store.delete(&object).await;
+    checked?;
+    deleted.map_err(|error| failed("delete", error))
+}
+
+/// Returns the beginning of an object's content, and true if it has its metadata.
+async fn read_object(target: &OpenTarget, object: &Path) -> object_store::Result<(Vec<u8>, bool)> {
+    let found = target.store.get(object).await?;
+    let metadata = found.attributes.get(&Attribute::Metadata(ATTRIBUTE.into()));
+    let has_metadata = metadata.is_some();
+    // `GetResult::bytes` would reserve memory for any length that a customer's server claims.
+    let (mut chunks, mut bytes) = (found.into_stream(), Vec::new());
+    while bytes.len() <= CONTENT.len()
+        && let Some(chunk) = chunks.next().await
+    {
+        bytes.extend_from_slice(&chunk?);
+    }
+    Ok((bytes, has_metadata))
+}
+
+async fn check_object(target: &OpenTarget, directory: &Path, object: &Path) -> Result<(), String> {
+    let read = read_object(target, object).await;
+    match read.map_err(TargetError::from) {
+        Ok((bytes, _)) if bytes != CONTENT.as_bytes() => {
+            return Err("the target returns another content than was written".to_owned());
+        }
+        Ok((_, has_metadata)) if !has_metadata && target.has_metadata() => {
+            return Err("the target loses the metadata of objects".to_owned());
+        }
+        Ok(_) => {}
+        // A new object in a cold storage class is not readable at once.
+        Err(error) if error.is_cold => {}
+        Err(error) => return Err(format!("cannot read an object: {error}")),
+    }
+    let mut listed = target.store.list(Some(directory));
+    match listed.next().await {
+        Some(Ok(found)) if found.location == *object => Ok(()),
+        Some(Err(error)) => Err(failed("list", error)),
+        _ => Err("the target does not list an object that was just written".to_owned()),
+    }
+}
+
+fn failed(action: &str, error: object_store::Error) -> String {
+    format!("cannot {action} an object: {}", TargetError::from(error))
+}

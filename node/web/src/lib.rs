@@ -1,0 +1,318 @@
+//! Serves the pages for browsers: web client, share page and console.
+//!
+//! It must not know users or files: the pages call the API as any client does.
+//!
+//! They are files in `assets/`, which need no build step. The program compresses each one at its first use.
+
+use std::borrow::Cow;
+use std::sync::{LazyLock, OnceLock};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_base::error::Error;
+use filegrid_http::conditional::{Validators, Verdict};
+use filegrid_http::content_headers::media_type;
+use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead};
+
+/// Content security policy of the pages: only their own scripts and styles, and no other server.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob: data:; \
+                      media-src 'self' blob:; connect-src 'self'; frame-src 'self' blob:; form-action 'self'; \
+                      base-uri 'none'; frame-ancestors 'none'";
+/// Compression level of DEFLATE. Higher ones take longer, and save less than one per cent.
+const LEVEL: u8 = 9;
+
+/// Lists files of `assets/` with their contents.
+macro_rules! assets {
+    ($($name:literal),* $(,)?) => {
+        [$(Asset::new($name, include_bytes!(concat!("../assets/", $name)))),*]
+    };
+}
+
+static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
+    let assets = assets![
+        "api.js",
+        "base.css",
+        "bin_view.js",
+        "change_feed.js",
+        "console.html",
+        "console.js",
+        "console_activity.js",
+        "console_association.js",
+        "console_associations.js",
+        "console_limits.js",
+        "console_logins.js",
+        "console_mirrors.js",
+        "console_operators.js",
+        "console_overview.js",
+        "console_parts.js",
+        "console_texts.js",
+        "console_webhooks.js",
+        "dialogs.js",
+        "directory_dialog.js",
+        "dom.js",
+        "drag_and_drop.js",
+        "dropped_files.js",
+        "entry_grid.js",
+        "errors.js",
+        "file_actions.js",
+        "file_requests.js",
+        "files.css",
+        "files_view.js",
+        "form_dialog.js",
+        "format.js",
+        "icon.svg",
+        "icons.js",
+        "index.html",
+        "listing.js",
+        "login.js",
+        "main.js",
+        "menu.js",
+        "navigation.js",
+        "panels.css",
+        "paths.js",
+        "preview.js",
+        "share.css",
+        "share.html",
+        "share.js",
+        "share_dialog.js",
+        "shares_view.js",
+        "shortcuts.js",
+        "table.js",
+        "tables.css",
+        "texts.js",
+        "toasts.js",
+        "transfers_panel.js",
+        "upload_queue.js",
+        "upload_requests.js",
+        "upload_start.js",
+        "upload_store.js",
+        "virtual_rows.js",
+        "workspace.js",
+    ];
+    assets.into()
+});
+
+/// File of the web client.
+struct Asset {
+    name: &'static str,
+    bytes: &'static [u8],
+    media_type: String,
+    /// First bytes of the SHA-256, in hexadecimal.
+    version: String,
+    /// Content in the format of gzip (RFC 1952).
+    compressed: OnceLock<Vec<u8>>,
+}
+
+impl Asset {
+    fn new(name: &'static str, bytes: &'static [u8]) -> Self {
+        let hash = digest(&SHA256, bytes);
+        let version = hash.as_ref().iter().take(8).map(|byte| format!("{byte:02x}"));
+        Self {
+            name,
+            bytes,
+            media_type: media_type(name, bytes),
+            version: version.collect(),
+            compressed: OnceLock::new(),
+        }
+    }
+
+    fn find(name: &str) -> Option<&'static Self> {
+        ASSETS.iter().find(|asset| asset.name == name)
+    }
+
+    fn compressed(&self) -> &[u8] {
+        self.compressed.get_or_init(|| gzip(self.bytes))
+    }
+}
+
+/// Returns true if a browser asks for a page. Other programs accept any type.
+#[must_use]
+pub fn accepts_page(head: &RequestHead) -> bool {
+    let accept = head.header("accept").unwrap_or_default();
+    accept.split(|byte| *byte == b',').any(|kind| {
+        let kind = kind.split(|byte| *byte == b';').next().unwrap_or_default();
+        kind.trim_ascii().eq_ignore_ascii_case(b"text/html")
+    })
+}
+
+/// Replies to `GET /` with the start page of a listener.
+///
+/// # Errors
+///
+/// [`Error::NotFound`] for programs, which have no use for it.
+pub async fn send_start_page(exchange: &mut Exchange, name: &str) -> Result<(), Error> {
+    if !accepts_page(exchange.head()) {
+        return Err(Error::NotFound("there is no route /".to_owned()));
+    }
+    let head = ResponseHead::new(200).field("Cache-Control", "no-cache");
+    send(exchange, name, head).await
+}
+
+/// Replies with the page of a share link, whose URL is a secret. `status` is that of the link.
+///
+/// # Errors
+///
+/// Those of the connection.
+pub async fn send_share_page(exchange: &mut Exchange, status: u16) -> Result<(), Error> {
+    let head = ResponseHead::new(status)
+        .field("Cache-Control", "no-store")
+        .field("X-Robots-Tag", "noindex");
+    send(exchange, "share.html", head).await
+}
+
+/// Replies with a file that a page needs.
+///
+/// # Errors
+///
+/// [`Error::NotFound`].
+pub async fn send_file(exchange: &mut Exchange, name: &str) -> Result<(), Error> {
+    // After an upgrade a page must not mix files of two versions, so browsers ask each time.
+    let head = ResponseHead::new(200).field("Cache-Control", "no-cache");
+    send(exchange, name, head).await
+}
+
+async fn send(exchange: &mut Exchange, name: &str, head: ResponseHead) -> Result<(), Error> {
+    let asset = Asset::find(name).ok_or_else(|| Error::NotFound(format!("there is no file /web/{name}")))?;
+    let is_compressed = accepts_gzip(exchange.head());
+    let suffix = if is_compressed { "-gzip" } else { "" };
+    let etag = format!("\"{}{suffix}\"", asset.version);
+    let validators = Validators {
+        etag: &etag,
+        modified_s: None,
+    };
+    let verdict = validators.evaluate(exchange.head());
+    let is_known = head.status() == 200 && matches!(verdict, Verdict::NotModified);
+    let head = if is_known {
+        ResponseHead::new(304).field("Cache-Control", "no-cache")
+    } else {
+        head.field("Content-Type", &asset.media_type)
+    };
+    let head = head
+        .field("ETag", &etag)
+        .field("Vary", "Accept, Accept-Encoding")
+        .field("Cross-Origin-Resource-Policy", "same-origin")
+        .field("X-Content-Type-Options", "nosniff");
+    // Scripts and styles follow the policies of their page. Repeating these would be a tenth of its first load.
+    let head = if name.ends_with(".js") || name.ends_with(".css") {
+        head
+    } else {
+        head.field("Content-Security-Policy", POLICY)
+            .field("Referrer-Policy", "no-referrer")
+    };
+    let (head, body) = match (is_known, is_compressed) {
+        (true, _) => (head, &[][..]),
+        (false, true) => (head.field("Content-Encoding", "gzip"), asset.compressed()),
+        (false, false) => (head, asset.bytes),
+    };
+    let body = Cow::Borrowed(body);
+    exchange.reply(Response { head, body }).await
+}
+
+/// Returns true if the client accepts gzip.
+fn accepts_gzip(head: &RequestHead) -> bool {
+    let accepted = head.headers("accept-encoding");
+    let mut codings = accepted.flat_map(|field| field.split(|byte| *byte == b','));
+    codings.any(|coding| {
+        let mut parts = coding.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+        let is_gzip = parts
+            .next()
+            .is_some_and(|name| name.eq_ignore_ascii_case(b"gzip"));
+        let is_refused = |part: &[u8]| matches!(part, b"q=0" | b"q=0.0" | b"q=0.00" | b"q=0.000");
+        is_gzip && !parts.any(is_refused)
+    })
+}
+
+/// Compresses bytes to the format of gzip.
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    // Method DEFLATE, no flags and no time, best compression, unknown system.
+    let mut out = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 2, 255];
+    out.extend(miniz_oxide::deflate::compress_to_vec(bytes, LEVEL));
+    out.extend(crc32fast::hash(bytes).to_le_bytes());
+    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    out.extend(length.to_le_bytes());
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use filegrid_http::exchange::parse_head;
+
+    use super::*;
+
+    fn head(fields: &str) -> RequestHead {
+        let text = format!("GET / HTTP/1.1\r\nHost: a\r\n{fields}\r\n");
+        parse_head(text.as_bytes()).unwrap().unwrap().0
+    }
+
+    #[test]
+    fn the_program_contains_each_file() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/assets");
+        let files = std::fs::read_dir(folder).unwrap();
+        let files: BTreeSet<_> = files
+            .map(|file| file.unwrap().file_name().into_string().unwrap())
+            .collect();
+        let known: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
+        assert_eq!(known, files);
+    }
+
+    #[test]
+    fn pages_have_no_script_or_style_that_the_policy_forbids() {
+        for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".html")) {
+            let text = std::str::from_utf8(asset.bytes).unwrap();
+            for forbidden in [
+                "<style",
+                " style=",
+                " onclick=",
+                " onload=",
+                "https://",
+                "http://",
+            ] {
+                assert!(!text.contains(forbidden), "{}: {forbidden}", asset.name);
+            }
+            let scripts = text.matches("<script").count();
+            assert_eq!(text.matches("src=\"/web/").count(), scripts, "{}", asset.name);
+        }
+    }
+
+    #[test]
+    fn compressed_files_have_their_contents() {
+        for asset in ASSETS.iter() {
+            let compressed = asset.compressed();
+            let (front, end) = compressed.split_at(compressed.len() - 8);
+            let bytes = miniz_oxide::inflate::decompress_to_vec(&front[10..]).unwrap();
+            assert!(bytes == asset.bytes, "{}", asset.name);
+            assert_eq!(end[..4], crc32fast::hash(asset.bytes).to_le_bytes());
+        }
+    }
+
+    #[test]
+    fn only_browsers_get_pages() {
+        for (accept, expected) in [
+            ("text/html,application/xhtml+xml;q=0.9,*/*;q=0.8", true),
+            ("application/json, Text/HTML;q=0.5", true),
+            ("*/*", false),
+            ("text/plain", false),
+        ] {
+            assert_eq!(
+                accepts_page(&head(&format!("Accept: {accept}\r\n"))),
+                expected,
+                "{accept}"
+            );
+        }
+        assert!(!accepts_page(&head("")));
+    }
+
+    #[test]
+    fn gzip_is_used_if_the_client_wants_it() {
+        for (accept, expected) in [
+            ("gzip, deflate, br", true),
+            ("br;q=1, GZIP;q=0.5", true),
+            ("gzip;q=0", false),
+            ("br", false),
+        ] {
+            let head = head(&format!("Accept-Encoding: {accept}\r\n"));
+            assert_eq!(accepts_gzip(&head), expected, "{accept}");
+        }
+    }
+}

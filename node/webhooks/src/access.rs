@@ -1,0 +1,215 @@
+//! Rights of a webhook, which are those of the API user that has created it.
+
+use filegrid_auth::{self as auth, CreatedObject, Scope};
+use filegrid_common::registry::{Registry, Webhook};
+
+/// Returns the scopes that the creator of a webhook needs.
+fn scopes(webhook: &Webhook) -> &'static [Scope] {
+    if webhook.link_url.is_empty() {
+        &[Scope::WebhookManage, Scope::FileList]
+    } else {
+        &[Scope::WebhookManage, Scope::FileList, Scope::FileRead]
+    }
+}
+
+/// Returns the reason why a webhook must not send anything; `None` if it may.
+pub(super) fn stopped_reason(registry: &Registry, webhook: &Webhook) -> Option<String> {
+    let object = CreatedObject {
+        kind: "webhook",
+        association: webhook.association,
+        created_by: &webhook.created_by,
+        root: &webhook.root,
+        is_enabled: webhook.enabled,
+        disabled_reason: &webhook.disabled_reason,
+    };
+    auth::stopped_reason(registry, &object, scopes(webhook))
+}
+
+/// Returns true if a webhook is stopped until another user takes it over.
+#[must_use]
+pub fn needs_new_creator(registry: &Registry, webhook: &Webhook) -> bool {
+    let (association, created_by) = (webhook.association, &webhook.created_by);
+    auth::missing_right(registry, association, created_by, &webhook.root, scopes(webhook)).is_some()
+}
+
+/// Returns the time at which the next creator of a webhook expires, in Unix milliseconds.
+pub(super) fn next_expiry(registry: &Registry, now_ms: i64) -> i64 {
+    let creators = registry
+        .webhooks()
+        .filter_map(|webhook| registry.user(webhook.association, &webhook.created_by));
+    let ends = creators.filter_map(|user| user.expires_at);
+    ends.filter(|end| *end > now_ms).min().unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_common::credentials::new_user;
+    use filegrid_common::registry::{
+        AssociationChange, RegistryCommand, Scopes, UserChange, WebhookChange, WebhookFormat,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+
+    const ASSOCIATION: Uuid = Uuid::from_u128(1);
+    const ID: Uuid = Uuid::from_u128(2);
+
+    /// Returns a registry with a webhook for `/in/a`, and the name of its creator.
+    fn registry() -> (Registry, String) {
+        let mut registry = Registry::default();
+        let create = RegistryCommand::CreateAssociation {
+            key: ASSOCIATION,
+            name: "one".to_owned(),
+            node: None,
+            created_at: None,
+            created_by: None,
+        };
+        registry.apply(&create).unwrap();
+        let (create, keys) = new_user(ASSOCIATION, Scopes::all(), "/in", "", None).unwrap();
+        registry.apply(&create).unwrap();
+        let webhook = Webhook {
+            association: ASSOCIATION,
+            id: ID,
+            url: "https://example.com".to_owned(),
+            types: Vec::new(),
+            paths: Vec::new(),
+            exclude: None,
+            description: String::new(),
+            ordered: false,
+            checksum: false,
+            link_url: "https://files.example.com".to_owned(),
+            format: WebhookFormat::Standard,
+            enabled: true,
+            disabled_reason: String::new(),
+            root: "/in/a".to_owned(),
+            created_by: keys.access_key.clone(),
+            created_at: 0,
+            begin: 0,
+            secrets: Vec::new(),
+        };
+        registry
+            .apply(&RegistryCommand::CreateWebhook { webhook })
+            .unwrap();
+        (registry, keys.access_key)
+    }
+
+    fn reason(registry: &Registry) -> Option<String> {
+        stopped_reason(registry, registry.webhook(ASSOCIATION, ID).unwrap())
+    }
+
+    #[test]
+    fn a_webhook_needs_the_rights_of_its_creator() {
+        let without = |scope: &str| Scopes::parse(&Scopes::all().to_string().replace(scope, "")).unwrap();
+        for (change, expected) in [
+            (UserChange::default(), None),
+            (
+                UserChange {
+                    enabled: Some(false),
+                    ..UserChange::default()
+                },
+                Some("is disabled"),
+            ),
+            (
+                UserChange {
+                    expires_at: Some(1),
+                    ..UserChange::default()
+                },
+                Some("has expired"),
+            ),
+            (
+                UserChange {
+                    scopes: Some(without("file.list")),
+                    ..UserChange::default()
+                },
+                Some("file.list"),
+            ),
+            (
+                UserChange {
+                    scopes: Some(without("webhook.manage")),
+                    ..UserChange::default()
+                },
+                Some("webhook.manage"),
+            ),
+            (
+                UserChange {
+                    scopes: Some(without("file.read")),
+                    ..UserChange::default()
+                },
+                Some("file.read"),
+            ),
+            (
+                UserChange {
+                    root: Some("/in/b".to_owned()),
+                    ..UserChange::default()
+                },
+                Some("directory"),
+            ),
+        ] {
+            let (mut registry, access_key) = registry();
+            let update = RegistryCommand::UpdateUser {
+                association: ASSOCIATION,
+                access_key,
+                change,
+            };
+            registry.apply(&update).unwrap();
+            match (reason(&registry), expected) {
+                (None, None) => {}
+                (Some(reason), Some(expected)) => assert!(reason.contains(expected), "{reason}"),
+                (reason, expected) => panic!("{reason:?} instead of {expected:?}"),
+            }
+        }
+        let (mut registry, access_key) = registry();
+        let delete = RegistryCommand::DeleteUser {
+            association: ASSOCIATION,
+            access_key,
+        };
+        let needs_new_creator =
+            |registry: &Registry| needs_new_creator(registry, registry.webhook(ASSOCIATION, ID).unwrap());
+        assert!(!needs_new_creator(&registry));
+        registry.apply(&delete).unwrap();
+        assert!(reason(&registry).unwrap().contains("does not exist"));
+        assert!(needs_new_creator(&registry));
+    }
+
+    #[test]
+    fn the_next_expiry_of_a_creator_is_found() {
+        let (mut registry, access_key) = registry();
+        assert_eq!(next_expiry(&registry, 0), i64::MAX);
+        let update = RegistryCommand::UpdateUser {
+            association: ASSOCIATION,
+            access_key,
+            change: UserChange {
+                expires_at: Some(20),
+                ..UserChange::default()
+            },
+        };
+        registry.apply(&update).unwrap();
+        assert_eq!(next_expiry(&registry, 19), 20);
+        assert_eq!(next_expiry(&registry, 20), i64::MAX);
+    }
+
+    #[test]
+    fn a_disabled_webhook_shows_the_reason() {
+        let (mut registry, _) = registry();
+        let update = RegistryCommand::UpdateWebhook {
+            association: ASSOCIATION,
+            id: ID,
+            change: WebhookChange {
+                enabled: Some(false),
+                disabled_reason: Some("it has failed for five days".to_owned()),
+                ..WebhookChange::default()
+            },
+        };
+        registry.apply(&update).unwrap();
+        assert_eq!(reason(&registry).unwrap(), "it has failed for five days");
+        let disable = RegistryCommand::ChangeAssociation {
+            key: ASSOCIATION,
+            change: AssociationChange {
+                enabled: Some(false),
+                ..AssociationChange::default()
+            },
+        };
+        registry.apply(&disable).unwrap();
+        assert!(reason(&registry).unwrap().contains("association"));
+    }
+}

@@ -1,0 +1,31 @@
+//! Limits, each with its unit in the name and its reason in the comment.
+
+use std::time::Duration;
+
+/// Timeout of a request to a webhook. Standard Webhooks recommends 15 to 30 seconds.
+pub(crate) const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(15);
+/// Bytes of a receiver's response that a delivery keeps, part of the API contract.
+pub(crate) const WEBHOOK_REPLY_MAX_BYTES: usize = 1024;
+/// Longest event that is sent to a webhook: every intermediary passes as much (CloudEvents 1.0).
+///
+/// Moves of directories can make paths of megabytes, and a stored delivery must fit into a segment of the log.
+pub(crate) const WEBHOOK_EVENT_MAX_BYTES: usize = 64 << 10;
+/// Deliveries that are kept for a webhook, part of the API contract.
+pub(crate) const WEBHOOK_DELIVERIES_MAX_COUNT: u64 = 10_000;
+/// Age at which deliveries are removed, part of the API contract.
+pub(crate) const WEBHOOK_DELIVERIES_MAX_AGE_MS: i64 = 30 * 24 * 3_600_000;
+/// Requests to all webhooks in flight.
+pub(crate) const WEBHOOK_REQUESTS_MAX_COUNT: usize = 1024;
+/// Part of `WEBHOOK_REQUESTS_MAX_COUNT` that one association may use.
+///
+/// So its slow receivers leave room for others. It is more than an association has webhooks, and a dead receiver gets
+/// one request at a time.
+pub(crate) const WEBHOOK_ASSOCIATION_REQUESTS_MAX_COUNT: usize = 128;
+/// Requests of one association in flight to one host, which may serve many webhooks.
+pub(crate) const WEBHOOK_HOST_REQUESTS_MAX_COUNT: usize = 32;
+/// Time that an event waits for the SHA-256 of its file: some hundred GiB are hashed in it.
+pub(crate) const WEBHOOK_CHECKSUM_TIMEOUT_MS: i64 = 15 * 60_000;
+/// Time for which the URL in an event downloads the file, part of the API contract.
+pub(crate) const WEBHOOK_LINK_LIFETIME_MS: i64 = 3_600_000;
+/// Interval between two tests of an association's webhooks, part of the API contract.
+pub(crate) const WEBHOOK_TEST_INTERVAL_MS: i64 = 1000;

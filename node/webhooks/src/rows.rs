@@ -1,0 +1,429 @@
+//! Stored state of the webhooks, in rows of the local tree.
+//!
+//! # Layout
+//!
+//! Keys begin with `w`, a letter, the association (16 bytes) and the ID of the webhook (16). The position is written
+//! last, so it never passes an event without a delivery.
+//!
+//! | letter | then | value |
+//! |---|---|---|
+//! | `d` | number of the delivery (8 bytes, big endian) | state (`p`, `d` or `f`), and the [`StoredDelivery`] as JSON |
+//! | `o` | number of a delivery that is not finished | empty |
+//! | `p` | | the [`Progress`] as JSON |
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use filegrid_base::error::Error;
+use filegrid_store::CONSUMER;
+use filegrid_tree::{View, ViewError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::delivery::{Delivery, DeliveryState};
+use super::progress::Progress;
+use crate::limits::WEBHOOK_DELIVERIES_MAX_COUNT;
+
+const DELIVERY: u8 = b'd';
+const OPEN: u8 = b'o';
+const PROGRESS: u8 = b'p';
+/// Deliveries that a list reads in one step: less than a millisecond.
+const LIST_STEP_COUNT: u64 = 50;
+
+/// A webhook with its association.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct WebhookKey {
+    pub association: Uuid,
+    pub id: Uuid,
+}
+
+impl WebhookKey {
+    fn row(self, kind: u8) -> Vec<u8> {
+        let (association, id) = (self.association.as_bytes(), self.id.as_bytes());
+        [&[CONSUMER, kind][..], association, id].concat()
+    }
+
+    fn numbered_row(self, kind: u8, number: u64) -> Vec<u8> {
+        let mut key = self.row(kind);
+        key.extend_from_slice(&number.to_be_bytes());
+        key
+    }
+
+    /// Returns the key of a delivery.
+    pub(super) fn delivery(self, number: u64) -> Vec<u8> {
+        self.numbered_row(DELIVERY, number)
+    }
+
+    /// Returns the key of the mark of an unfinished delivery.
+    pub(super) fn open(self, number: u64) -> Vec<u8> {
+        self.numbered_row(OPEN, number)
+    }
+
+    /// Returns the key of the progress.
+    pub(super) fn progress(self) -> Vec<u8> {
+        self.row(PROGRESS)
+    }
+}
+
+/// A delivery with everything that further attempts need.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredDelivery {
+    pub delivery: Delivery,
+    /// Position before the event; `None` for a message of the server itself, and if it is too long.
+    pub position: Option<String>,
+    /// The event as JSON; `None` once it is delivered, if it can be read again.
+    pub body: Option<String>,
+    /// Time of the first attempt, in Unix milliseconds.
+    pub first_attempt_at: Option<i64>,
+    /// Number of failed attempts.
+    pub failures: usize,
+    /// Time since which it waits for the SHA-256 of the file.
+    pub unhashed_since: Option<i64>,
+}
+
+impl StoredDelivery {
+    /// Encodes the row. Its first byte is enough to find deliveries by their state.
+    pub(super) fn encode(&self) -> Result<Vec<u8>, Error> {
+        let mut bytes = vec![state_byte(self.delivery.state)];
+        serde_json::to_writer(&mut bytes, self).map_err(|error| Error::Internal(error.to_string()))?;
+        Ok(bytes)
+    }
+
+    /// Returns the length of the event.
+    pub(super) fn body_bytes(&self) -> usize {
+        self.body.as_ref().map_or(0, String::len)
+    }
+
+    /// Notes that an attempt begins.
+    ///
+    /// `resumed_at` is the time of the webhook's last new beginning. The time before does not count, because nothing
+    /// was sent while the webhook was disabled, or while the node was down.
+    pub(super) fn begin_attempt(&mut self, now_ms: i64, resumed_at: i64) {
+        // The clock may have been set back since the first attempt.
+        let is_valid = |first_ms: &i64| (resumed_at..=now_ms).contains(first_ms);
+        if self.first_attempt_at.filter(is_valid).is_none() {
+            self.first_attempt_at = Some(now_ms);
+            self.failures = 0;
+        }
+    }
+
+    /// Decodes such a row.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        parse(bytes.get(1..).unwrap_or_default())
+    }
+}
+
+fn state_byte(state: DeliveryState) -> u8 {
+    match state {
+        DeliveryState::Pending => b'p',
+        DeliveryState::Delivered => b'd',
+        DeliveryState::Failed => b'f',
+    }
+}
+
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(bytes)
+        .map_err(|error| Error::Damaged(format!("cannot read the state of a webhook: {error}")))
+}
+
+/// Reads the progress of a webhook; `None` if it has none yet.
+pub(super) fn read_progress(view: &dyn View, key: WebhookKey) -> Result<Option<Progress>, Error> {
+    let mut progress = None;
+    view.get(&key.progress(), &mut |value| progress = Some(parse(value)))
+        .map_err(unreadable)?;
+    progress.transpose()
+}
+
+/// Reads the numbers of the unfinished deliveries of a webhook.
+pub(super) fn read_open(view: &dyn View, key: WebhookKey) -> Result<Vec<u64>, Error> {
+    let mut numbers = Vec::new();
+    view.scan(&key.open(0), &key.open(u64::MAX), &mut |key, _| {
+        numbers.extend(number_of(key));
+        ControlFlow::Continue(())
+    })
+    .map_err(unreadable)?;
+    Ok(numbers)
+}
+
+/// Page of deliveries, newest first, which is read in steps.
+pub(super) struct DeliveryReader {
+    state: Option<u8>,
+    /// Number of the oldest delivery that is kept.
+    first: u64,
+    /// Deliveries from this number on were read.
+    end: u64,
+    max_count: usize,
+    /// Deliveries that were found.
+    pub items: Vec<Delivery>,
+    /// Number before which the next page begins; `None` if there is none.
+    pub next: Option<u64>,
+}
+
+impl DeliveryReader {
+    /// Creates a page of at most `max_count` deliveries before number `end`.
+    pub(super) fn new(
+        view: &dyn View,
+        key: WebhookKey,
+        state: Option<DeliveryState>,
+        end: u64,
+        max_count: usize,
+    ) -> Result<Self, Error> {
+        let next = read_progress(view, key)?.map_or(0, |progress| progress.next);
+        Ok(Self {
+            state: state.map(state_byte),
+            first: next.saturating_sub(WEBHOOK_DELIVERIES_MAX_COUNT),
+            end: end.min(next),
+            max_count,
+            items: Vec::new(),
+            next: None,
+        })
+    }
+
+    /// Reads some further rows. Returns false once the page is complete.
+    pub(super) fn read(&mut self, view: &dyn View, key: WebhookKey) -> Result<bool, Error> {
+        let begin = self.end.saturating_sub(LIST_STEP_COUNT).max(self.first);
+        if begin >= self.end {
+            return Ok(false);
+        }
+        let mut rows = Vec::new();
+        view.scan(
+            &key.delivery(begin),
+            &key.delivery(self.end),
+            &mut |key, value| {
+                if self.state.is_none() || self.state == value.first().copied() {
+                    rows.push((number_of(key), value.to_vec()));
+                }
+                ControlFlow::Continue(())
+            },
+        )
+        .map_err(unreadable)?;
+        for (number, row) in rows.into_iter().rev() {
+            if self.items.len() >= self.max_count {
+                self.next = number.map(|number| number + 1);
+                return Ok(false);
+            }
+            self.items.push(StoredDelivery::decode(&row)?.delivery);
+        }
+        self.end = begin;
+        Ok(true)
+    }
+}
+
+/// Returns at most `max` keys of the finished deliveries that were created before a time, oldest first.
+pub(super) fn expired(
+    view: &dyn View,
+    key: WebhookKey,
+    before_ms: i64,
+    max: usize,
+) -> Result<Vec<Vec<u8>>, Error> {
+    let mut expired = Vec::new();
+    view.scan(&key.delivery(0), &key.delivery(u64::MAX), &mut |key, value| {
+        let stored = StoredDelivery::decode(value);
+        let is_kept = stored.is_ok_and(|stored| stored.delivery.created_at >= before_ms);
+        if is_kept || expired.len() >= max {
+            return ControlFlow::Break(());
+        }
+        if value.first() != Some(&state_byte(DeliveryState::Pending)) {
+            expired.push(key.to_vec());
+        }
+        ControlFlow::Continue(())
+    })
+    .map_err(unreadable)?;
+    Ok(expired)
+}
+
+/// Returns all webhooks that have stored rows.
+pub(super) fn stored_webhooks(view: &dyn View) -> Result<BTreeSet<WebhookKey>, Error> {
+    let mut keys = BTreeSet::new();
+    // After a crash a webhook may have deliveries without progress.
+    for kind in [DELIVERY, OPEN, PROGRESS] {
+        let (mut from, to) = (vec![CONSUMER, kind], [CONSUMER, kind + 1]);
+        loop {
+            let mut found = None;
+            view.scan(&from, &to, &mut |row, _| {
+                found = webhook_of(row);
+                ControlFlow::Break(())
+            })
+            .map_err(unreadable)?;
+            let Some(key) = found else { break };
+            keys.insert(key);
+            // Skips the other rows of the webhook.
+            from = key.numbered_row(kind, u64::MAX);
+            from.push(0);
+        }
+    }
+    Ok(keys)
+}
+
+/// Returns at most `max` keys of the rows of a webhook.
+///
+/// The progress comes last, so that the others are found again.
+pub(super) fn rows_of(view: &dyn View, key: WebhookKey, max: usize) -> Result<Vec<Vec<u8>>, Error> {
+    let mut rows = Vec::new();
+    for kind in [DELIVERY, OPEN] {
+        let (from, to) = (key.numbered_row(kind, 0), key.numbered_row(kind, u64::MAX));
+        view.scan(&from, &to, &mut |row, _| {
+            if rows.len() >= max {
+                return ControlFlow::Break(());
+            }
+            rows.push(row.to_vec());
+            ControlFlow::Continue(())
+        })
+        .map_err(unreadable)?;
+    }
+    if rows.len() < max {
+        rows.push(key.progress());
+    }
+    Ok(rows)
+}
+
+fn webhook_of(row: &[u8]) -> Option<WebhookKey> {
+    let (association, rest) = row.get(2..)?.split_first_chunk()?;
+    let id = rest.first_chunk()?;
+    Some(WebhookKey {
+        association: Uuid::from_bytes(*association),
+        id: Uuid::from_bytes(*id),
+    })
+}
+
+fn number_of(row: &[u8]) -> Option<u64> {
+    row.last_chunk().map(|bytes| u64::from_be_bytes(*bytes))
+}
+
+fn unreadable(error: ViewError) -> Error {
+    Error::Disk(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+
+    use super::*;
+
+    fn key(id: u128) -> WebhookKey {
+        WebhookKey {
+            association: Uuid::from_u128(1),
+            id: Uuid::from_u128(id),
+        }
+    }
+
+    fn delivery(number: u64, state: DeliveryState) -> StoredDelivery {
+        StoredDelivery {
+            delivery: Delivery {
+                id: number.to_string(),
+                event_id: format!("1-0-{number}-0"),
+                event_type: "file.created".to_owned(),
+                path: Some("/a".to_owned()),
+                state,
+                created_at: i64::try_from(number).unwrap(),
+                next_attempt_at: None,
+                attempts: Vec::new(),
+            },
+            position: None,
+            body: None,
+            first_attempt_at: None,
+            failures: 0,
+            unhashed_since: None,
+        }
+    }
+
+    /// Stores 1000 deliveries, of which every hundredth has failed and every second other is pending.
+    fn store() -> MemoryStore {
+        let (store, mut batch) = (MemoryStore::default(), KvBatch::default());
+        for number in 0..1000 {
+            let state = match number {
+                _ if number % 100 == 0 => DeliveryState::Failed,
+                _ if number % 2 == 0 => DeliveryState::Pending,
+                _ => DeliveryState::Delivered,
+            };
+            batch.put(key(1).delivery(number), delivery(number, state).encode().unwrap());
+            if state == DeliveryState::Pending {
+                batch.put(key(1).open(number), Vec::new());
+            }
+        }
+        let progress = Progress {
+            cursor: "5".to_owned(),
+            next: 1000,
+            unfinished: 490,
+            delayed_by: None,
+            failing_since: None,
+            failed_at: 0,
+            last_error: String::new(),
+            replay_end: 0,
+            resumed_at: 0,
+        };
+        batch.put(key(1).progress(), serde_json::to_vec(&progress).unwrap());
+        batch.put(
+            key(2).delivery(3),
+            delivery(3, DeliveryState::Failed).encode().unwrap(),
+        );
+        store.write(batch).unwrap();
+        store
+    }
+
+    #[test]
+    fn time_without_attempts_does_not_use_up_the_retries() {
+        let mut stored = delivery(1, DeliveryState::Pending);
+        stored.begin_attempt(1000, 0);
+        stored.failures = 9;
+        stored.begin_attempt(2000, 500);
+        assert_eq!((stored.first_attempt_at, stored.failures), (Some(1000), 9));
+        stored.begin_attempt(3000, 2500);
+        assert_eq!((stored.first_attempt_at, stored.failures), (Some(3000), 0));
+        stored.begin_attempt(10, 0);
+        assert_eq!(stored.first_attempt_at, Some(10));
+    }
+
+    #[test]
+    fn deliveries_are_listed_in_pages() {
+        let view = store().snapshot();
+        let list = |id: u128, state, end, max_count| {
+            let mut reader = DeliveryReader::new(view.as_ref(), key(id), state, end, max_count).unwrap();
+            while reader.read(view.as_ref(), key(id)).unwrap() {}
+            (reader.items, reader.next)
+        };
+        let (mut end, mut ids) = (Some(u64::MAX), Vec::new());
+        while let Some(before) = end {
+            let (page, next) = list(1, Some(DeliveryState::Failed), before, 3);
+            assert!(page.len() <= 3);
+            ids.extend(
+                page.into_iter()
+                    .map(|delivery| delivery.id.parse::<u64>().unwrap()),
+            );
+            end = next;
+        }
+        assert_eq!(ids, (0..10).rev().map(|number| number * 100).collect::<Vec<_>>());
+        let (page, next) = list(1, None, u64::MAX, 1000);
+        assert_eq!((page.len(), next), (1000, None));
+        assert_eq!(list(3, None, u64::MAX, 10), (Vec::new(), None));
+    }
+
+    #[test]
+    fn only_finished_deliveries_expire() {
+        let view = store().snapshot();
+        let numbers = |max| {
+            let expired = expired(view.as_ref(), key(1), 10, max).unwrap();
+            let numbers = expired.iter().map(|row| number_of(row).unwrap());
+            numbers.collect::<Vec<_>>()
+        };
+        assert_eq!(numbers(100), [0, 1, 3, 5, 7, 9]);
+        assert_eq!(numbers(2), [0, 1]);
+    }
+
+    #[test]
+    fn all_rows_of_a_webhook_are_found() {
+        let view = store().snapshot();
+        assert_eq!(read_open(view.as_ref(), key(1)).unwrap().len(), 490);
+        assert_eq!(read_progress(view.as_ref(), key(1)).unwrap().unwrap().next, 1000);
+        assert_eq!(read_progress(view.as_ref(), key(2)).unwrap(), None);
+        assert_eq!(
+            stored_webhooks(view.as_ref()).unwrap(),
+            BTreeSet::from([key(1), key(2)])
+        );
+        assert_eq!(rows_of(view.as_ref(), key(1), 100).unwrap().len(), 100);
+        let all = rows_of(view.as_ref(), key(1), 10_000).unwrap();
+        assert_eq!(all.len(), 1000 + 490 + 1);
+        assert_eq!(all.last(), Some(&key(1).progress()));
+    }
+}

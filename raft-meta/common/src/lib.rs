@@ -1,0 +1,22 @@
+//! Parts that members, nodes and `filegridctl` share: the registry, RPC, keys, and files of settings.
+//!
+//! It must not know Raft, so that the lower crates of the node cannot use it.
+
+pub mod atomic_file;
+pub mod chunk;
+pub mod clock;
+pub mod config_loader;
+pub mod credentials;
+pub mod data_dir;
+pub mod data_version;
+pub mod expiry;
+pub mod fjall_journal;
+pub mod imported_hash;
+pub mod key_file;
+pub mod limits;
+pub mod log_filter;
+pub mod public_keys;
+pub mod registry;
+pub mod rpc;
+pub mod service_manager;
+pub mod text_file;

@@ -1,0 +1,52 @@
+//! Replicated registry: associations with their users, accounts and mirrors, signing keys, and nodes.
+//!
+//! The registry is a pure state machine without I/O, clock or randomness. [`Registry::resolve`] checks a
+//! [`RegistryCommand`] against the rules, which are the same for every protocol, and returns the [`Row`]s to
+//! set or remove, or a [`RegistryError`]. Copies that apply the same rows in the same order are equal.
+//!
+//! Every member and node holds the whole registry in memory. Rows are what is stored and sent.
+
+mod account;
+mod association;
+mod command;
+mod error;
+mod key;
+mod limits;
+mod lookup;
+mod node;
+mod operator;
+mod position;
+mod resolve;
+mod resource;
+mod row;
+#[cfg(any(test, feature = "simulation"))]
+pub mod samples;
+mod scope;
+mod ssh_key;
+mod state;
+mod user;
+mod webhook;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::account::{Access, Account};
+pub use self::association::{Association, Home, is_origin};
+pub use self::command::{
+    AccountChange, AssociationChange, Edit, NewAccount, NewUser, RegistryCommand, UserChange,
+};
+pub use self::error::RegistryError;
+pub use self::key::SigningKey;
+pub use self::limits::{Limits, LimitsChange, parse_network};
+pub use self::lookup::FoundAccount;
+pub use self::node::Node;
+pub use self::operator::{FIRST_OPERATOR, NamedOperator, stored_creator};
+pub use self::position::RegistryPosition;
+pub use self::resolve::{Outcome, ResolvedCommand};
+pub use self::resource::{Resource, ResourceChange, ResourceKind};
+pub use self::row::{Row, RowChange, RowKey};
+pub use self::scope::{Scope, Scopes};
+pub use self::ssh_key::SshKey;
+pub use self::state::{AssociationState, Registry};
+pub use self::user::ApiUser;
+pub use self::webhook::{Webhook, WebhookChange, WebhookFormat, WebhookSecret};
