@@ -3,7 +3,6 @@
 //! The members apply the changes. Queries return the JSON of the operator's API, so each command has one output. Only
 //! `usage` is missing, which home nodes count.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use filegrid_common::limits::BIN_DAYS_DEFAULT;
@@ -16,6 +15,7 @@ use filegrid_meta::node_api::{
     TreePage, write_position,
 };
 use filegrid_meta::store::LostPage;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, timeout};
@@ -182,7 +182,7 @@ impl MemberApi {
 
     /// Returns the current registry, from any member that the leader confirms.
     fn registry(&self) -> Result<Registry, String> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let deadline = Instant::now() + Duration::from_secs(TIMEOUT_S);
         loop {
             let cause = match self.runtime.block_on(self.follow(known.clone())) {

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use filegrid_auth::Principal;
@@ -13,6 +13,7 @@ use filegrid_base::error::Error;
 use filegrid_http::zip::{ArchiveEntry, Layout};
 use filegrid_store::PinnedFile;
 use filegrid_tree::TreePath;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use crate::limits::{
@@ -223,7 +224,7 @@ impl PreparedDownloads {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Download>>> {
-        self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.downloads.lock()
     }
 }
 

@@ -6,12 +6,12 @@
 
 use std::collections::HashSet;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac;
 use filegrid_base::clock;
 use filegrid_base::network::network;
+use parking_lot::Mutex;
 
 /// Minimum lifetime of an entry; the maximum is twice as long.
 const KEPT: Duration = Duration::from_secs(300);
@@ -71,7 +71,7 @@ impl Confirmed {
     /// Returns true if the password was verified against this hash recently, for the same network.
     pub(super) fn contains(&self, peer: IpAddr, password: &str, hash: &str) -> bool {
         let digest = self.digest(peer, password, hash);
-        let mut generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.generations.lock();
         generations.turn_over();
         generations.new.contains(&digest) || generations.old.contains(&digest)
     }
@@ -79,7 +79,7 @@ impl Confirmed {
     /// Adds a verified password.
     pub(super) fn insert(&self, peer: IpAddr, password: &str, hash: &str) {
         let digest = self.digest(peer, password, hash);
-        let mut generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.generations.lock();
         generations.turn_over();
         generations.new.insert(digest);
     }
@@ -114,7 +114,7 @@ mod tests {
             confirmed.insert(peer, &number.to_string(), "hash");
         }
         assert!(!confirmed.contains(peer, "secret", "hash"));
-        let generations = confirmed.generations.lock().unwrap();
+        let generations = confirmed.generations.lock();
         assert!(generations.new.len() + generations.old.len() <= 2 * GENERATION_MAX_COUNT);
     }
 }

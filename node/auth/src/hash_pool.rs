@@ -4,12 +4,13 @@
 //! only itself.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use futures::channel::oneshot;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -89,7 +90,7 @@ impl Waiting {
 
 impl Queues {
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Runs jobs on the current thread until the pool is dropped.
@@ -102,7 +103,7 @@ impl Queues {
                     job();
                     waiting = self.waiting();
                 }
-                None => waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner),
+                None => self.changed.wait(&mut waiting),
             }
         }
     }

@@ -4,11 +4,11 @@
 //! registry, so that no login waits for the metadata cluster.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials;
 use filegrid_common::registry::{Account, RegistryCommand};
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::login::Login;
@@ -19,7 +19,7 @@ pub(super) struct NewHashes(Mutex<HashMap<(Uuid, u64), RegistryCommand>>);
 
 impl NewHashes {
     fn lock(&self) -> MutexGuard<'_, HashMap<(Uuid, u64), RegistryCommand>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::digest;
 use filegrid_base::clock;
@@ -13,6 +12,7 @@ use filegrid_base::error::Error;
 use filegrid_base::network::network;
 use filegrid_common::credentials::LoginReport;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::backoff::FailedLogins;
 use crate::limits::LOGIN_ATTEMPTS_UNSENT_MAX_COUNT;
@@ -121,7 +121,7 @@ impl LoginThrottle {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

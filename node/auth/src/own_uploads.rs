@@ -1,9 +1,9 @@
 //! Uploads of a session, which are all that a write-only account sees.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use filegrid_tree::DirId;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::OWN_UPLOADS_MAX_COUNT;
 
@@ -43,7 +43,7 @@ impl OwnUploads {
     }
 
     fn created(&self) -> MutexGuard<'_, Created> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

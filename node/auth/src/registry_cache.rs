@@ -4,14 +4,15 @@
 //! cluster, this is its own registry.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, RowChange};
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::registry_file::{self, StoredRegistry};
@@ -260,5 +261,5 @@ impl RegistryCache {
 }
 
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+    of.lock()
 }

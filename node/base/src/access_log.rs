@@ -15,11 +15,12 @@ use std::net::IpAddr;
 use std::num::ParseIntError;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
@@ -400,7 +401,7 @@ impl LogWriter {
     fn append(&self, write: impl FnOnce(&mut Vec<u8>) -> std::io::Result<()>) {
         thread_local!(static MINE: Pending = LogWriter::register());
         MINE.with(|mine| {
-            let mut pending = mine.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pending = mine.lock();
             let before = pending.len();
             if write(&mut pending).is_err() || pending.len() > ACCESS_LOG_PENDING_MAX_BYTES {
                 pending.truncate(before);
@@ -416,7 +417,7 @@ impl LogWriter {
     fn register() -> Pending {
         let mine = Pending::default();
         if let Some(writer) = WRITER.get() {
-            let mut all = writer.pending.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = writer.pending.lock();
             all.push(Arc::clone(&mine));
         }
         mine
@@ -427,13 +428,13 @@ impl LogWriter {
     /// Each buffer is swapped with `spare`, which is empty, so that its thread need not wait for standard
     /// error.
     fn write_pending(&self, spare: &mut Vec<u8>) {
-        let mut all = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.pending.lock();
         let waiting = all.clone();
         // Two references belong to this function. The thread has a third one, unless it has ended.
         all.retain(|pending| Arc::strong_count(pending) > 2);
         drop(all);
         for pending in waiting {
-            let mut lines = pending.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut lines = pending.lock();
             std::mem::swap(&mut *lines, spare);
             drop(lines);
             // If standard error is closed, there is no place left to report it.

@@ -1,7 +1,9 @@
 //! Memory budget for data that clients make the node hold, with a total limit and one per association.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Budget of bytes, shared by all shards.
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl Budget {
     }
 
     fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.lock()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Limit of a bandwidth that several transfers share. Pure: the callers wait.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Unused time that later transfers may use up: it makes up for timers that fire late.
 const SAVED_MAX: Duration = Duration::from_millis(50);
@@ -56,7 +57,7 @@ impl RateLimit {
     }
 
     fn next(&self) -> MutexGuard<'_, Instant> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner)
+        self.next.lock()
     }
 }
 

@@ -9,12 +9,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Bound, ControlFlow};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{CONSUMER, Committer, EventLog, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -281,7 +282,7 @@ impl AssociationLocks {
     ///
     /// Requests copy what they need for longer. Copies of the whole table would fill the memory with slow listings.
     pub(super) fn present(&self) -> MutexGuard<'_, PathLocks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -335,7 +336,7 @@ impl LockTable {
     ///
     /// If the stored locks cannot be read.
     pub(super) fn of(&self, association: &[u8; 16]) -> Result<Arc<AssociationLocks>, Error> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if !state.is_loaded {
             state.locks = self.load()?;
             state.is_loaded = true;

@@ -10,7 +10,7 @@ pub mod retention;
 #[cfg(test)]
 mod simulation;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use filegrid_auth::RegistryWriter;
@@ -23,6 +23,7 @@ use futures::channel::oneshot;
 use futures::executor::block_on;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::context::{StopSender, StopSignal, StorageContext};
@@ -127,7 +128,7 @@ impl StorageService {
 
     /// Begins the work. All logs must be recovered, because they have the state of the tasks.
     pub fn begin(&self) {
-        if let Some(begin) = self.begin.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(begin) = self.begin.lock().take() {
             // After a failure of the thread there is nothing to begin.
             let _ = begin.send(());
         }
@@ -136,7 +137,7 @@ impl StorageService {
     /// Returns true while the thread runs. It ends by itself only after a failure.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let thread = self.thread.lock();
         thread.as_ref().is_none_or(|thread| !thread.is_finished())
     }
 
@@ -145,8 +146,8 @@ impl StorageService {
     /// Clients can read archived files until [`StorageService::close`].
     pub fn stop(&self) {
         self.stop.stop();
-        drop(self.begin.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner).take();
+        drop(self.begin.lock().take());
+        let ended = self.ended.lock().take();
         if let Some(ended) = ended {
             // The task only drops its end.
             let _ = block_on(ended);
@@ -155,8 +156,8 @@ impl StorageService {
 
     /// Ends the thread after [`StorageService::stop`], once no client reads any more. Blocks.
     pub fn close(&self) {
-        drop(self.close.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        drop(self.close.lock().take());
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic of the thread is already reported.
             let _ = thread.join();

@@ -7,7 +7,7 @@ mod queue;
 mod quota;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest;
@@ -17,6 +17,7 @@ use filegrid_targets::FileAccess;
 use filegrid_tree::{Command, Protocol, TreeError};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use uuid::Uuid;
 
@@ -61,11 +62,7 @@ impl Recalls {
 
     /// Fetches files until the node stops. Unfinished ones come back after their next access.
     pub async fn run(self: Arc<Self>, mut stop: StopSignal) {
-        let requests = self
-            .requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let requests = self.requests.lock().take();
         let Some(mut requests) = requests else { return };
         let (mut queue, mut active) = (RecallQueue::new(), FuturesUnordered::new());
         let mut later = LaterFiles::new();
@@ -149,17 +146,10 @@ impl Recalls {
         let sha256 = Arc::new(Mutex::new(digest::Context::new(&digest::SHA256)));
         let hashed = Arc::clone(&sha256);
         let bytes = bytes.inspect_ok(move |chunk| {
-            hashed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .update(chunk);
+            hashed.lock().update(chunk);
         });
         let mut staged = client.store_content(*association, row.size, bytes).await?;
-        let sha256 = sha256
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-            .finish();
+        let sha256 = sha256.lock().clone().finish();
         staged.content.sha256 = sha256.as_ref().try_into().ok();
         let command = Command::Recall {
             directory: file.file.directory,

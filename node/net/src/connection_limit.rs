@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use filegrid_base::metrics::{ClientProtocol, Open};
 use filegrid_base::network::network;
+use parking_lot::Mutex;
 
 /// Counter of open connections, shared by all shards. Only opening and closing a connection lock it.
 pub struct ConnectionLimiter {
@@ -52,7 +53,7 @@ impl ConnectionLimiter {
     #[must_use]
     pub fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
         let network = network(address);
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let from_here = open.by_network.get(&network).copied().unwrap_or(0);
         if open.total >= self.max || from_here >= self.max_per_network {
             return None;
@@ -69,13 +70,13 @@ impl ConnectionLimiter {
     /// Returns the number of open connections.
     #[must_use]
     pub fn open(&self) -> usize {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).total
+        self.open.lock().total
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut open = self.admission.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.admission.open.lock();
         open.total = open.total.saturating_sub(1);
         if let Some(count) = open.by_network.get_mut(&self.network) {
             *count = count.saturating_sub(1);

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use filegrid_auth::{AccountPrincipal, RegistryCache};
 use filegrid_base::open_sessions::OpenSession;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
 use filegrid_net::ConnectionPermit;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::flow_control::Flow;
 
@@ -54,7 +55,7 @@ impl OpenConnection {
     }
 
     fn start(&self) -> MutexGuard<'_, Option<ConnectionPermit>> {
-        self.start.lock().unwrap_or_else(PoisonError::into_inner)
+        self.start.lock()
     }
 
     /// Returns true after the first login attempt.
@@ -65,15 +66,12 @@ impl OpenConnection {
     /// Records a successful login.
     pub(super) fn logged_in(&self, account: AccountPrincipal) {
         drop(self.start().take());
-        *self.account.lock().unwrap_or_else(PoisonError::into_inner) = Some(account);
+        *self.account.lock() = Some(account);
     }
 
     /// Returns the account of the connection; `None` before login.
     pub(super) fn account(&self) -> Option<AccountPrincipal> {
-        self.account
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.account.lock().clone()
     }
 }
 
@@ -149,5 +147,5 @@ impl Connections {
 }
 
 fn lock(list: &Mutex<List>) -> MutexGuard<'_, List> {
-    list.lock().unwrap_or_else(PoisonError::into_inner)
+    list.lock()
 }

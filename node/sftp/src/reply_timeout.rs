@@ -1,8 +1,8 @@
 //! Timeout for the replies of another node in a relayed SFTP session.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Type of an extension request (draft-ietf-secsh-filexfer-02 §8), some of which copy files.
@@ -34,7 +34,7 @@ impl ReplyTimer {
     }
 
     fn count(&self) -> MutexGuard<'_, Count> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records a packet that is about to be sent.

@@ -1,11 +1,12 @@
 //! Memory of the chunks that a shard sends to other threads.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::SEND_SLICE_BYTES;
 
@@ -52,7 +53,7 @@ impl ChunkBuffers {
     }
 
     fn free(&self) -> MutexGuard<'_, Vec<AlignedBuf>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

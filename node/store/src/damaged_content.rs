@@ -6,11 +6,11 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use filegrid_base::{clock, metrics};
 use filegrid_tree::{Extent, FileRow};
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::file_reader::Located;
@@ -52,7 +52,7 @@ pub struct Recheck(StoredBytes);
 
 impl DamagedContent {
     fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 16], AssociationDamage>> {
-        self.associations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.associations.lock()
     }
 
     /// Notes damage, unless it is known.

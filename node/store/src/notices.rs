@@ -1,7 +1,9 @@
 //! Events without a sequence. Consumers that read at the time get them, and nobody later.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::EventLog;
 
@@ -40,7 +42,7 @@ struct KeptNotices {
 
 impl NoticeLog {
     fn lock(&self) -> MutexGuard<'_, KeptNotices> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, notice: Notice) {

@@ -13,9 +13,10 @@
 //! unless a row refers to it.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_tree::BlobId;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::log::RecordLocation;
 
@@ -57,7 +58,7 @@ pub struct Pins(Arc<Mutex<Table>>);
 
 impl Pins {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Runs a lookup and pins the blobs that it reports. Nothing is removed in between.
@@ -232,8 +233,9 @@ impl AllPins {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use filegrid_tree::Id;
+
+    use super::*;
 
     #[test]
     fn a_pin_lasts_as_long_as_its_last_holder() {

@@ -38,7 +38,7 @@ mod upload_checksum;
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_auth::{RegistryCache, SecretBox, resource_context, stopped_reason};
@@ -46,6 +46,7 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_common::registry::{Resource, ResourceKind, Scope};
 use filegrid_outbound::{AllowedNetworks, Connector, HttpProxy};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -233,7 +234,7 @@ impl Targets {
 
     fn open_resource(&self, association: Uuid, resource: &Resource) -> Result<Arc<OpenTarget>, TargetError> {
         let (key, revision) = ((association, resource.id), resource.revision);
-        let lock = || self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.open.lock();
         let find = |open: &HashMap<TargetKey, CachedTarget>| {
             let cached = open.get(&key).filter(|cached| cached.revision == revision);
             cached.map(|cached| Arc::clone(&cached.target))

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_store::{FileSender, FileStream, RemoteStore, StoreError};
@@ -10,6 +10,7 @@ use filegrid_tree::{RemoteContent, TreePath};
 use futures::{SinkExt as _, StreamExt as _};
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -68,7 +69,7 @@ impl TargetReader {
 
     fn note_state(&self, key: ObjectKey, is_readable: bool, time: Duration) {
         let now = Instant::now();
-        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut states = self.states.lock();
         if states.len() >= STATES_MAX_COUNT {
             states.retain(|_, state| state.until > now);
         }
@@ -221,12 +222,7 @@ impl RemoteStore for TargetReader {
         let key = (association, id, remote.key.clone());
         let now = Instant::now();
         // The lock ends with the statement: `note_state` takes it, too.
-        let state = self
-            .states
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&key)
-            .copied();
+        let state = self.states.lock().get(&key).copied();
         match state.filter(|state| state.until > now) {
             Some(state) if state.is_readable => return Ok(()),
             Some(state) => {

@@ -1,6 +1,6 @@
 //! Test of a target for users: writes, reads, lists and deletes an object.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
@@ -57,7 +57,7 @@ impl Targets {
             };
             let result = timeout(TIMEOUT, try_requests(&target)).await;
             let result = result.unwrap_or_else(|_| Err("the target does not respond in time".to_owned()));
-            let host_key = target.host_key.lock().unwrap_or_else(PoisonError::into_inner);
+            let host_key = target.host_key.lock();
             (result.err(), host_key.clone())
         });
         let (error, host_key) = test.await?;
@@ -77,7 +77,7 @@ struct RunningTest {
 
 impl RunningTest {
     fn begin(targets: &Arc<Targets>, association: Uuid) -> Result<Self, Error> {
-        let mut testing = targets.testing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut testing = targets.testing.lock();
         if !testing.insert(association) {
             return Err(Error::TooManyRequests {
                 detail: "another target is being tested: try again when that is done".to_owned(),
@@ -93,11 +93,7 @@ impl RunningTest {
 
 impl Drop for RunningTest {
     fn drop(&mut self) {
-        let mut testing = self
-            .targets
-            .testing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut testing = self.targets.testing.lock();
         testing.remove(&self.association);
     }
 }

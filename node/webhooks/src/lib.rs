@@ -38,7 +38,7 @@ mod signature;
 mod steps;
 mod turns;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -50,6 +50,7 @@ use filegrid_files::events::EventCursor;
 use filegrid_outbound::Connector;
 use filegrid_store::EventLog;
 use futures::channel::oneshot;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -231,7 +232,7 @@ impl WebhookService {
     /// Returns true while the thread runs. It ends by itself only after a failure.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let thread = self.thread.lock();
         thread.as_ref().is_none_or(|thread| !thread.is_finished())
     }
 
@@ -241,7 +242,7 @@ impl WebhookService {
         if self.inputs.send(Input::Stop { reply }).is_ok() {
             let _ = stopped.await;
         }
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic of the thread is already reported.
             let _ = thread.join();

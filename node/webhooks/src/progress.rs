@@ -1,10 +1,11 @@
 //! Progress of a webhook, which is stored with its deliveries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_common::registry::Webhook;
 use filegrid_files::events::EventCursor;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::rows::WebhookKey;
@@ -100,7 +101,7 @@ pub(super) struct SharedProgress(Arc<Mutex<BTreeMap<WebhookKey, Progress>>>);
 
 impl SharedProgress {
     fn all(&self) -> MutexGuard<'_, BTreeMap<WebhookKey, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn get(&self, key: WebhookKey) -> Option<Progress> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -19,7 +19,7 @@ static KNOWN: Mutex<BTreeMap<PathBuf, i64>> = Mutex::new(BTreeMap::new());
 /// Logs a warning if one of them has expired.
 pub fn note(file: &Path, certificates: &[CertificateDer<'_>]) {
     if let Some(first) = earliest(certificates) {
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = KNOWN.lock();
         known.insert(file.to_owned(), first);
         if first < crate::clock::now_ms() / 1000 {
             tracing::warn!(file = %file.display(), "a certificate has expired, so peers may refuse it; renew it");
@@ -50,7 +50,7 @@ pub fn encode(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         Some(&Unit::Seconds),
         MetricType::Gauge,
     )?;
-    let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = KNOWN.lock();
     for (file, expires_at) in &*known {
         let file = file.to_string_lossy();
         ConstGauge::new(*expires_at).encode(metric.encode_family(&[("file", &*file)])?)?;
@@ -72,6 +72,6 @@ mod tests {
         };
         let file = Path::new("/some/chain.pem");
         note(file, &[certificate(2040), certificate(2030)]);
-        assert_eq!(KNOWN.lock().unwrap().get(file), Some(&1_893_456_000));
+        assert_eq!(KNOWN.lock().get(file), Some(&1_893_456_000));
     }
 }

@@ -16,11 +16,12 @@ mod tests;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use filegrid_journal::BLOCK_BYTES;
 use filegrid_journal::codec::{RECORD_HEADER_BYTES, RecordLocation, verify_record};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc::UnboundedSender;
 
 use self::index::{Found, Index};
@@ -88,11 +89,11 @@ impl Shared {
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 
     fn segments(&self) -> MutexGuard<'_, BTreeMap<u32, Segment>> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
+        self.segments.lock()
     }
 
     fn add_segment(&self, segment: &Segment) {

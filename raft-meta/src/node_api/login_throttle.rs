@@ -4,11 +4,11 @@
 //! have received.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::credentials::LoginReport;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::limits::{LOGIN_REPORTS_KEPT_MAX_COUNT, LOGIN_REPORTS_KEPT_S, LOGIN_REPORTS_SENT_MAX_COUNT};
@@ -142,7 +142,7 @@ impl Board {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 }
 

@@ -1,12 +1,13 @@
 //! Backups of the metadata cluster. The operator's client requests rows in chunks, at its own pace.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::chunk::{self, Chunk};
 use filegrid_common::clock;
 use filegrid_common::rpc::{RpcError, blocking};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -144,7 +145,7 @@ impl Backups {
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -157,7 +158,7 @@ async fn give_up_if_silent(running: Weak<Mutex<Running>>, number: u64) {
         let Some(running) = running.upgrade() else {
             return;
         };
-        let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = running.lock();
         let Some(backup) = running.all.iter().find(|of| of.number == number) else {
             return;
         };

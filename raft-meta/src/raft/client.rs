@@ -1,10 +1,10 @@
 //! Client of the metadata cluster for nodes and operators.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::membership::{Change, MembersError};
@@ -64,7 +64,7 @@ impl<C: Transport> Client<C> {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// Returns the member for requests that any member can serve.

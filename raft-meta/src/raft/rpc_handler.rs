@@ -1,12 +1,11 @@
 //! Handles Raft requests of other members.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::{BufMut, Bytes, BytesMut};
 use filegrid_common::chunk::Chunk;
 use filegrid_common::rpc::{Method, RpcError, blocking};
 use openraft::raft::VoteRequest;
 use openraft::{Snapshot, SnapshotMeta, Vote};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::codec;
 use super::snapshot::SnapshotData;
@@ -91,7 +90,7 @@ impl RaftHandler {
     }
 
     fn receiving(&self) -> MutexGuard<'_, Receiving> {
-        self.receiving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.receiving.lock()
     }
 
     async fn begin(&self, vote: Vote<u64>, mark: Mark) -> Result<Bytes, RpcError> {

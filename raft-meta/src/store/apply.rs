@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use filegrid_common::registry::{self, Registry, RegistryPosition, Row, RowChange};
 use filegrid_tree::{BlobId, Change, DirId, Op, Sink, apply, keys as tree_keys};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -204,7 +205,7 @@ impl StateMachine for MetadataStore {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Replaces the live rows by other ones, which are already durable.

@@ -17,10 +17,10 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use filegrid_store::{CONSUMER, Committer, StoreError};
 use filegrid_tree::View;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use crate::limits::{SHARE_VISIT_MS, SHARE_VISITS_MAX_COUNT};
@@ -205,7 +205,7 @@ impl ShareVisits {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Visitor, Visit>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

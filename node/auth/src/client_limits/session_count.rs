@@ -1,10 +1,11 @@
 //! Number of open sessions of associations and accounts.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{LimitOwner, LimitedUser};
 use crate::UserLimits;
@@ -55,7 +56,7 @@ impl SessionCounts {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<LimitOwner, u32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

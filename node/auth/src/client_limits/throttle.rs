@@ -3,13 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_base::error::Error;
 use filegrid_base::rate_limit::RateLimit;
 use filegrid_base::{clock, uring};
 use filegrid_common::registry::Limits;
+use parking_lot::Mutex;
 
 use super::{ClientLimits, LimitOwner, LimitedUser, SessionPermit, forbidden_network};
 use crate::UserLimits;
@@ -74,7 +75,7 @@ impl SharedRates {
         bytes_per_second: u64,
         now: Instant,
     ) -> Arc<RateLimit> {
-        let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rates = self.0.lock();
         // A thread that still has an old limit must not replace the new one.
         let key = (owner, direction, bytes_per_second);
         if let Some(known) = rates.get(&key) {
@@ -434,6 +435,6 @@ mod tests {
             // Reserves 100 milliseconds.
             assert_eq!(rate.reserve(100_000, now), now);
         }
-        assert!(rates.0.lock().unwrap().len() < 1000);
+        assert!(rates.0.lock().len() < 1000);
     }
 }

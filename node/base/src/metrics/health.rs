@@ -1,8 +1,10 @@
 //! Health of the node, for the readiness check and metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// State of a log, updated several times a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -138,36 +140,36 @@ impl Health {
 
     /// Sets the greatest lag of a webhook.
     pub fn note_webhooks(&self, health: WebhookHealth) {
-        *self.webhooks.lock().unwrap_or_else(PoisonError::into_inner) = health;
+        *self.webhooks.lock() = health;
     }
 
     /// Returns the greatest lag of a webhook.
     #[must_use]
     pub fn webhooks(&self) -> WebhookHealth {
-        *self.webhooks.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.webhooks.lock()
     }
 
     /// Sets the state of all mirrors together.
     pub fn note_mirrors(&self, health: MirrorHealth) {
-        *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = health;
+        *self.mirrors.lock() = health;
     }
 
     /// Returns the state of all mirrors together.
     #[must_use]
     pub fn mirrors(&self) -> MirrorHealth {
-        *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.mirrors.lock()
     }
 
     /// Sets what the associations of a shard store.
     pub fn note_usage(&self, shard: u8, usage: UsageHealth) {
-        let mut shards = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.usage.lock();
         shards.insert(shard, usage);
     }
 
     /// Returns what all associations of the node store.
     #[must_use]
     pub fn usage(&self) -> UsageHealth {
-        let shards = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let shards = self.usage.lock();
         shards
             .values()
             .fold(UsageHealth::default(), |sum, usage| UsageHealth {
@@ -250,6 +252,6 @@ impl Health {
     }
 
     fn logs_mut(&self) -> MutexGuard<'_, BTreeMap<u8, LogHealth>> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.logs.lock()
     }
 }

@@ -8,9 +8,9 @@ mod histogram;
 mod openmetrics;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use filegrid_tree::Protocol;
+use parking_lot::Mutex;
 
 use crate::clock;
 
@@ -267,7 +267,7 @@ thread_local! {
     static MINE: &'static Counters = {
         // There are few threads, and their counts must outlive them.
         let mine: &'static Counters = Box::leak(Box::default());
-        ALL.lock().unwrap_or_else(PoisonError::into_inner).push(mine);
+        ALL.lock().push(mine);
         mine
     };
 }
@@ -280,7 +280,7 @@ pub fn mine() -> &'static Counters {
 
 /// Returns the sum of a counter over all threads.
 pub fn total(of: impl Fn(&Counters) -> u64) -> u64 {
-    let all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+    let all = ALL.lock();
     all.iter().fold(0, |sum, counters| sum.wrapping_add(of(counters)))
 }
 

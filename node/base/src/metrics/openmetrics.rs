@@ -417,11 +417,7 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
 
 fn log_writes(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let mut all = Collected::default();
-    for counters in ALL
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-        .iter()
-    {
+    for counters in ALL.lock().iter() {
         counters.log_writes.collect(&mut all);
     }
     let help = "Duration of log writes, which include the sync unless durability is relaxed";

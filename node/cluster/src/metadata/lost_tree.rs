@@ -1,12 +1,13 @@
 //! The cluster's knowledge of entries that this node has lost, and the state of an embedded member.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use filegrid_base::error::Error;
 use filegrid_meta::node_api::{ListRequest, RowsPage, TreePage, TreeRowsRequest};
 use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
 use filegrid_tree::TreePath;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -24,14 +25,14 @@ pub(super) struct Losses {
 
 impl Losses {
     pub(super) fn add(&self, associations: BTreeSet<Uuid>) {
-        let mut all = self.associations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.associations.lock();
         all.extend(associations);
         drop(all);
         self.found.notify_one();
     }
 
     fn take(&self) -> BTreeSet<Uuid> {
-        let mut all = self.associations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.associations.lock();
         std::mem::take(&mut all)
     }
 }

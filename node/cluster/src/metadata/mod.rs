@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -36,6 +36,7 @@ use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{MetadataStore, Start};
 use filegrid_store::ShipProgress;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -399,13 +400,13 @@ impl MetadataClient {
     /// Returns true if a shard recently failed to reach the node, and none has reached it since.
     #[must_use]
     pub fn is_unreachable(&self, node: u64) -> bool {
-        let away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
+        let away = self.away.lock();
         away.get(&node).is_some_and(|until| clock::monotonic() < *until)
     }
 
     /// Sets the time before which no shard tries to reach a node; `None` if it was reached.
     pub fn set_unreachable_until(&self, node: u64, until: Option<Instant>) {
-        let mut away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut away = self.away.lock();
         match until {
             Some(until) => away.insert(node, until),
             None => away.remove(&node),
@@ -423,11 +424,11 @@ impl MetadataClient {
     }
 
     fn logs(&self) -> MutexGuard<'_, BTreeMap<u8, Arc<ShipProgress>>> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.logs.lock()
     }
 
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 

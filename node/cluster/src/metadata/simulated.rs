@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "only tests run this module")]
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_meta::backup::applied_entries;
@@ -13,6 +13,7 @@ use filegrid_meta::raft::{ProposalResult, first_mark};
 use filegrid_meta::state_machine::StateMachine as _;
 use filegrid_meta::store::{LostPage, MetadataStore, TreeView};
 use filegrid_tree::TreePath;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::backend::MetadataBackend;

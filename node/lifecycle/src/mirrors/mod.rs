@@ -46,12 +46,13 @@ mod transfer;
 mod upload;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use self::rows::{MirrorKey, read_conflicts, read_missing, read_object, read_progress};
@@ -229,7 +230,7 @@ impl Mirrors {
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<MirrorKey, Arc<SharedState>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 

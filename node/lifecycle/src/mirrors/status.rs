@@ -1,8 +1,9 @@
 //! Status of mirrors, as users see it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
 
@@ -205,14 +206,11 @@ impl SharedState {
     }
 
     pub(super) fn snapshot(&self) -> Option<Snapshot> {
-        self.snapshot
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.snapshot.lock().clone()
     }
 
     pub(super) fn publish(&self, snapshot: Snapshot) {
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
+        *self.snapshot.lock() = Some(snapshot);
     }
 
     /// Passes a request to the mirror.

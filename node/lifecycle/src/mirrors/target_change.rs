@@ -3,7 +3,7 @@
 //! A new address is accepted once it has each object that a file refers to. That can take longer than a request may.
 //! So the check runs by itself, and a repeated request gets its result.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
@@ -75,7 +75,7 @@ pub async fn check_target_change(
         let result = result.ok()?.ok()?.clone()?;
         if result.is_err() {
             // The next request may come after the cause is gone.
-            let mut changes = owned.jobs.changes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut changes = owned.jobs.changes.lock();
             changes.remove(&old.id);
         }
         Some(result)
@@ -115,11 +115,7 @@ fn begin_check(
     new: Option<Resource>,
     place: Option<ObjectPlace>,
 ) -> watch::Receiver<Option<CheckResult>> {
-    let mut changes = context
-        .jobs
-        .changes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut changes = context.jobs.changes.lock();
     changes.retain(|_, pending| !pending.task.is_finished());
     if let Some(pending) = changes.get(&old.id) {
         if (pending.revision, &pending.place) == (old.revision, &place) {

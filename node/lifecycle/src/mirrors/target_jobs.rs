@@ -4,10 +4,11 @@
 //! new guards, and waits for the existing ones. So each such file exists when the change looks for them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_base::clock;
 use filegrid_targets::{ObjectPlace, OpenTarget};
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::target_change::PendingChange;
@@ -51,19 +52,13 @@ impl TargetJobs {
     /// Notes a search for the lost files of an association, during which its targets stay as they are.
     #[must_use]
     pub fn begin_search(self: &Arc<Self>, association: Uuid) -> JobGuard {
-        self.searched
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(association);
+        self.searched.lock().insert(association);
         self.begin(Work::Search(association))
     }
 
     /// Returns true if such a search has begun since the start of the node.
     pub(super) fn has_searched(&self, association: Uuid) -> bool {
-        self.searched
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&association)
+        self.searched.lock().contains(&association)
     }
 
     /// Returns true during such a search.
@@ -85,7 +80,7 @@ impl TargetJobs {
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<Work, usize>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! An archive deletes nothing at its target. A file whose content has come back is archived again without an upload.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use aws_lc_rs::digest;
 use filegrid_base::error::Error;
 use filegrid_targets::{OpenTarget, S3Target, TargetError, TargetKind, UploadChecksum};
@@ -11,6 +9,7 @@ use filegrid_tree::{FileRow, OffloadedFile, RemoteContent, Row, TreePath, View, 
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
+use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use super::rules::Rule;
@@ -80,7 +79,7 @@ impl<'c> Archive<'c> {
     }
 
     fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 
     /// Returns the text of an error. One of the whole target ends the run.

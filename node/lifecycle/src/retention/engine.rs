@@ -3,7 +3,7 @@
 //! Each association has one run at a time, so that a large one does not delay the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
@@ -12,6 +12,7 @@ use filegrid_common::registry::{Resource, ResourceKind};
 use futures::StreamExt as _;
 use futures::channel::oneshot;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -74,11 +75,7 @@ impl RetentionEngine {
 
     /// Runs rules until the node stops. A run in progress is then repeated after the next start.
     pub async fn run(self: Arc<Self>, mut stop: StopSignal) {
-        let incoming = self
-            .incoming
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let incoming = self.incoming.lock().take();
         let Some(mut incoming) = incoming else { return };
         let mut queue = RunQueue::new(&self.context);
         let (mut active, begin) = (FuturesUnordered::new(), Instant::now());

@@ -3,8 +3,8 @@
 //! The list of the next entries is stored before the rule acts on them, and again afterwards. So the record of a run is
 //! complete even if the process ends in its middle.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use filegrid_auth::stopped_reason;
@@ -14,6 +14,7 @@ use filegrid_common::registry::Resource;
 use filegrid_store::{ChangeSource, StoreError};
 use filegrid_tree::{Actor, Command, Origin, Protocol, RemoveKind, Row, TreeError, TreePath, View, lookup};
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -285,7 +286,7 @@ impl<'c> RuleRun<'c> {
     /// Returns true if the rules, as they are now, still ask for the action on an entry.
     fn is_wanted(&self, entry: &RetentionEntry) -> bool {
         let version = self.context.registrar.registry().version();
-        let mut present = self.present_scope.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.present_scope.lock();
         present.take_if(|(read_at, _)| *read_at != version);
         let (_, scope) = present.get_or_insert_with(|| (version, self.read_rules().ok()));
         scope.as_ref().is_some_and(|scope| scope.contains_entry(entry))

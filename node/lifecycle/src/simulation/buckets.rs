@@ -1,7 +1,7 @@
 //! Objects of all simulated stores, and the faults of the requests for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use filegrid_base::clock;
 use filegrid_store::disk::sim::Random;
 use filegrid_targets::{TargetKind, TargetSettings, refusal};
 use object_store::{Attributes, Result};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use super::trace::Trace;
@@ -100,7 +101,7 @@ impl Buckets {
 
     /// Returns the present state.
     pub(super) fn state(&self) -> MutexGuard<'_, BucketState> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.finish_copies();
         state
     }

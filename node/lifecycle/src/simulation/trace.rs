@@ -2,9 +2,10 @@
 
 use std::fmt::Display;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_base::clock;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Time at which each run begins, in Unix milliseconds.
 pub(super) const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -22,7 +23,7 @@ impl Trace {
     }
 
     pub(super) fn lines(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use filegrid_base::atomic_file::{DAMAGED, sync_parent};
 use filegrid_base::clock;
 use filegrid_tree::View;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::checkpoint::{self, Checkpoint, CheckpointError};
 
@@ -167,7 +167,7 @@ impl Copies {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

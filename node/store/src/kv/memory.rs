@@ -3,11 +3,12 @@
 //! It loses unsynced rows in a power cut, can fail, and is rebuilt from a copy.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use filegrid_tree::{View, ViewError, Visit};
 use futures::future::{BoxFuture, ready};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::known_directories::SnapshotView;
 use super::{KvBatch, KvError, KvStore, RowChanges};
@@ -105,7 +106,7 @@ impl MemoryStore {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts the bytes of the rows in `bytes` from now on. Starts are not counted: they have a reserve.

@@ -4,10 +4,11 @@
 //! store the same bytes a second time. So it ends the older request first, which stores what it has received.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_tree::Id;
 use futures::channel::oneshot;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Locks of all upload resources that requests work on. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -74,7 +75,7 @@ impl UploadLocks {
     }
 
     fn holders(&self) -> MutexGuard<'_, HashMap<Id, Holder>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_outbound::Connector;
 use filegrid_outbound::limits::OUTBOUND_TIMEOUT;
+use parking_lot::Mutex;
 use russh::client::{self, AuthResult, Handle, KeyboardInteractiveAuthResponse};
 use russh::keys::{Algorithm, HashAlg, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
 use russh::{Preferred, cipher};
@@ -72,7 +73,7 @@ impl client::Handler for HostKeyCheck {
         let PublicKeyOrCertificate::PublicKey { key, .. } = key else {
             return Ok(false);
         };
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = key.to_openssh().ok();
+        *self.seen.lock() = key.to_openssh().ok();
         let fingerprint = key.fingerprint(HashAlg::Sha256).to_string();
         let expected = self.expected.as_ref();
         Ok(expected.is_some_and(|expected| expected.fingerprint == fingerprint))
@@ -162,7 +163,7 @@ impl SftpConnection {
     }
 
     fn unknown_key(&self) -> TargetError {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         let seen = seen.as_deref().unwrap_or("a certificate");
         TargetError::of_target(match self.target.host_key {
             None => format!(

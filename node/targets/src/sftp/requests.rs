@@ -1,14 +1,15 @@
 //! Requests over one SFTP channel, from any number of tasks at the same time.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use filegrid_base::ssh_packets::field_reader::{FieldReader, put_string, put_u32};
 use filegrid_base::ssh_packets::packet_reader::PacketReader;
 use filegrid_outbound::limits::OUTBOUND_IDLE_TIMEOUT;
 use futures::channel::oneshot;
+use parking_lot::Mutex;
 use russh::client::Msg;
 use russh::{Channel, ChannelMsg, ChannelReadHalf, ChannelWriteHalf};
 use tokio::sync::{Semaphore, mpsc};
@@ -71,7 +72,7 @@ struct WaitingRequests {
 impl WaitingRequests {
     fn add(&self, id: u32) -> oneshot::Receiver<Bytes> {
         let (sender, reply) = oneshot::channel();
-        let mut replies = self.replies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replies = self.replies.lock();
         // Without a sender, the request fails at once.
         if !self.is_closed.load(Ordering::Acquire) {
             replies.insert(id, sender);
@@ -84,7 +85,7 @@ impl WaitingRequests {
         let packet = Bytes::from(packet);
         let id = packet.get(1..HEAD_BYTES).and_then(|id| id.first_chunk());
         let id = id.map(|id| u32::from_be_bytes(*id));
-        let mut replies = self.replies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replies = self.replies.lock();
         if let Some(sender) = id.and_then(|id| replies.remove(&id)) {
             // The request may have been cancelled.
             let _ = sender.send(packet);
@@ -93,7 +94,7 @@ impl WaitingRequests {
 
     /// Ends all requests, and refuses further ones.
     fn close(&self) {
-        let mut replies = self.replies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replies = self.replies.lock();
         self.is_closed.store(true, Ordering::Release);
         replies.clear();
     }

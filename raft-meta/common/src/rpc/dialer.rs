@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -56,7 +57,7 @@ impl Dialer {
     /// [`CallError::Unreachable`], also for a short time after a failed attempt; [`CallError::Refused`].
     pub async fn connection(&self, to: &Destination) -> Result<Connection, CallError> {
         let way = {
-            let mut ways = self.inner.ways.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut ways = self.inner.ways.lock();
             Arc::clone(ways.entry(to.clone()).or_default())
         };
         if let Ok(way) = way.try_lock()

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filegrid_journal::sim::{DirEntry, DiskModel, Faults};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Disk, DiskFile};
 
@@ -68,7 +69,7 @@ impl SimDisk {
 
     /// Returns the content of the disk.
     pub fn model(&self) -> MutexGuard<'_, DiskModel> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
+        self.world.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Store of a simulated member, on a disk that loses everything that was not synced.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use filegrid_common::chunk::Chunk;
 use filegrid_common::rpc::Service;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::node_api::NodeService;
@@ -73,7 +74,7 @@ impl SimStore {
 
     fn keep(&self) -> Result<(), MachineError> {
         let rows = Rows::of(&self.store)?;
-        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = rows;
+        *self.durable.lock() = rows;
         Ok(())
     }
 }
@@ -91,10 +92,7 @@ impl SimMachine for SimStore {
         Self::with(if more {
             Rows::of(&self.store).unwrap()
         } else {
-            self.durable
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone()
+            self.durable.lock().clone()
         })
     }
 }

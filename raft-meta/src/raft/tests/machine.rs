@@ -1,9 +1,10 @@
 //! A state machine in memory that stores all applied commands in order.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use filegrid_common::chunk::Chunk;
+use parking_lot::Mutex;
 
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
 
@@ -26,7 +27,7 @@ pub(crate) struct MemoryMachine(Arc<Mutex<Disk>>);
 
 impl MemoryMachine {
     fn with<T>(&self, act: impl FnOnce(&mut Disk) -> T) -> T {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.0.lock())
     }
 
     /// Returns the commands in the order in which they were applied.

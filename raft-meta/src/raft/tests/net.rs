@@ -1,13 +1,14 @@
 //! Simulated network that loses, delays, duplicates and reorders messages, in simulated time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Destination, Identity, Method, Service, Transport};
 use filegrid_journal::sim::Random;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 /// The connected members, and the faults of the network.
@@ -46,7 +47,7 @@ impl SharedNet {
     }
 
     pub(crate) fn get(&self) -> MutexGuard<'_, Net> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -14,10 +14,10 @@ use std::io::{self, IsTerminal as _, Read as _, Seek as _, Write as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::form::{FormFile, HAS_CHANGED, LargeForm, SmallForm};
@@ -215,7 +215,7 @@ impl FileImport<'_> {
     }
 
     fn next_job(&self) -> Result<Option<Job>, String> {
-        let mut scan = self.scan.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut scan = self.scan.lock();
         if self.has_failed.load(Ordering::Relaxed) {
             return Ok(None);
         }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -91,7 +91,7 @@ impl ImportReport {
     /// Notes a file or directory that is not imported.
     pub(super) fn leave_out(&self, path: String, reason: String) {
         self.left_out_count.add(1);
-        let mut left_out = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left_out = self.left_out.lock();
         if left_out.len() < LEFT_OUT_MAX_COUNT {
             left_out.push(LeftOutEntry { path, reason });
         }
@@ -100,10 +100,7 @@ impl ImportReport {
     /// Notes a file or directory that only filegrid has.
     pub(super) fn add_superfluous(&self, path: &str) {
         self.superfluous.add(1);
-        let mut paths = self
-            .superfluous_paths
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.superfluous_paths.lock();
         if paths.len() < SUPERFLUOUS_MAX_COUNT {
             paths.push(path.to_owned());
         }
@@ -111,7 +108,7 @@ impl ImportReport {
 
     /// Returns the output of the command.
     pub(super) fn output(&self, elapsed: Duration, is_dry_run: bool, deletes: bool) -> CommandOutput {
-        let mut left_out = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left_out = self.left_out.lock();
         left_out.sort_by(|one, other| one.path.cmp(&other.path));
         let left_out_count = self.left_out_count.get();
         let (transferred, deleted) = if is_dry_run {
@@ -142,10 +139,7 @@ impl ImportReport {
             }
         }
         let superfluous = self.superfluous.get();
-        let paths = self
-            .superfluous_paths
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let paths = self.superfluous_paths.lock();
         if superfluous > 0 {
             let state = if deletes {
                 deleted

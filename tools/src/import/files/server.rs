@@ -1,8 +1,9 @@
 //! Client of the server that receives the files.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use ureq::http::{Response, StatusCode};
@@ -109,7 +110,7 @@ impl<'a> Server<'a> {
             token: Mutex::new(Arc::from("")),
         };
         match server.log_in() {
-            Ok(token) => *server.token.lock().unwrap_or_else(PoisonError::into_inner) = token,
+            Ok(token) => *server.token.lock() = token,
             Err(error) => {
                 server.close();
                 return Err(error);
@@ -194,7 +195,7 @@ impl<'a> Server<'a> {
     ) -> Result<Response<String>, RequestError> {
         let mut last_cause = String::new();
         for attempt in 1..=ATTEMPTS_MAX_COUNT {
-            let token = Arc::clone(&self.token.lock().unwrap_or_else(PoisonError::into_inner));
+            let token = Arc::clone(&self.token.lock());
             let request = self.agent.post(format!("{}{path}", self.url));
             let request = request.header("Authorization", format!("Bearer {token}"));
             let mut pause_s = attempt.min(RETRY_PAUSE_MAX_S);
@@ -229,7 +230,7 @@ impl<'a> Server<'a> {
 
     /// Logs in again, unless another thread has replaced the expired token.
     fn renew_token(&self, expired: &Arc<str>) -> Result<(), RequestError> {
-        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut token = self.token.lock();
         if Arc::ptr_eq(&token, expired) {
             *token = self.log_in().map_err(RequestError::Fatal)?;
         }
