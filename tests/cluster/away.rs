@@ -2,12 +2,12 @@
 
 use std::io::Write as _;
 
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::sftp::{NAME, OK, PASSWORD, PUT, Sftp};
+use filegrid_harness::{Server, random_bytes, until};
 use serde_json::json;
 
-use crate::ftp::Ftp;
-use crate::member::{Member, event_of, old_registry, tree_with};
-use crate::sftp::{NAME, OK, PASSWORD, PUT, Sftp};
-use crate::support::{Server, random_bytes, until};
+use crate::cluster::member::{Member, event_of, old_registry, tree_with};
 
 #[test]
 fn a_node_takes_nothing_before_it_is_let_in_and_goes_on_afterwards() {

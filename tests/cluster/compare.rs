@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
+use filegrid_harness::{Server, poll};
 use filegrid_meta::node_api::ChangeId;
 use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_tree::{Change, DirRow, Fields, FileRow, Id, Op, Protocol, Row, lookup};
 use serde_json::{Value, json};
 
-use crate::member::{Member, event_of, store_events, tree_with};
-use crate::operator::PATIENCE;
-use crate::support::{Server, poll};
+use crate::cluster::member::{Member, event_of, store_events, tree_with};
+use crate::cluster::operator::PATIENCE;
 
 const EVERY_SECOND: &[(&str, &str)] = &[("metadata_compare_s", "1")];
 

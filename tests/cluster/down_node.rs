@@ -1,11 +1,11 @@
 //! Tests of a cluster in which a node is down.
 
+use filegrid_harness::poll;
+use filegrid_harness::sftp::{NAME, PASSWORD};
 use serde_json::Value;
 
-use crate::relay::Pair;
-use crate::relay_sftp::client;
-use crate::sftp::{NAME, PASSWORD};
-use crate::support::poll;
+use crate::cluster::relay::Pair;
+use crate::cluster::relay_sftp::client;
 
 #[test]
 fn a_node_that_is_down_is_shown_and_gets_no_association() {

@@ -1,8 +1,7 @@
 //! Tests of `tools/example/run`, which starts three members and two nodes as separate processes.
 
-use crate::built_programs;
-use crate::example_cluster::{Example, curl, free_ports, tokens};
-use crate::support::poll;
+use filegrid_harness::example_cluster::{Example, curl, free_ports, tokens};
+use filegrid_harness::{built_programs, poll};
 
 #[test]
 #[ignore = "needs curl"]

@@ -1,7 +1,8 @@
 //! Tests of the change from an embedded member to a separate one.
 
-use crate::member::{Member, event_of, store_events, tree_with};
-use crate::support::Server;
+use filegrid_harness::Server;
+
+use crate::cluster::member::{Member, event_of, store_events, tree_with};
 
 #[test]
 fn the_member_of_a_node_becomes_one_by_itself() {

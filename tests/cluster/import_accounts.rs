@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use filegrid_harness::{Server, built_programs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::built_programs;
-use crate::support::Server;
 
 pub(crate) const HASH: &str = "$1$w4VTv7/F$r6jbZM78o3YeA4N0edQBS/";
 const VSFTPD_CONF: &str =

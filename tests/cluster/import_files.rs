@@ -11,10 +11,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_harness::{Server, built_programs, poll, random_bytes};
 use serde_json::{Value, json};
-
-use crate::built_programs;
-use crate::support::{Server, poll, random_bytes};
 
 /// Files by path, with size, modification time and SHA-256; directories without.
 type Tree = BTreeMap<String, Option<(u64, i64, String)>>;

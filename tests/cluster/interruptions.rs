@@ -10,11 +10,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use filegrid_harness::tus::{BYTES, ROUTE, VERSION, pair};
+use filegrid_harness::{Server, random_bytes, request};
 use serde_json::Value;
 
-use crate::relay::Pair;
-use crate::support::{Server, random_bytes, request};
-use crate::tus::{BYTES, ROUTE, VERSION, pair};
+use crate::cluster::relay::Pair;
 
 /// Clients that upload at the same time.
 const CLIENTS: u64 = 4;

@@ -1,9 +1,9 @@
 //! Tests of signed links through the relay: every node creates, serves and revokes them.
 
+use filegrid_harness::Server;
 use serde_json::json;
 
-use crate::relay::Pair;
-use crate::support::Server;
+use crate::cluster::relay::Pair;
 
 /// Creates a link, and returns its ID and the path of its URL.
 fn create(server: &Server, method: &str, path: &str, name: &str) -> (String, String) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_common::rpc::{Credentials, Identity};
+use filegrid_harness::{Response, Server};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::health_server::HealthServer;
 use filegrid_meta::node_api::ChangeId;
@@ -13,8 +14,6 @@ use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-use crate::support::{Response, Server};
 
 /// Member that can be stopped and restarted.
 pub(crate) struct Member {

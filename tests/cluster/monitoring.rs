@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use filegrid_harness::poll;
+use filegrid_harness::process::{assert_success, run};
 use serde_json::{Value, json};
 
-use crate::member::Member;
-use crate::programs::{assert_success, run};
-use crate::support::poll;
+use crate::cluster::member::Member;
 
 /// Labels that Prometheus adds to each series.
 const SCRAPE_LABELS: [&str; 2] = ["instance", "job"];

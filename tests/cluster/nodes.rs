@@ -1,9 +1,9 @@
 //! Tests of the list of nodes, and of draining a node.
 
+use filegrid_harness::{Server, poll, until};
 use serde_json::{Value, json};
 
-use crate::member::{Member, event_of};
-use crate::support::{Server, poll, until};
+use crate::cluster::member::{Member, event_of};
 
 fn nodes(server: &Server) -> Vec<Value> {
     let output = server.operator_client().list_nodes().unwrap().json;

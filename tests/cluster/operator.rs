@@ -1,13 +1,13 @@
 //! Tests of operator commands that nodes carry out.
 
 use filegrid_common::registry::AssociationChange;
+use filegrid_harness::{Server, poll, until};
 use filegridctl::client::OperatorClient;
 use filegridctl::settings;
 use serde_json::{Value, json};
 
-use crate::member::{Member, event_of};
-use crate::relay::Pair;
-use crate::support::{Server, poll, until};
+use crate::cluster::member::{Member, event_of};
+use crate::cluster::relay::Pair;
 
 /// Timeout in seconds for an association on its home node.
 pub(crate) const WAIT_S: u64 = 60;

@@ -3,11 +3,10 @@
 use std::net::TcpListener;
 use std::process::Command;
 
+use filegrid_harness::{Server, built_programs, poll};
 use serde_json::{Value, json};
 
-use crate::built_programs;
-use crate::member::Member;
-use crate::support::{Server, poll};
+use crate::cluster::member::Member;
 
 /// Runs `filegridctl --json`. Without a node, its address `admin` is closed and it has a wrong token.
 fn call(member: &Member, node: Option<&Server>, words: &str) -> Result<Value, String> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use filegrid_cluster::limits::LOGIN_THROTTLE_SYNC_INTERVAL_MS;
 use filegrid_common::registry::Registry;
+use filegrid_harness::ftp::{self, Ftp};
+use filegrid_harness::{Response, Server, poll, until};
 use serde_json::{Value, json};
 
-use crate::ftp::{self, Ftp};
-use crate::member::{Member, event_of, old_registry};
-use crate::support::{Response, Server, poll, until};
+use crate::cluster::member::{Member, event_of, old_registry};
 
 /// Starts two nodes of a cluster and creates an FTP account.
 fn two() -> (Member, Server, Server, u64) {

@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use filegrid_common::rpc::Identity;
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, form, poll, random_bytes, request, until};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::member::{Member, event_of, tree_with};
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, form, poll, random_bytes, request, until};
+use crate::cluster::member::{Member, event_of, tree_with};
 
 /// Home node of an association, and another node.
 pub(crate) struct Pair {

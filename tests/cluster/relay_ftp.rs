@@ -3,12 +3,12 @@
 use std::io::{Read as _, Write as _};
 use std::process::Command;
 
+use filegrid_harness::ftp::{self, Ftp, NAME, PASSWORD};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
-use crate::ftp::{self, Ftp, NAME, PASSWORD};
-use crate::programs::{assert_success, directory, run};
-use crate::relay::{Pair, SuspendedProcess, relay_header};
-use crate::support::{Server, poll, random_bytes};
+use crate::cluster::relay::{Pair, SuspendedProcess, relay_header};
 
 /// Starts two nodes with an FTP account that both know.
 fn pair(rights: &str) -> (Pair, u64) {

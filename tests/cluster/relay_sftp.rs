@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use filegrid_harness::process::{assert_success, run, spawn};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
-use crate::programs::{assert_success, directory, run, spawn};
-use crate::relay::{Pair, SuspendedProcess, relay_header};
-use crate::support::{Server, poll, random_bytes};
+use crate::cluster::relay::{Pair, SuspendedProcess, relay_header};
 
 const NAME: &str = "anna";
 const PASSWORD: &str = "correct horse";

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use filegrid_harness::ftp::{self, Ftp};
+use filegrid_harness::{Server, poll, random_bytes};
 use filegrid_meta::backup;
 use serde_json::{Value, json};
 
-use crate::ftp::{self, Ftp};
-use crate::member::{Member, event_of, tree_with};
-use crate::operator::{PATIENCE, WAIT_S};
-use crate::support::{Server, poll, random_bytes};
+use crate::cluster::member::{Member, event_of, tree_with};
+use crate::cluster::operator::{PATIENCE, WAIT_S};
 
 fn accounts(server: &Server) -> Vec<String> {
     let answer = server.request(&server.token, "GET", "/ftpaccounts", &[], b"");

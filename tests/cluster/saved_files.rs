@@ -6,13 +6,12 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use filegrid_harness::{Server, program, wire};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::import_accounts::{HASH, Workplace};
-use crate::support::{Server, program};
-use crate::wire;
+use crate::cluster::import_accounts::{HASH, Workplace};
 
 const KEY: &str = "AAAAC3NzaC1lZDI1NTE5AAAAIJAjRd3RacziVnVOz9qHDDRQKnsxTc4KFNulJRaqEcJM";
 

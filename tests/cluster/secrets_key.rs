@@ -7,11 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_auth::{SecretBox, first_registry};
 use filegrid_base::clock;
 use filegrid_common::registry::{RegistryCommand, Row};
+use filegrid_harness::{Server, poll, program};
 use filegrid_meta::store::StoreCommand;
 use serde_json::json;
 
-use crate::member::Member;
-use crate::support::{Server, poll, program};
+use crate::cluster::member::Member;
 
 /// Starts a member with a registry of the first version. Also returns the keys of its API user.
 fn old_cluster() -> (Member, Vec<String>) {

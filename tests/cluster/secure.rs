@@ -6,15 +6,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use filegrid_common::rpc::Identity;
+use filegrid_harness::certificates::{certify, member, security};
+use filegrid_harness::ftp::{self, Ftp};
+use filegrid_harness::sftp::Sftp;
+use filegrid_harness::{Server, poll, random_bytes, request, until};
 use filegridctl::ca::AuthorityDirectory;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
-use crate::certificates::{certify, member, security};
-use crate::ftp::{self, Ftp};
-use crate::member::{event_of, tree_with};
-use crate::sftp::Sftp;
-use crate::support::{Server, poll, random_bytes, request, until};
+use crate::cluster::member::{event_of, tree_with};
 
 #[test]
 fn a_node_and_its_member_know_each_other_by_their_certificates() {

@@ -1,10 +1,10 @@
 //! Tests of log shipping: the cluster applies each change once and in order.
 
+use filegrid_harness::{Server, poll, random_bytes};
 use filegrid_meta::store::{Reply, Start, StoreCommand};
 use serde_json::json;
 
-use crate::member::{Member, event_of, store_events, tree_with};
-use crate::support::{Server, poll, random_bytes};
+use crate::cluster::member::{Member, event_of, store_events, tree_with};
 
 /// Removes deleted files for good, because the log keeps the content of those in the bin.
 #[track_caller]

@@ -1,8 +1,9 @@
 //! Tests of resumable uploads through the relay: every node continues them.
 
-use crate::relay::Pair;
-use crate::support::{random_bytes, until};
-use crate::tus::{append, create, hang, offset, send};
+use filegrid_harness::tus::{append, create, hang, offset, send};
+use filegrid_harness::{random_bytes, until};
+
+use crate::cluster::relay::Pair;
 
 #[test]
 fn an_upload_continues_on_any_node() {

@@ -1,9 +1,8 @@
 //! Tests of logins and rights.
 
+use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
+use filegrid_harness::{Server, until};
 use serde_json::json;
-
-use crate::client::{Dav, NAME, PASSWORD, server};
-use crate::support::{Server, until};
 
 #[test]
 fn a_login_has_the_rights_of_the_account() {

@@ -1,6 +1,6 @@
 //! Tests of locks.
 
-use crate::client::{Dav, NAME, PASSWORD, server};
+use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
 
 #[test]
 fn a_lock_protects_from_everybody_without_its_token() {

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use crate::client::{events, now};
-use crate::support::{Server, random_bytes};
-use crate::tools::{assert_success, directory, run};
+use filegrid_harness::dav::{events, now};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, random_bytes};
 
 /// Not every client can send a password with a space.
 const PASSWORD: &str = "secret";

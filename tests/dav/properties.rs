@@ -1,6 +1,6 @@
 //! Tests of `PROPFIND` and `PROPPATCH`.
 
-use crate::client::{Dav, NAME, server};
+use filegrid_harness::dav::{Dav, NAME, server};
 
 const COLOUR: &[u8] = b"<propfind xmlns='DAV:'><prop><x:colour xmlns:x='urn:x'/></prop></propfind>";
 

@@ -1,7 +1,7 @@
 //! Requests that mounted directories send for one upload. Receivers of events must see one new file.
 
-use crate::client::{Dav, NAME, events, now, server};
-use crate::support::Server;
+use filegrid_harness::Server;
+use filegrid_harness::dav::{Dav, NAME, events, now, server};
 
 const TIMES: &[u8] = b"<?xml version=\"1.0\" encoding=\"utf-8\" ?><D:propertyupdate xmlns:D=\"DAV:\" \
     xmlns:Z=\"urn:schemas-microsoft-com:\"><D:set><D:prop><Z:Win32CreationTime>Tue, 14 Nov 2023 22:13:20 GMT\

@@ -1,7 +1,7 @@
 //! Tests of `COPY` and `MOVE`.
 
-use crate::client::{Dav, NAME, PASSWORD, events, now, server};
-use crate::support::random_bytes;
+use filegrid_harness::dav::{Dav, NAME, PASSWORD, events, now, server};
+use filegrid_harness::random_bytes;
 
 #[test]
 fn targets_are_replaced_unless_the_client_forbids_it() {

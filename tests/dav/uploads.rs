@@ -1,7 +1,7 @@
 //! Tests of `PUT` and `GET`.
 
-use crate::client::{Dav, NAME, server};
-use crate::support::{random_bytes, request};
+use filegrid_harness::dav::{Dav, NAME, server};
+use filegrid_harness::{random_bytes, request};
 
 #[test]
 fn an_acknowledged_upload_survives_a_crash() {

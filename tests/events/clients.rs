@@ -4,15 +4,15 @@ use std::io::Write as _;
 use std::net::TcpListener;
 use std::process::Command;
 
+use filegrid_harness::ftp::{Ftp, NAME, PASSWORD};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::receiver::Receiver;
+use filegrid_harness::sftp::{NO_SUCH_FILE, OK, Sftp};
+use filegrid_harness::{Server, directory, random_bytes};
 use filegrid_sftp::field_reader::{put_string, put_u32};
 use serde_json::json;
 
-use crate::ftp::{Ftp, NAME, PASSWORD};
-use crate::hook::{Hook, events_until_now, server, summary};
-use crate::programs::{assert_success, directory, run};
-use crate::receiver::Receiver;
-use crate::sftp::{NO_SUCH_FILE, OK, Sftp};
-use crate::support::{Server, random_bytes};
+use crate::events::hook::{Hook, events_until_now, server, summary};
 
 const REMOVE: u8 = 13;
 const STAT: u8 = 17;

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 
+use filegrid_harness::ftp::{Ftp, NAME};
+use filegrid_harness::receiver::{Receiver, Reply, accepted};
+use filegrid_harness::sftp::{PUT, Sftp, write_fields};
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::wire::Wire;
+use filegrid_harness::{Server, form, random_bytes, request};
 use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::feed::{assert_no_gap, read_all};
-use crate::ftp::{Ftp, NAME};
-use crate::hook::{Hook, server};
-use crate::origins::upload_by_scp;
-use crate::receiver::{Receiver, Reply, accepted};
-use crate::sftp::{PUT, Sftp, write_fields};
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, form, random_bytes, request};
-use crate::wire::Wire;
+use crate::events::feed::{assert_no_gap, read_all};
+use crate::events::hook::{Hook, server};
+use crate::events::origins::upload_by_scp;
 
 /// Number of kills.
 const ROUNDS: usize = 4;

@@ -1,12 +1,12 @@
 //! Tests of webhooks: test messages, the list of deliveries, retries, replays, and changed settings.
 
 use filegrid_files::events::EventCursor;
+use filegrid_harness::poll;
+use filegrid_harness::receiver::{Receiver, Reply};
 use serde_json::{Value, json};
 
-use crate::feed::read_all;
-use crate::hook::{Hook, events_until_now, server, summary};
-use crate::receiver::{Receiver, Reply};
-use crate::support::poll;
+use crate::events::feed::read_all;
+use crate::events::hook::{Hook, events_until_now, server, summary};
 
 #[test]
 fn a_test_returns_what_the_receiver_has_answered() {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use filegrid_files::events::EventCursor;
+use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use crate::hook::summary;
-use crate::stream::Stream;
-use crate::support::{Server, poll};
+use crate::events::hook::summary;
+use crate::events::stream::Stream;
 
 const NDJSON: (&str, &str) = ("Accept", "application/x-ndjson");
 const EVENT_STREAM: (&str, &str) = ("Accept", "text/event-stream");

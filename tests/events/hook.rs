@@ -2,11 +2,9 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use filegrid_harness::receiver::{Attempt, Receiver, accepted};
+use filegrid_harness::{Response, Server, poll, sftp};
 use serde_json::{Value, json};
-
-use crate::receiver::{Attempt, Receiver, accepted};
-use crate::sftp;
-use crate::support::{Response, Server, poll};
 
 const JSON: [(&str, &str); 1] = [("Content-Type", "application/json")];
 

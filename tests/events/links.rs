@@ -1,9 +1,9 @@
 //! Tests of signed links in events: uploads with a reference, and URLs of files for webhooks.
 
+use filegrid_harness::receiver::Receiver;
 use serde_json::{Value, json};
 
-use crate::hook::{Hook, events_until_now, server};
-use crate::receiver::Receiver;
+use crate::events::hook::{Hook, events_until_now, server};
 
 #[test]
 fn an_event_has_the_reference_of_its_link_and_a_url_of_the_file() {

@@ -1,13 +1,13 @@
 //! Tests of the origin that events name, for uploads by each protocol.
 
+use filegrid_harness::Server;
+use filegrid_harness::ftp::{Ftp, NAME, PASSWORD};
+use filegrid_harness::receiver::Receiver;
+use filegrid_harness::sftp::{Sftp, login, runtime};
 use russh::ChannelMsg;
 use serde_json::{Value, json};
 
-use crate::ftp::{Ftp, NAME, PASSWORD};
-use crate::hook::{Hook, events_until_now, server};
-use crate::receiver::Receiver;
-use crate::sftp::{Sftp, login, runtime};
-use crate::support::Server;
+use crate::events::hook::{Hook, events_until_now, server};
 
 /// Uploads a file to the root directory by SCP. Returns `None` if the server does not confirm it.
 pub(crate) fn upload_by_scp(server: &Server, name: &str, content: &str) -> Option<()> {

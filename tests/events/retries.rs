@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_harness::receiver::{Attempt, Receiver, Reply};
+use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use crate::hook::{Hook, events_until_now, server, summary};
-use crate::receiver::{Attempt, Receiver, Reply};
-use crate::support::{Server, poll};
+use crate::events::hook::{Hook, events_until_now, server, summary};
 
 /// Starts a receiver with this response until the flag is set. Then it accepts all events.
 fn receiver_until(reply: Reply) -> (Receiver, Arc<AtomicBool>) {

@@ -5,12 +5,12 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use filegrid_harness::process::{NODE_MODULES, assert_success, run};
+use filegrid_harness::receiver::{Attempt, Receiver};
+use filegrid_harness::{Server, directory};
 use serde_json::{Map, Value, json};
 
-use crate::hook::{Hook, server};
-use crate::programs::{NODE_MODULES, assert_success, directory, run};
-use crate::receiver::{Attempt, Receiver};
-use crate::support::Server;
+use crate::events::hook::{Hook, server};
 
 fn node() -> Command {
     let mut command = Command::new("node");

@@ -4,9 +4,8 @@ use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
+use filegrid_harness::{Server, request};
 use serde_json::Value;
-
-use crate::support::{Server, request};
 
 /// Decodes a chunked body while it arrives.
 struct Chunks {

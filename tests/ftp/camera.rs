@@ -3,9 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
-use crate::client::{Ftp, secure, server, server_with};
-use crate::support::random_bytes;
-use crate::wire::Wire;
+use filegrid_harness::ftp::{Ftp, secure, server, server_with};
+use filegrid_harness::random_bytes;
+use filegrid_harness::wire::Wire;
 
 /// Sends `PORT`, the only active mode that such devices know, and returns the listener.
 fn port(ftp: &mut Ftp) -> TcpListener {

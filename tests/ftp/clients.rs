@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::client::{Ftp, NAME, PASSWORD, server, server_with};
-use crate::programs::{assert_success, directory, run};
-use crate::support::{Server, random_bytes};
+use filegrid_harness::ftp::{Ftp, NAME, PASSWORD, server, server_with};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, random_bytes};
 
 /// Starts a server and waits until the account can log in.
 fn ready() -> Server {

@@ -1,9 +1,8 @@
 //! Tests of FTP commands other than transfers.
 
+use filegrid_harness::ftp::{Ftp, account, server, server_with};
+use filegrid_harness::poll;
 use serde_json::json;
-
-use crate::client::{Ftp, account, server, server_with};
-use crate::support::poll;
 
 #[test]
 fn sessions_are_counted_by_their_protocol() {

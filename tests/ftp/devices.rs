@@ -4,9 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use crate::client::{Ftp, NAME, account, server};
-use crate::support::{Server, poll, random_bytes};
-use crate::wire::Wire;
+use filegrid_harness::ftp::{Ftp, NAME, account, server};
+use filegrid_harness::wire::Wire;
+use filegrid_harness::{Server, poll, random_bytes};
 
 /// Waits longer than the server takes to notice a killed client.
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
@@ -34,7 +34,7 @@ fn a_client_that_is_killed_replaces_no_file() {
         // The kernel closes both connections of a killed process.
         drop(data);
         drop(ftp);
-        crate::support::poll(|| server.log().contains("PublishUnconfirmed"));
+        filegrid_harness::poll(|| server.log().contains("PublishUnconfirmed"));
         assert_eq!(server.get("/report.csv").text(), "good");
         // No resumable upload is kept, since `SIZE` must return the size of the existing file.
         let mut ftp = Ftp::login(&server);
@@ -208,7 +208,7 @@ fn the_log_tells_who_did_what_to_which_file_and_why_it_failed() {
 
 #[test]
 fn the_proxy_protocol_names_clients_of_both_connections() {
-    let server = crate::client::server_with(&[("trusted_proxies", "127.0.0.0/8")]);
+    let server = filegrid_harness::ftp::server_with(&[("trusted_proxies", "127.0.0.0/8")]);
     let connect = |port: u16| {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
         stream

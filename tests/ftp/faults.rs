@@ -3,8 +3,8 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use crate::client::{Ftp, server, server_with};
-use crate::support::random_bytes;
+use filegrid_harness::ftp::{Ftp, server, server_with};
+use filegrid_harness::random_bytes;
 
 #[test]
 fn fault_1_required_tls_is_not_bypassed_by_any_data_connection() {
@@ -180,7 +180,7 @@ fn fault_8_an_upload_ends_with_its_control_connection() {
         drop(ftp);
         // The server closes the data connection.
         let ended = match &mut data {
-            crate::wire::Wire::Plain(stream) => stream.read(&mut [0]),
+            filegrid_harness::wire::Wire::Plain(stream) => stream.read(&mut [0]),
             _ => panic!(),
         };
         assert!(matches!(ended, Ok(0) | Err(_)));

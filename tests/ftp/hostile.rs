@@ -3,10 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
+use filegrid_harness::ftp::{Ftp, account, server, server_with};
+use filegrid_harness::random_bytes;
 use serde_json::json;
-
-use crate::client::{Ftp, account, server, server_with};
-use crate::support::random_bytes;
 
 #[test]
 fn silent_clients_are_disconnected() {

@@ -5,11 +5,11 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use filegrid_harness::ftp::{Ftp, PASSWORD, account, server};
+use filegrid_harness::limits::{assert_fair, set_limits};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, poll, random_bytes, request};
 use serde_json::json;
-
-use crate::client::{Ftp, PASSWORD, account, server};
-use crate::programs::{assert_fair, assert_success, directory, run, set_limits};
-use crate::support::{Server, poll, random_bytes, request};
 
 #[test]
 fn a_session_too_many_is_refused_until_another_ends() {

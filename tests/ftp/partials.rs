@@ -3,12 +3,11 @@
 use std::io::Write as _;
 use std::process::Command;
 
+use filegrid_harness::ftp::{Ftp, NAME, PASSWORD, account, server, server_with};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::wire::Wire;
+use filegrid_harness::{Server, blobs, directory, poll, random_bytes};
 use serde_json::json;
-
-use crate::client::{Ftp, NAME, PASSWORD, account, server, server_with};
-use crate::programs::{assert_success, directory, run};
-use crate::support::{Server, blobs, poll, random_bytes};
-use crate::wire::Wire;
 
 /// Sizes of an inline blob, of a larger one, and of a file above the smallest buffer.
 const SIZES: [usize; 3] = [2000, 100_000, 600_000];

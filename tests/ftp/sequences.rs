@@ -5,8 +5,8 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
-use crate::client::{Ftp, PASSWORD, account, server};
-use crate::support::poll;
+use filegrid_harness::ftp::{Ftp, PASSWORD, account, server};
+use filegrid_harness::poll;
 
 #[test]
 fn a_login_goes_by_the_last_user_and_ends_with_the_next() {

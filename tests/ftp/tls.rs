@@ -3,10 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use filegrid_harness::ftp::{Ftp, server, server_with};
+use filegrid_harness::random_bytes;
 use serde_json::json;
-
-use crate::client::{Ftp, server, server_with};
-use crate::support::random_bytes;
 
 #[test]
 fn explicit_tls_carries_everything() {
@@ -84,7 +83,7 @@ fn an_upload_without_close_notify_is_refused_or_taken_as_configured() {
         let mut data = ftp.begin("STOR a");
         data.write_all(b"cut?").unwrap();
         data.flush().unwrap();
-        let crate::wire::Wire::Secure(data) = data else {
+        let filegrid_harness::wire::Wire::Secure(data) = data else {
             panic!()
         };
         // Close the TCP stream without close_notify.

@@ -1,7 +1,7 @@
 //! Tests of the log target `transfer`.
 
-use crate::client::{Ftp, server_with};
-use crate::support::poll;
+use filegrid_harness::ftp::{Ftp, server_with};
+use filegrid_harness::poll;
 
 /// Makes some transfers, and returns the lines of a target without their times.
 fn lines_of(settings: &[(&str, &str)], target: &str) -> Vec<String> {

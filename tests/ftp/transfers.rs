@@ -2,10 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 
+use filegrid_harness::ftp::{Ftp, server, server_with};
+use filegrid_harness::random_bytes;
 use serde_json::json;
-
-use crate::client::{Ftp, server, server_with};
-use crate::support::random_bytes;
 
 #[test]
 fn what_goes_in_comes_out_whatever_its_size() {

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{random_bytes, wire};
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::programs::{assert_success, run};
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, random_bytes};
-use crate::wire;
+use super::Server;
 
 /// Runs a test of the Python client and returns its output lines.
 fn python(server: &Server, test: &str) -> Vec<String> {

@@ -1,11 +1,11 @@
 //! Changes of quotas while clients are connected.
 
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::sftp::{self, FAILURE, OK, PUT, Sftp};
 use serde_json::json;
 
-use crate::ftp::Ftp;
-use crate::programs::set_limits;
-use crate::quota::{server, upload};
-use crate::sftp::{self, FAILURE, OK, PUT, Sftp};
+use crate::limits::quota::{server, upload};
 
 /// Uploads a file by SFTP, and returns the status of the last request.
 fn put(sftp: &mut Sftp, path: &str, bytes: &[u8]) -> u32 {

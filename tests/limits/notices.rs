@@ -1,10 +1,10 @@
 //! Events about quotas that are nearly used up.
 
+use filegrid_harness::receiver::Receiver;
+use filegrid_harness::request;
 use serde_json::{Value, json};
 
-use crate::quota::{server_with, upload};
-use crate::receiver::Receiver;
-use crate::support::request;
+use crate::limits::quota::{server_with, upload};
 
 #[test]
 fn an_event_reports_80_and_100_percent_once() {

@@ -2,10 +2,9 @@
 
 use std::process::Command;
 
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::{Response, Server, directory};
 use serde_json::{Value, json};
-
-use crate::programs::{directory, set_limits};
-use crate::support::{Response, Server};
 
 pub(crate) const NAME: &str = "anna";
 /// Scripts of clients contain it unquoted.

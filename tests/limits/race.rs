@@ -6,12 +6,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use filegrid_harness::process::spawn;
+use filegrid_harness::{Response, Server, directory, tus};
 use serde_json::json;
 
-use crate::programs::{directory, spawn};
-use crate::quota::{curl, lftp, scp, server, sftp_batch, upload, url, used_bytes};
-use crate::support::{Response, Server};
-use crate::tus;
+use crate::limits::quota::{curl, lftp, scp, server, sftp_batch, upload, url, used_bytes};
 
 const FILE_BYTES: u64 = 5000;
 /// Room for 400 of the 1,000 files.

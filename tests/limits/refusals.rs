@@ -3,15 +3,14 @@
 use std::io::Write as _;
 use std::process::{Command, Output};
 
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::process::run;
+use filegrid_harness::sftp::{self, FAILURE, OK, PUT, Sftp, write_fields};
+use filegrid_harness::{Response, directory, tus};
 use filegrid_sftp::field_reader::{FieldReader, put_string};
 use serde_json::json;
 
-use crate::ftp::Ftp;
-use crate::programs::{directory, run};
-use crate::quota::{curl, lftp, scp, server, sftp_batch, upload, url};
-use crate::sftp::{self, FAILURE, OK, PUT, Sftp, write_fields};
-use crate::support::Response;
-use crate::tus;
+use crate::limits::quota::{curl, lftp, scp, server, sftp_batch, upload, url};
 
 #[track_caller]
 fn assert_quota(reply: &Response) {

@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{self, Sftp};
+use filegrid_harness::{Server, directory, poll};
 use filegrid_sftp::field_reader::{FieldReader, put_string};
 use serde_json::json;
 
-use crate::ftp::Ftp;
-use crate::programs::{assert_success, directory, run, set_limits};
-use crate::quota::{NAME, PASSWORD, server, ssh, upload, url};
-use crate::sftp::{self, Sftp};
-use crate::support::{Server, poll};
+use crate::limits::quota::{NAME, PASSWORD, server, ssh, upload, url};
 
 const QUOTA: u64 = 100 << 20;
 const USED: u64 = 1000 * 4096;

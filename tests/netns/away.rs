@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::Cluster;
-use crate::load::Load;
-use crate::member::Member;
+use crate::netns::cluster::Cluster;
+use crate::netns::load::Load;
+use crate::netns::member::Member;
 
 /// Time for which uploads continue without the cluster.
 const LIMIT: &[(&str, &str)] = &[("unshipped_max_s", "5")];
@@ -59,7 +59,7 @@ fn no_member_leads_and_then_everything_starts_at_once() {
     }
     cluster.members[2].kill();
     for node in &mut cluster.nodes {
-        node.at(crate::support::Server::kill_and_restart);
+        node.at(filegrid_harness::Server::kill_and_restart);
     }
     cluster.members.iter_mut().for_each(Member::start);
     load.descriptions(5);
@@ -69,7 +69,7 @@ fn no_member_leads_and_then_everything_starts_at_once() {
     // The same again, during uploads.
     cluster.members.iter_mut().for_each(Member::kill);
     for node in &mut cluster.nodes {
-        node.at(crate::support::Server::kill_and_restart);
+        node.at(filegrid_harness::Server::kill_and_restart);
     }
     cluster.members.iter_mut().for_each(Member::start);
     load.descriptions(5);

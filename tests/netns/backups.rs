@@ -1,11 +1,11 @@
 //! Tests of members and nodes with restored older data, and of a node that runs twice.
 
+use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, copy};
-use crate::load::Load;
-use crate::member::Member;
-use crate::support::{Server, poll};
+use crate::netns::cluster::{Cluster, copy};
+use crate::netns::load::Load;
+use crate::netns::member::Member;
 
 /// Stops a node cleanly before its data is copied.
 fn stop(server: &mut Server) {

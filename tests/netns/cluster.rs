@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use clap::Parser as _;
+use filegrid_harness::{Server, poll};
 use filegridctl::cli::Cli;
 use serde_json::{Value, json};
 
-use crate::member::Member;
-use crate::net::{HUB, Net};
-use crate::support::{Server, poll};
+use crate::netns::member::Member;
+use crate::netns::net::{HUB, Net};
 
 /// Host numbers of the nodes. Those of the members begin at 1.
 const NODE_HOSTS: [u8; 2] = [11, 12];

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::cluster::Cluster;
-use crate::load::Load;
-use crate::member::Member;
-use crate::support::poll;
+use filegrid_harness::poll;
+
+use crate::netns::cluster::Cluster;
+use crate::netns::load::Load;
+use crate::netns::member::Member;
 
 /// Small filesystem in memory. Unmounted when it is dropped.
 struct SmallDisk(PathBuf);

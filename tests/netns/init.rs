@@ -4,11 +4,10 @@ use std::io::{Read, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 
+use filegrid_harness::{built_programs, poll, wire};
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::net::{HUB, Net};
-use crate::support::poll;
-use crate::{built_programs, wire};
+use crate::netns::net::{HUB, Net};
 
 /// Address of the server.
 const HOST: &str = "10.0.0.1";

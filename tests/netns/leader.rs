@@ -1,7 +1,7 @@
 //! Tests of a leader that is killed, disconnected or suspended.
 
-use crate::cluster::Cluster;
-use crate::load::Load;
+use crate::netns::cluster::Cluster;
+use crate::netns::load::Load;
 
 #[test]
 #[ignore = "needs netns"]

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use filegrid_harness::{form, poll, request};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, NodeEndpoint};
-use crate::support::{form, poll, request};
+use crate::netns::cluster::{Cluster, NodeEndpoint};
 
 /// Pause between two requests of a client, which leaves CPU time to the other processes.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::Arc;
 
-use crate::built_programs;
-use crate::net::Net;
-use crate::support::signal::{self, Signal};
+use filegrid_harness::built_programs;
+use filegrid_harness::signal::{self, Signal};
+
+use crate::netns::net::Net;
 
 /// Member. Its ID is also the number of its host.
 pub(crate) struct Member {

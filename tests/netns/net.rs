@@ -7,9 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use filegrid_harness::process::spawn;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-
-use crate::programs::spawn;
 
 /// Directory of the named network namespaces.
 const NAMESPACES: &str = "/run/netns";

@@ -1,9 +1,9 @@
 //! Tests of the REST API for FTP accounts.
 
+use filegrid_harness::{Response, Server};
 use serde_json::{Value, json};
 
-use crate::forge::Forge;
-use crate::support::{Response, Server};
+use crate::rest::forge::Forge;
 
 const ED25519: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJAjRd3RacziVnVOz9qHDDRQKnsxTc4KFNulJRaqEcJM me@host";

@@ -7,15 +7,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
+use filegrid_harness::process::{run, spawn};
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, poll, wire};
 use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
-
-use crate::client::{run, spawn};
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, poll};
-use crate::wire;
 
 const NAME: &str = "files.example.com";
 

@@ -5,12 +5,11 @@ use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::{Duration, UNIX_EPOCH};
 
+use filegrid_harness::{Response, Server, poll, until};
 use filegridctl::admin_client::AdminClient;
 use filegridctl::settings::AdminSettings;
 use serde_json::{Value, json};
 use uuid::Uuid;
-
-use crate::support::{Response, Server, poll, until};
 
 /// Sends a request to the operator's API.
 pub(crate) fn admin(server: &Server, method: &str, path: &str, body: &Value) -> Response {

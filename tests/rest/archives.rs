@@ -1,10 +1,10 @@
 //! Tests of ZIP archives: ranges, readability by other programs, and access.
 
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Connection, Server, random_bytes, request};
 use serde_json::{Value, json};
 
-use crate::client;
-use crate::support::{Connection, Server, random_bytes, request};
-use crate::trees::fill;
+use crate::rest::trees::fill;
 
 fn prepare(server: &Server, list: &Value) -> String {
     let reply = server.call("/api/download/prepare", json!({"Filelist": list}));
@@ -86,7 +86,7 @@ fn other_programs_read_more_files_than_a_plain_archive_holds() {
     std::fs::write(&file, &archive.body).unwrap();
     let run = |program: &str, arguments: &[&str]| {
         let mut command = std::process::Command::new(program);
-        client::assert_success(&client::run(command.args(arguments).arg(&file)))
+        assert_success(&run(command.args(arguments).arg(&file)))
     };
     let script = "import sys, zipfile\nz = zipfile.ZipFile(sys.argv[1])\nassert z.testzip() is None\n\
                       n = z.namelist()\nprint(len(n), len(set(n)), n[0], n[-3:])";

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::Server;
+use super::Server;
 
 #[test]
 fn scopes_bound_what_a_token_may_do() {

@@ -1,11 +1,11 @@
 //! Tests of the bin: deleted and replaced files, and what removes them for good.
 
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::{Response, Server, blobs, poll, random_bytes};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::client::set_limits;
-use crate::support::{Response, Server, blobs, poll, random_bytes};
-use crate::trees::fill;
+use crate::rest::trees::fill;
 
 #[track_caller]
 fn page(server: &Server, token: &str, cursor: &str) -> Value {

@@ -1,8 +1,7 @@
 //! Requests of browsers, upload widgets and download managers.
 
+use filegrid_harness::{Server, random_bytes};
 use serde_json::json;
-
-use crate::support::{Server, random_bytes};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 const JSON: (&str, &str) = ("Content-Type", "application/json");

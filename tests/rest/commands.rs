@@ -1,10 +1,9 @@
 //! Tests of `filegridctl` with a single process.
 
 use clap::Parser as _;
+use filegrid_harness::{Server, poll};
 use filegridctl::cli::Cli;
 use serde_json::{Value, json};
-
-use crate::support::{Server, poll};
 
 /// Operator with a configuration for a server.
 struct Operator(tempfile::TempDir);

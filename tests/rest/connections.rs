@@ -3,9 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use filegrid_harness::{Connection, Server, form, random_bytes, request};
 use serde_json::json;
-
-use crate::support::{Connection, Server, form, random_bytes, request};
 
 /// Sends bytes unchanged on a new connection.
 fn send(server: &Server, bytes: &[u8]) -> Connection {
@@ -465,7 +464,7 @@ fn a_client_that_does_not_read_is_cut_off() {
     while open(&server) > 0 {
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
-    let before = crate::memory::memory_kib(&server);
+    let before = crate::rest::memory::memory_kib(&server);
     let target = "/api/download/single?path=/large";
     let stuck: Vec<_> = (0..16)
         .map(|_| {
@@ -478,7 +477,7 @@ fn a_client_that_does_not_read_is_cut_off() {
         .collect();
     let mut most = 0;
     while open(&server) > 0 {
-        most = most.max(crate::memory::memory_kib(&server).saturating_sub(before));
+        most = most.max(crate::rest::memory::memory_kib(&server).saturating_sub(before));
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
     println!("memory of 16 stalled downloads: {most} KiB");

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_harness::{Server, random_bytes};
 use serde_json::{Value, json};
 
-use crate::support::{Server, random_bytes};
-use crate::trees::fill;
+use crate::rest::trees::fill;
 
 fn copies(pairs: &[(&str, &str)]) -> Value {
     let pairs: Vec<_> = pairs

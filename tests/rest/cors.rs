@@ -1,8 +1,7 @@
 //! Tests of CORS.
 
+use filegrid_harness::{Response, Server};
 use serde_json::{Value, json};
-
-use crate::support::{Response, Server};
 
 const APP: &str = "https://app.example.com";
 

@@ -5,10 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, form, random_bytes, request};
 use serde_json::json;
-
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, form, random_bytes, request};
 
 /// Returns the number of rounds. `tests/run --long` raises it.
 fn rounds() -> u64 {

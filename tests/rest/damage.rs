@@ -4,7 +4,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::{Server, poll, random_bytes};
+use filegrid_harness::{Server, poll, random_bytes};
 
 /// Returns the files below a directory that are not empty.
 fn files(directory: &Path) -> Vec<PathBuf> {

@@ -1,9 +1,9 @@
 //! Tests of what remains of a deleted association.
 
+use filegrid_harness::Server;
 use serde_json::{Value, json};
 
-use crate::admin::{admin, create, delete, good, log_in};
-use crate::support::Server;
+use crate::rest::admin::{admin, create, delete, good, log_in};
 
 #[test]
 fn a_deleted_association_leaves_no_events_and_uploads() {

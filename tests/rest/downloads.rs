@@ -1,8 +1,9 @@
 //! Tests of the response fields of downloads.
 
+use filegrid_harness::{Response, random_bytes, request};
 use serde_json::{Value, json};
 
-use crate::support::{Response, Server, random_bytes, request};
+use super::Server;
 
 fn prepare(server: &Server, list: Value) -> String {
     let reply = server.call("/api/download/prepare", json!({"Filelist": list}));

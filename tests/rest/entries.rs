@@ -1,9 +1,9 @@
 //! Tests of `POST /api/list/entries`.
 
+use filegrid_harness::Server;
 use serde_json::{Value, json};
 
-use crate::support::Server;
-use crate::trees::fill;
+use crate::rest::trees::fill;
 
 fn list(server: &Server, body: Value) -> Value {
     server.call("/api/list/entries", body)

@@ -13,15 +13,14 @@ use filegrid_auth::limits::{LINK_MAX_BYTES, TOKEN_MAX_BYTES};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_files::limits::NAME_MAX_BYTES;
+use filegrid_harness::Server;
+use filegrid_harness::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
 use filegrid_http::limits::{
     FORM_AROUND_MAX_BYTES, HEAD_MAX_BYTES, HEADER_MAX_COUNT, PART_HEAD_MAX_BYTES, RANGES_MAX_COUNT,
     TARGET_MAX_BYTES,
 };
 use filegrid_http::problem;
 use filegrid_store::limits::UPLOAD_RESOURCES_MAX_COUNT;
-
-use crate::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
-use crate::support::Server;
 
 /// Runs the examples of the overview and of a page, and compares their output.
 fn run(name: &str) {

@@ -1,8 +1,9 @@
 //! Tests of upload, download, listing, move and delete.
 
+use filegrid_harness::{form, random_bytes};
 use serde_json::json;
 
-use crate::support::{Server, form, random_bytes};
+use super::Server;
 
 #[test]
 fn what_goes_in_comes_out_whatever_its_size() {

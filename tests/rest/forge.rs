@@ -4,10 +4,9 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use filegrid_auth::SecretBox;
+use filegrid_harness::Server;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde_json::{Value, json};
-
-use crate::support::Server;
 
 /// Signing key of a server, read from its data directory.
 pub(crate) struct Forge {

@@ -1,6 +1,8 @@
 //! Tests of ambiguous, oversized and unusual HTTP requests.
 
-use crate::support::{Server, form, request};
+use filegrid_harness::{form, request};
+
+use super::Server;
 
 #[test]
 fn ambiguous_requests_are_refused_and_the_connection_closed() {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::Server;
+use filegrid_harness::Server;
 
 /// Runs the command in a directory, and returns its output or its error.
 fn init(directory: &Path, arguments: &[&str]) -> Result<String, String> {

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command};
 
+use filegrid_harness::process::{NODE_MODULES, assert_success, run, spawn};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
-
-use crate::client::{NODE_MODULES, assert_success, directory, run, spawn};
-use crate::support::{Server, poll, random_bytes};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples");
 /// Folder for the build cache of Go.

@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, blobs, form, random_bytes, request};
 use serde_json::json;
-
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, blobs, form, random_bytes, request};
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 
@@ -198,7 +197,7 @@ fn deny_io_uring() -> std::io::Result<()> {
 }
 
 /// Sends part of an upload. Returns the connection and the remaining bytes.
-fn half_upload(server: &Server) -> (crate::support::Connection, Vec<u8>) {
+fn half_upload(server: &Server) -> (filegrid_harness::Connection, Vec<u8>) {
     let body = form(&[("f", "half", &random_bytes(600_000, 9))], None);
     let mut bytes = request(&server.token, "POST", "/api/upload", &[MULTIPART], &body);
     let rest = bytes.split_off(400_000);

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::process::run;
+use filegrid_harness::{Connection, Response, Server, directory, form, poll, random_bytes, request};
 use serde_json::{Value, json};
-
-use crate::client::{directory, run, set_limits};
-use crate::support::{Connection, Response, Server, form, poll, random_bytes, request};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 

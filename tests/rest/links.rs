@@ -2,9 +2,8 @@
 
 use std::thread;
 
+use filegrid_harness::{Response, Server, form, random_bytes, until};
 use serde_json::{Value, json};
-
-use crate::support::{Response, Server, form, random_bytes, until};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 const TUS: (&str, &str) = ("Tus-Resumable", "1.0.0");

@@ -7,9 +7,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use filegrid_harness::{Server, poll, random_bytes};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::support::{Server, poll, random_bytes};
 
 /// Returns the anonymous memory of the server in KiB.
 pub(crate) fn memory_kib(server: &Server) -> u64 {

@@ -1,8 +1,7 @@
 //! Tests of the metrics and the health endpoints.
 
+use filegrid_harness::{Server, poll, random_bytes, request, until};
 use serde_json::json;
-
-use crate::support::{Server, poll, random_bytes, request, until};
 
 /// Returns the value of a series, given by its name with labels.
 fn value(server: &Server, series: &str) -> f64 {
@@ -165,7 +164,7 @@ fn probes_answer_and_other_paths_do_not() {
 #[test]
 fn a_node_that_stops_is_alive_and_not_ready() {
     let mut server = Server::start();
-    let body = crate::support::form(&[("f", "slow", b"0123456789")], None);
+    let body = filegrid_harness::form(&[("f", "slow", b"0123456789")], None);
     let multipart = ("Content-Type", "multipart/form-data; boundary=b0");
     let mut upload = server.connect();
     let mut bytes = request(&server.token, "POST", "/api/upload", &[multipart], &body);

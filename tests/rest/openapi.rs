@@ -9,10 +9,9 @@ use std::process::Command;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::client::{NODE_MODULES, assert_success, directory, run};
-use crate::support::Server;
-use crate::support::contract::check_examples;
+use filegrid_harness::contract::check_examples;
+use filegrid_harness::process::{NODE_MODULES, assert_success, run};
+use filegrid_harness::{Server, directory};
 
 /// Folder with the scripts of the tests.
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/rest/openapi");

@@ -2,10 +2,9 @@
 
 use std::net::TcpStream;
 
+use filegrid_harness::wire::Wire;
+use filegrid_harness::{Connection, Response, Server, poll};
 use serde_json::{Value, json};
-
-use crate::support::{Connection, Response, Server, poll};
-use crate::wire::Wire;
 
 /// Requests the list of operators with the token of the first one, and these fields.
 fn list_by(server: &Server, wire: impl FnOnce(TcpStream) -> Wire, fields: &str) -> Response {

@@ -1,8 +1,7 @@
 //! Tests of paths in requests and in error messages.
 
+use filegrid_harness::Server;
 use serde_json::json;
-
-use crate::support::Server;
 
 #[test]
 fn paths_are_folded_and_bad_ones_refused_wherever_they_stand() {

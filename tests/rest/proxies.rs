@@ -1,8 +1,7 @@
 //! Tests of client addresses behind load balancers.
 
+use filegrid_harness::{Server, request};
 use serde_json::json;
-
-use crate::support::{Server, request};
 
 const BEHIND_PROXY: [(&str, &str); 1] = [("trusted_proxies", "127.0.0.0/8")];
 
@@ -50,7 +49,7 @@ fn the_proxy_protocol_names_clients_on_every_listener() {
     connection.send(&[b"PROXY TCP4 192.0.2.7 127.0.0.1 4711 80\r\n".as_slice(), &list].concat());
     assert_eq!(connection.reply("POST").status, 200);
     // The access log is written with a short delay.
-    crate::support::poll(|| server.log().contains("client=192.0.2.7"));
+    filegrid_harness::poll(|| server.log().contains("client=192.0.2.7"));
     let mut connection = server.connect();
     connection.send(b"PROXY TCP4 nobody nowhere\r\n");
     assert!(connection.is_closed());

@@ -1,8 +1,7 @@
 //! Tests of requests and responses on which programs for earlier releases rely.
 
+use filegrid_harness::{Response, Server, form};
 use serde_json::{Value, json};
-
-use crate::support::{Response, Server, form};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -294,8 +293,8 @@ fn other_requests_are_served_while_a_long_list_is_read() {
     let body = json!({"Filelist": paths}).to_string();
     // The connections are spread over the shards, so some share the one that reads the list.
     let mut others: Vec<_> = (0..8).map(|_| server.connect()).collect();
-    let download = crate::support::request(&server.token, "GET", "/api/download/single?path=/a", &[], b"");
-    let delete = crate::support::request(&server.token, "POST", "/api/delete", &[JSON], body.as_bytes());
+    let download = filegrid_harness::request(&server.token, "GET", "/api/download/single?path=/a", &[], b"");
+    let delete = filegrid_harness::request(&server.token, "POST", "/api/delete", &[JSON], body.as_bytes());
     let mut long = server.connect();
     long.send(&delete);
     let deleting = std::thread::spawn(move || long.reply("POST").status);

@@ -1,9 +1,9 @@
 //! Tests that apply to all routes.
 
+use filegrid_harness::{Response, Server, form};
 use serde_json::{Value, json};
 
-use crate::forge::Forge;
-use crate::support::{Response, Server, form};
+use crate::rest::forge::Forge;
 
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::support::{Server, random_bytes};
+use filegrid_harness::{Server, random_bytes};
 
 /// Returns the files of large blobs.
 fn blobs(directory: &Path) -> Vec<PathBuf> {

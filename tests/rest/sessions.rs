@@ -1,9 +1,9 @@
 //! Tests of accounts that log in over HTTP, and of sessions of browsers.
 
+use filegrid_harness::{Response, Server, until};
 use serde_json::{Value, json};
 
-use crate::forge::{Forge, now_s};
-use crate::support::{Response, Server, until};
+use crate::rest::forge::{Forge, now_s};
 
 fn log_in(server: &Server, name: &str, session: bool) -> Response {
     let body = json!({"username": name, "password": "secret", "session": session});

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::support::{Server, program};
+use filegrid_harness::{Server, program};
 
 const LISTENERS: [&str; 7] = ["listen", "listen-tls", "admin", "metrics", "ftp", "ftps", "sftp"];
 

@@ -4,9 +4,8 @@ use std::thread;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use filegrid_harness::{Response, Server, form, poll, random_bytes, until};
 use serde_json::{Value, json};
-
-use crate::support::{Response, Server, form, poll, random_bytes, until};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 const JSON: (&str, &str) = ("Content-Type", "application/json");

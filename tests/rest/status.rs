@@ -6,9 +6,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use filegrid_harness::{Connection, Response, Server, blobs, form, random_bytes, request, until};
 use serde_json::json;
-
-use crate::support::{Connection, Response, Server, blobs, form, random_bytes, request, until};
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 

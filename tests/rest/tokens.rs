@@ -1,10 +1,10 @@
 //! Tests of invalid, expired and revoked tokens, and of the published keys.
 
+use filegrid_harness::{Response, Server, until};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode};
 use serde_json::{Value, json};
 
-use crate::forge::{Forge, base64url, change_registry, now_s, registry, row};
-use crate::support::{Response, Server, until};
+use crate::rest::forge::{Forge, base64url, change_registry, now_s, registry, row};
 
 fn list(server: &Server, token: &str) -> Response {
     server.json(token, "/api/list/tree", &json!({}))

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_harness::{Connection, Server, form, request};
 use serde_json::{Value, json};
-
-use crate::support::{Connection, Server, form, request};
 
 /// Uploads `uploads` times 5,000 empty files to a directory.
 pub(crate) fn fill(server: &Server, directory: &str, uploads: usize) {

@@ -7,9 +7,8 @@ use std::net::{Shutdown, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use filegrid_harness::{Server, blobs, random_bytes, request};
 use serde_json::json;
-
-use crate::support::{Server, blobs, random_bytes, request};
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 
@@ -343,7 +342,7 @@ fn names_are_stored_as_clients_send_them() {
 fn every_change_names_its_event() {
     let server = Server::start();
     let mut events = Vec::new();
-    let mut event = |reply: crate::support::Response| {
+    let mut event = |reply: filegrid_harness::Response| {
         assert_eq!(reply.status, 200, "{}", reply.text());
         events.push(reply.field("filegrid-event").unwrap().to_owned());
     };

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use crate::client::{NAME, PASSWORD, server, server_with, until};
-use crate::programs::{assert_success, directory, run};
-use crate::support::random_bytes;
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{NAME, PASSWORD, server, server_with, until};
+use filegrid_harness::{directory, random_bytes};
 
 #[test]
 #[ignore = "needs python3, python:paramiko, python:asyncssh"]
@@ -84,7 +84,7 @@ impl Drop for Mounted {
 fn sshfs() {
     let server = server();
     let at = directory(&server, "mounted");
-    let mut mount = crate::openssh::command_with_password(&server, "sshfs");
+    let mut mount = crate::sftp::openssh::command_with_password(&server, "sshfs");
     mount
         .arg(format!("{NAME}@127.0.0.1:/"))
         .arg(&at)
@@ -154,7 +154,7 @@ fn old_clients_need_a_switch() {
             ],
         ]
         .concat();
-        let mut scp = crate::openssh::command(&server, "scp");
+        let mut scp = crate::sftp::openssh::command(&server, "scp");
         scp.args(old)
             .args(["-P", &server.port_of("sftp").to_string(), "up"]);
         scp.arg(format!("{NAME}@127.0.0.1:/old")).current_dir(&at);

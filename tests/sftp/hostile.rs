@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use filegrid_harness::sftp::{
+    FAILURE, NAME, OK, PUT, READ, Sftp, read_fields, server, server_with, write_fields,
+};
+use filegrid_harness::{blobs, random_bytes};
 use filegrid_sftp::field_reader::{put_string, put_u32};
-
-use crate::client::{FAILURE, NAME, OK, PUT, READ, Sftp, read_fields, server, server_with, write_fields};
-use crate::support::{blobs, random_bytes};
 
 /// Returns the resident memory of the server in KiB.
 fn memory(pid: u32) -> u64 {
@@ -181,5 +182,5 @@ fn a_client_that_goes_leaves_nothing_half_done() {
     sftp.put("/f", b"new");
     assert_eq!(server.get("/f").body, b"new");
     assert_eq!(sftp.path(13, "/f"), OK);
-    crate::client::until(|| blobs(server.data()).is_empty().then_some(()));
+    filegrid_harness::sftp::until(|| blobs(server.data()).is_empty().then_some(()));
 }

@@ -15,12 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Parser as _;
+use filegrid_harness::Server;
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{login, runtime};
 use filegridctl::cli::Cli;
 use serde_json::{Value, json};
-
-use crate::client::{login, runtime};
-use crate::programs::{assert_success, run};
-use crate::support::Server;
 
 const PUBLIC_KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJAjRd3RacziVnVOz9qHDDRQKnsxTc4KFNulJRaqEcJM anna";

@@ -3,12 +3,13 @@
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use filegrid_harness::limits::{assert_fair, set_limits};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{READ, Sftp, account, server};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
-use crate::client::{READ, Sftp, account, server};
-use crate::openssh::command_with_password;
-use crate::programs::{assert_fair, assert_success, directory, run, set_limits};
-use crate::support::{Server, poll, random_bytes};
+use crate::sftp::openssh::command_with_password;
 
 /// Lists the root directory of `joe` by OpenSSH's `sftp`, from an address of this machine.
 fn list_from(server: &Server, address: &str) -> Output {

@@ -5,26 +5,25 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_harness::process::run;
+use filegrid_harness::sftp::{
+    NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
+};
+use filegrid_harness::{Server, poll};
 use russh::client::{self, KeyboardInteractiveAuthResponse};
 use russh::keys::{HashAlg, PrivateKeyWithHashAlg, decode_secret_key};
 use serde_json::json;
-
-use crate::client::{
-    NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
-};
-use crate::programs::run;
-use crate::support::{Server, poll};
 
 /// Creates a key with `ssh-keygen`.
 fn key(server: &Server, kind: &str) -> (russh::keys::PrivateKey, String) {
     // The client library cannot read some keys: one in hundreds is shorter than it expects.
     loop {
-        let directory = crate::programs::directory(server, "keys");
+        let directory = filegrid_harness::directory(server, "keys");
         let path = directory.join(kind);
         let _ = std::fs::remove_file(&path);
         let mut command = std::process::Command::new("ssh-keygen");
         command.args(["-q", "-t", kind, "-N", "", "-f"]).arg(&path);
-        crate::programs::assert_success(&run(&mut command));
+        filegrid_harness::process::assert_success(&run(&mut command));
         let private = std::fs::read_to_string(&path).unwrap();
         let public = std::fs::read_to_string(path.with_extension("pub")).unwrap();
         let public: Vec<_> = public.split(' ').take(2).collect();

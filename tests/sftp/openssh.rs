@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::client::{NAME, OK, PASSWORD, PUT, Sftp, server, until};
-use crate::programs::{assert_success, directory, run};
-use crate::support::{Server, random_bytes};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{NAME, OK, PASSWORD, PUT, Sftp, server, until};
+use filegrid_harness::{Server, directory, random_bytes};
 
 /// Returns a command that reads the password from a script.
 pub(crate) fn command_with_password(server: &Server, program: &str) -> Command {

@@ -1,9 +1,10 @@
 //! Tests of resumable uploads over SFTP.
 
+use filegrid_harness::random_bytes;
+use filegrid_harness::sftp::{
+    CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, until,
+};
 use filegrid_sftp::field_reader::put_string;
-
-use crate::client::{CREATE, NO_SUCH_FILE, OK, PUT, READ, Sftp, TRUNCATE, WRITE, account, server, until};
-use crate::support::random_bytes;
 
 #[test]
 fn what_arrived_of_an_upload_that_broke_is_gone_on_with() {

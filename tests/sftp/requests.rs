@@ -1,12 +1,11 @@
 //! Tests of the SFTP requests.
 
-use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
-
-use crate::client::{
+use filegrid_harness::random_bytes;
+use filegrid_harness::sftp::{
     APPEND, BAD_MESSAGE, CREATE, DENIED, EOF, EXCLUSIVE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp,
     TRUNCATE, UNSUPPORTED, WRITE, account, server,
 };
-use crate::support::random_bytes;
+use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 
 #[test]
 fn a_file_is_there_when_it_is_closed_and_not_before() {
@@ -70,7 +69,7 @@ fn the_log_tells_what_became_of_a_file() {
         [" transfer: ", r#"verb="put" path=/broken bytes=3 done="broken""#],
     ] {
         let is_logged = |line: &str| expected.iter().all(|text| line.contains(text));
-        crate::support::poll(|| server.log().lines().any(is_logged));
+        filegrid_harness::poll(|| server.log().lines().any(is_logged));
     }
 }
 

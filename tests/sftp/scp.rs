@@ -1,11 +1,11 @@
 //! Tests of the legacy SCP protocol.
 
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{NAME, PASSWORD, account, login, runtime, server};
+use filegrid_harness::{Server, directory, random_bytes};
 use russh::ChannelMsg;
 
-use crate::client::{NAME, PASSWORD, account, login, runtime, server};
-use crate::openssh::scp;
-use crate::programs::{assert_success, directory, run};
-use crate::support::{Server, random_bytes};
+use crate::sftp::openssh::scp;
 
 #[test]
 #[ignore = "needs scp"]

@@ -5,9 +5,9 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::client::{NAME, server};
-use crate::programs::{assert_success, directory, run};
-use crate::support::{Server, poll, random_bytes};
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::sftp::{NAME, server};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_filegrid");
 

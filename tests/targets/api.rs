@@ -1,10 +1,10 @@
 //! `/targets` and `/admin/targets`: fields, credentials and rights.
 
+use filegrid_harness::{Response, Server};
 use serde_json::{Value, json};
 
-use crate::messages::{create, node};
-use crate::servers::TargetServer;
-use crate::support::{Response, Server};
+use crate::targets::messages::{create, node};
+use crate::targets::servers::TargetServer;
 
 fn s3() -> Value {
     json!({

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use filegrid_harness::{Server, poll, random_bytes};
 use serde_json::json;
 
-use crate::clients::compare;
-use crate::mirrors::{get, uploads};
-use crate::recovery::{lose_disk, run, scripts, with_node_of_cluster};
-use crate::servers::{BUCKET, TargetServer};
-use crate::support::{Server, poll, random_bytes};
+use crate::targets::clients::compare;
+use crate::targets::mirrors::{get, uploads};
+use crate::targets::recovery::{lose_disk, run, scripts, with_node_of_cluster};
+use crate::targets::servers::{BUCKET, TargetServer};
 
 /// Uploads that a kill may repeat: those in flight, and those whose results were not stored yet.
 const REPEATED_MAX_COUNT: usize = 256;
@@ -240,7 +240,7 @@ fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
 
 /// Run it alone:
 ///
-/// `cargo test --release -p filegrid --test targets -- --ignored --nocapture hundred_thousand`
+/// `cargo test --release -p filegrid --test single_node -- --ignored --nocapture hundred_thousand`
 #[test]
 #[ignore = "takes minutes; needs curl, rclone"]
 fn a_hundred_thousand_files_are_equal_after_kills() {

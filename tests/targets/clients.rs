@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, random_bytes};
 use serde_json::json;
 
-use crate::mirrors::{create_mirror, node, wait_until_current};
-use crate::programs::{assert_success, directory, run};
-use crate::servers::{BUCKET, TargetServer};
-use crate::support::{Server, random_bytes};
+use crate::targets::mirrors::{create_mirror, node, wait_until_current};
+use crate::targets::servers::{BUCKET, TargetServer};
 
 /// Account that can read all files.
 const NAME: &str = "reader";

@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use filegrid_harness::ftp::Ftp;
+use filegrid_harness::sftp::{NAME, OK, PASSWORD, READ, Sftp, WRITE, account, login, runtime};
+use filegrid_harness::wire::Wire;
+use filegrid_harness::{Server, blobs, poll, random_bytes, request, until};
 use russh::ChannelMsg;
 use serde_json::{Value, json};
-
-use crate::ftp_client::Ftp;
-use crate::sftp_client::{NAME, OK, PASSWORD, READ, Sftp, WRITE, account, login, runtime};
-use crate::support::{Server, blobs, poll, random_bytes, request, until};
-use crate::wire::Wire;
 
 /// Size of the files: several reads of each protocol.
 const SIZE: usize = 1_500_000;

@@ -1,11 +1,11 @@
 //! Runs the commands of the guides for whole use cases.
 
+use filegrid_harness::Server;
+use filegrid_harness::receiver::Receiver;
+use filegrid_harness::scripts::{examples, run_on};
 use serde_json::Value;
 
-use crate::receiver::Receiver;
-use crate::scripts::{examples, run_on};
-use crate::servers::TargetServer;
-use crate::support::Server;
+use crate::targets::servers::TargetServer;
 
 /// Runs all commands of a guide. Returns the events that its webhook has sent.
 fn run(guide: &str, events: usize) -> Vec<Value> {

@@ -2,10 +2,10 @@
 
 use std::net::TcpListener;
 
+use filegrid_harness::Server;
 use serde_json::{Value, json};
 
-use crate::servers::TargetServer;
-use crate::support::Server;
+use crate::targets::servers::TargetServer;
 
 /// Starts a node whose targets may use this machine.
 pub(crate) fn node() -> Server {

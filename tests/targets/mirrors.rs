@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use filegrid_harness::{Server, poll, random_bytes};
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde_json::{Value, json};
 
-use crate::servers::TargetServer;
-use crate::stores::open;
-use crate::support::{Server, poll, random_bytes};
+use crate::targets::servers::TargetServer;
+use crate::targets::stores::open;
 
 /// Contents of files or objects by name.
 type Contents = BTreeMap<String, Vec<u8>>;

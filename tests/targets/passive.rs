@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::process::assert_success;
+use filegrid_harness::receiver::Receiver;
+use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 
-use crate::damaged_reads::{Site, files};
-use crate::programs::{assert_success, set_limits};
-use crate::receiver::Receiver;
-use crate::recovery::with_node_of_cluster;
-use crate::servers::TargetServer;
-use crate::support::{Server, poll};
+use crate::targets::damaged_reads::{Site, files};
+use crate::targets::recovery::with_node_of_cluster;
+use crate::targets::servers::TargetServer;
 
 const GUIDE: &str = include_str!("../../docs/guides/back-up-and-restore.md");
 /// Messages of a node whose member is new.

@@ -2,23 +2,23 @@
 //!
 //! To test a release build:
 //!
-//! `FILEGRID=$PWD/target/release/filegrid cargo test --workspace --test targets real_stores -- --ignored`
+//! `FILEGRID=$PWD/target/release/filegrid cargo test --workspace --test single_node real_stores -- --ignored`
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
+use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::{Server, directory, poll, program, random_bytes, until};
 use futures::TryStreamExt as _;
 use serde_json::{Value, json};
 
-use crate::faults::block_on;
-use crate::messages::create;
-use crate::mirrors::{get, node, wait_until_current};
-use crate::programs::{assert_success, directory, run};
-use crate::recovery::{self, lose_disk, scripts};
-use crate::servers::TargetServer;
-use crate::stores::open;
-use crate::support::{Server, poll, program, random_bytes, until};
+use crate::targets::faults::block_on;
+use crate::targets::messages::create;
+use crate::targets::mirrors::{get, node, wait_until_current};
+use crate::targets::recovery::{self, lose_disk, scripts};
+use crate::targets::servers::TargetServer;
+use crate::targets::stores::open;
 
 const ACCOUNT: &str = "anna";
 const PASSWORD: &str = "a-long-password";

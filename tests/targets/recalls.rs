@@ -1,11 +1,11 @@
 //! Archived files come back to the disk only within the quotas.
 
+use filegrid_harness::limits::set_limits;
+use filegrid_harness::{blobs, poll, random_bytes, until};
 use serde_json::json;
 
-use crate::damaged_reads::Site;
-use crate::programs::set_limits;
-use crate::recovery::{lose_disk, with_node_of_cluster};
-use crate::support::{blobs, poll, random_bytes, until};
+use crate::targets::damaged_reads::Site;
+use crate::targets::recovery::{lose_disk, with_node_of_cluster};
 
 const SIZE: usize = 300_000;
 

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use filegrid_common::rpc::Identity;
+use filegrid_harness::certificates::{files as certificates, member};
+use filegrid_harness::process::assert_success;
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, poll, random_bytes, until};
 use filegridctl::ca::AuthorityDirectory;
 use serde_json::{Value, json};
 
-use crate::certificates::{files as certificates, member};
-use crate::programs::assert_success;
-use crate::servers::TargetServer;
-use crate::support::signal::{self, Signal};
-use crate::support::{Server, poll, random_bytes, until};
+use crate::targets::servers::TargetServer;
 
 const GUIDE: &str = include_str!("../../docs/guides/survive-a-lost-disk.md");
 /// Messages of a node that has lost its files.

@@ -1,10 +1,10 @@
 //! Retention rules and archives, by the REST API.
 
+use filegrid_harness::ftp::{Ftp, NAME, account};
+use filegrid_harness::{Response, Server, blobs, poll};
 use serde_json::{Value, json};
 
-use crate::ftp_client::{Ftp, NAME, account};
-use crate::servers::TargetServer;
-use crate::support::{Response, Server, blobs, poll};
+use crate::targets::servers::TargetServer;
 
 /// Starts a server that may use targets on this machine.
 fn server() -> Server {

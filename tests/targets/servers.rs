@@ -10,6 +10,9 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use filegrid_harness::poll;
+use filegrid_harness::process::{NODE_MODULES, assert_success, run};
+use filegrid_test_s3::{Store, serve};
 use object_store::ObjectStoreExt as _;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
@@ -18,10 +21,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::mirrors::at_target;
-use crate::programs::{NODE_MODULES, assert_success, run};
-use crate::s3::{Store, serve};
-use crate::support::poll;
+use crate::targets::mirrors::at_target;
 
 /// Bucket or container of each server.
 pub(crate) const BUCKET: &str = "files";
@@ -86,7 +86,7 @@ impl TargetServer {
         let [file, port] = variables.each_ref().map(String::as_str);
         let test = [
             "--exact",
-            "servers::the_durable_server_keeps_its_objects",
+            "targets::servers::the_durable_server_keeps_its_objects",
             "--nocapture",
         ];
         let options = [&[file, port, program.to_str().unwrap()][..], &test].concat();

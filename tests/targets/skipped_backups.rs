@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
+use filegrid_harness::poll;
+use filegrid_harness::process::assert_success;
 use serde_json::json;
 
-use crate::damaged_reads::{Site, files};
-use crate::programs::assert_success;
-use crate::support::poll;
+use crate::targets::damaged_reads::{Site, files};
 
 const NEWER: &str = "20991224180000.backup";
 

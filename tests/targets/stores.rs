@@ -13,8 +13,8 @@ use object_store::{
 };
 use serde_json::{Value, json};
 
-use crate::faults::block_on;
-use crate::servers::TargetServer;
+use crate::targets::faults::block_on;
+use crate::targets::servers::TargetServer;
 
 /// Names that need care in URLs, signatures, lists or shells.
 const NAMES: [&str; 9] = [

@@ -6,11 +6,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use filegrid_harness::process::{NODE_MODULES, assert_success, run};
+use filegrid_harness::tus::ROUTE;
+use filegrid_harness::{Server, directory, random_bytes};
 use serde_json::Value;
-
-use crate::client::ROUTE;
-use crate::programs::{NODE_MODULES, assert_success, directory, run};
-use crate::support::{Server, random_bytes};
 
 /// Bytes that a connection passes on before it breaks.
 const BREAK_AFTER_BYTES: usize = 1_500_000;

@@ -2,9 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::client::{BYTES, ROUTE, VERSION, append, create, offset, offset_of, pair, send, url_of};
-use crate::support::{Response, Server};
+use filegrid_harness::tus::{BYTES, ROUTE, VERSION, append, create, offset, offset_of, pair, send, url_of};
+use filegrid_harness::{Response, Server};
 
 #[test]
 fn offsets_and_lengths_are_whole_numbers() {

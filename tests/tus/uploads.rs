@@ -3,10 +3,11 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
+use filegrid_harness::tus::{
+    BYTES, ROUTE, VERSION, append, create, hang, offset, offset_of, pair, send, url_of,
+};
+use filegrid_harness::{Server, random_bytes, request, until};
 use serde_json::{Value, json};
-
-use crate::client::{BYTES, ROUTE, VERSION, append, create, hang, offset, offset_of, pair, send, url_of};
-use crate::support::{Server, random_bytes, request, until};
 
 const APP: &str = "https://app.example.com";
 

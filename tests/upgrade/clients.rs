@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::ftp::PASSWORD;
+use filegrid_harness::ftp::PASSWORD;
 
 /// Schemes of URLs with the ports of their listeners, counted from the first port of a node.
 const SCHEMES: [(&str, u16); 5] = [("ftp", 5), ("ftps", 6), ("sftp", 7), ("http", 1), ("https", 2)];

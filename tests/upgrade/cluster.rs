@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 
+use filegrid_harness::example_cluster::{Example, curl, free_ports, tokens};
+use filegrid_harness::ftp::PASSWORD;
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{built_programs, poll};
 use serde_json::{Value, json};
 
-use crate::clients::Clients;
-use crate::example_cluster::{Example, curl, free_ports, tokens};
-use crate::ftp::PASSWORD;
-use crate::support::poll;
-use crate::support::signal::{self, Signal};
-use crate::{built_programs, release_programs};
+use crate::upgrade::clients::Clients;
+use crate::upgrade::release_programs;
 
 /// Processes of the example cluster, by their directories.
 struct Cluster {

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::facts::Facts;
+use crate::upgrade::facts::Facts;
 
 /// Unit in which zeros are left out. Logs and journals consist mostly of them.
 const BLOCK_BYTES: usize = 4096;

@@ -11,13 +11,14 @@ use std::path::Path;
 use std::process::Command;
 
 use filegrid_common::registry::Row;
+use filegrid_harness::built_programs;
 use serde::{Deserialize, Serialize};
 
-use crate::changelog::{has_upgrade_note, releases};
-use crate::facts::{Facts, Observed};
-use crate::fixture::{Fixture, beside_tests};
-use crate::tour::{Tour, parse_steps};
-use crate::{built_programs, release_programs};
+use crate::upgrade::changelog::{has_upgrade_note, releases};
+use crate::upgrade::facts::{Facts, Observed};
+use crate::upgrade::fixture::{Fixture, beside_tests};
+use crate::upgrade::release_programs;
+use crate::upgrade::tour::{Tour, parse_steps};
 
 /// Configuration files that releases ship. Fixtures have them below `shipped/`.
 const SHIPPED: [&str; 4] = [

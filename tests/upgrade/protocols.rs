@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use filegrid_harness::ftp::{Ftp, PASSWORD};
+use filegrid_harness::wire::Wire;
 use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 use russh::client;
 use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate, ssh_key};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::facts::{Observed, sha256};
-use crate::ftp::{Ftp, PASSWORD};
-use crate::tour::StepResult;
-use crate::wire::Wire;
+use crate::upgrade::facts::{Observed, sha256};
+use crate::upgrade::tour::StepResult;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Header fields of the connection, which are no part of an API.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::changelog::releases;
+use crate::upgrade::changelog::releases;
 
 /// Returns the directory with the programs of the last release. `FILEGRID_LAST_VERSION` can name it.
 pub(crate) fn last() -> PathBuf {

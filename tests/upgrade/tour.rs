@@ -38,14 +38,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use filegrid_harness::form;
+use filegrid_harness::receiver::Receiver;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::facts::{Facts, Observed, parse_help};
-use crate::protocols;
-use crate::receiver::Receiver;
-use crate::support::form;
+use crate::upgrade::facts::{Facts, Observed, parse_help};
+use crate::upgrade::protocols;
 
 /// Reply to a step, or the reason that there is none.
 pub(crate) type StepResult = Result<Observed, Box<dyn Error>>;

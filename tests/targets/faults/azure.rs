@@ -3,16 +3,16 @@
 use std::io::ErrorKind;
 use std::sync::mpsc;
 
+use filegrid_harness::{poll, random_bytes};
+use filegrid_test_s3::{refuse, respond};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde_json::json;
 
 use super::container::{Blob, Container};
 use super::{FaultyStore, LARGE_BYTES, block_on};
-use crate::mirrors::wait_until_current;
-use crate::s3::{refuse, respond};
-use crate::stores::open;
-use crate::support::{poll, random_bytes};
+use crate::targets::mirrors::wait_until_current;
+use crate::targets::stores::open;
 
 /// Copies `a` to `b`. The copy is pending for two requests, and has the state `end` afterwards.
 ///

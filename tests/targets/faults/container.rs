@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard};
 
+use filegrid_test_s3::{Request, escape, refuse, respond};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-use crate::s3::{Request, escape, refuse, respond};
 
 /// Longest page of a list.
 const PAGE_MAX_COUNT: usize = 100;

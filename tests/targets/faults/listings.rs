@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::container::Blob;
 use super::{FaultyStore, block_on};
-use crate::stores::open;
+use crate::targets::stores::open;
 
 /// Keys that are paths, in their order.
 const PATHS: [&str; 6] = [" a ", "a", "b%01", "c+d e&<", "e\u{fffd}", "z/last"];

@@ -2,13 +2,13 @@
 
 use std::sync::mpsc;
 
+use filegrid_harness::poll;
+use filegrid_test_s3::refuse;
 use serde_json::json;
 
 use super::FaultyStore;
-use crate::mirrors::{create_mirror, get, wait_until_current};
-use crate::recovery::{lose_disk, with_node_of_cluster};
-use crate::s3::refuse;
-use crate::support::poll;
+use crate::targets::mirrors::{create_mirror, get, wait_until_current};
+use crate::targets::recovery::{lose_disk, with_node_of_cluster};
 
 #[test]
 fn a_moved_file_is_uploaded_if_its_object_cannot_be_copied() {

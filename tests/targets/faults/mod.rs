@@ -11,14 +11,14 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use filegrid_harness::{Server, poll};
+use filegrid_test_s3::{Request, Store, respond, serve_connection};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use self::container::Container;
-use crate::mirrors::{create_mirror, get, node, wait_until_current};
-use crate::s3::{Request, Store, respond, serve_connection};
-use crate::servers::BUCKET;
-use crate::support::{Server, poll};
+use crate::targets::mirrors::{create_mirror, get, node, wait_until_current};
+use crate::targets::servers::BUCKET;
 
 /// Size of a file that is uploaded in two parts.
 const LARGE_BYTES: usize = 9 << 20;

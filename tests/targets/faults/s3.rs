@@ -2,16 +2,16 @@
 
 use std::sync::mpsc;
 
+use filegrid_harness::{poll, random_bytes};
 use filegrid_targets::TargetError;
+use filegrid_test_s3::{Request, refuse, respond};
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
 use super::{FaultyStore, LARGE_BYTES, archive, block_on, explained};
-use crate::messages::create;
-use crate::mirrors::node;
-use crate::s3::{Request, refuse, respond};
-use crate::stores::open;
-use crate::support::{poll, random_bytes};
+use crate::targets::messages::create;
+use crate::targets::mirrors::node;
+use crate::targets::stores::open;
 
 /// Number of requests for a fault that never ends.
 const ALWAYS: usize = usize::MAX;

@@ -1,14 +1,14 @@
 //! All files of mirrors and archives return after the loss of a disk.
 
+use filegrid_harness::poll;
+use filegrid_harness::receiver::Receiver;
 use serde_json::json;
 
 use super::{Office, archive, assert_returns};
-use crate::mirrors::wait_until_current;
-use crate::receiver::Receiver;
-use crate::recovery::{lose_disk, with_node_of_cluster};
-use crate::retention::{create, entry, run_rule};
-use crate::servers::TargetServer;
-use crate::support::poll;
+use crate::targets::mirrors::wait_until_current;
+use crate::targets::recovery::{lose_disk, with_node_of_cluster};
+use crate::targets::retention::{create, entry, run_rule};
+use crate::targets::servers::TargetServer;
 
 #[test]
 fn archived_files_return_without_a_mirror() {

@@ -8,15 +8,15 @@ mod rights;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use filegrid_harness::process::assert_success;
+use filegrid_harness::{Response, Server, poll, until};
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
-use crate::mirrors::{at_target, get, node, wait_until_current};
-use crate::programs::assert_success;
-use crate::recovery::lose_disk;
-use crate::retention::{create, entry, run_rule};
-use crate::servers::{BUCKET, TargetServer};
-use crate::support::{Response, Server, poll, until};
+use crate::targets::mirrors::{at_target, get, node, wait_until_current};
+use crate::targets::recovery::lose_disk;
+use crate::targets::retention::{create, entry, run_rule};
+use crate::targets::servers::{BUCKET, TargetServer};
 
 /// Warnings of a node whose targets are down, or have other objects than it expects.
 const WARNINGS: [&str; 5] = [

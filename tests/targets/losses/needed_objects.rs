@@ -1,13 +1,13 @@
 //! Objects and targets stay as they are while a file needs them, or another owner has them.
 
+use filegrid_harness::poll;
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
 use super::{Office, WARNINGS, archive, assert_returns};
-use crate::mirrors::{at_target, create_mirror, get, node, wait_until_current};
-use crate::recovery::with_node_of_cluster;
-use crate::support::poll;
+use crate::targets::mirrors::{at_target, create_mirror, get, node, wait_until_current};
+use crate::targets::recovery::with_node_of_cluster;
 
 #[test]
 fn a_target_keeps_its_address_until_the_new_one_has_the_archived_files() {

@@ -1,12 +1,12 @@
 //! A node that starts from a backup destroys nothing that its mirrors have of the time after it.
 
+use filegrid_harness::poll;
 use object_store::ObjectStoreExt as _;
 use serde_json::json;
 
 use super::{Office, assert_returns, copy_data, go_back};
-use crate::mirrors::{at_target, get, wait_until_current};
-use crate::retention::create;
-use crate::support::poll;
+use crate::targets::mirrors::{at_target, get, wait_until_current};
+use crate::targets::retention::create;
 
 /// Starts a node from a backup, after which `/changed` was replaced and `/added` uploaded.
 ///

@@ -1,12 +1,12 @@
 //! Users with a root of their own reach nothing beyond it by mirrors and recoveries.
 
+use filegrid_harness::{Server, poll};
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
 use super::{Office, assert_returns};
-use crate::mirrors::{at_target, get, wait_until_current};
-use crate::retention::{create, run_rule};
-use crate::support::{Server, poll};
+use crate::targets::mirrors::{at_target, get, wait_until_current};
+use crate::targets::retention::{create, run_rule};
 
 const SCOPES: &str = "target.manage mirror.manage file.read file.list file.create";
 

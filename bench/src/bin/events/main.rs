@@ -26,9 +26,6 @@ mod principal;
 mod process;
 mod rates;
 mod receiver;
-#[allow(dead_code, reason = "tests use the rest")]
-#[path = "../../../../tests/targets/s3/mod.rs"]
-mod s3;
 mod scaling;
 mod streams;
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_test_s3::{Store, serve};
 use loadtest::clock;
 use loadtest::process::{cpu_seconds, wait_until_idle};
 use loadtest::schedule::Until;
@@ -18,7 +19,6 @@ use crate::metric::{Metric, Rounds, Sample};
 use crate::node::{Environment, Node};
 use crate::principal::{FILE_BYTES, Principal, block_on, files_of, text};
 use crate::print_progress;
-use crate::s3::{Store, serve};
 
 const GIB: u64 = 1 << 30;
 /// Beginning of the names of all objects.

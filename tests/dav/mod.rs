@@ -1,0 +1,9 @@
+//! Black-box tests of WebDAV against the built program.
+
+mod access;
+mod locks;
+mod programs;
+mod properties;
+mod sequences;
+mod transfers;
+mod uploads;

@@ -1,0 +1,12 @@
+//! Black-box tests of events, webhooks and the change feed against the built program.
+
+mod clients;
+mod crash;
+mod deliveries;
+mod feed;
+mod hook;
+mod links;
+mod origins;
+mod retries;
+mod standard;
+mod stream;

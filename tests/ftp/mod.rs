@@ -1,0 +1,14 @@
+//! Black-box tests of FTP and FTPS over sockets against the built program.
+
+mod camera;
+mod clients;
+mod commands;
+mod devices;
+mod faults;
+mod hostile;
+mod limits;
+mod partials;
+mod sequences;
+mod tls;
+mod transfer_log;
+mod transfers;

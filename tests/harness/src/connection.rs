@@ -1,0 +1,176 @@
+//! HTTP connection that sends bytes unchanged, and its responses.
+
+use std::collections::VecDeque;
+use std::io::{BufRead, BufReader, Read, Write};
+
+use serde_json::Value;
+
+use crate::contract::check_response;
+use crate::wire::Wire;
+
+/// Longer request lines are not recognized, so that the search in large bodies is short.
+const REQUEST_LINE_MAX_BYTES: usize = 16 << 10;
+
+/// Connection that can be reused for several requests.
+pub struct Connection {
+    reader: BufReader<Wire>,
+    /// Methods and paths of the requests without a response.
+    requests: VecDeque<(String, String)>,
+}
+
+impl Connection {
+    /// Creates a client for an open stream.
+    pub fn new(wire: Wire) -> Self {
+        Self {
+            reader: BufReader::new(wire),
+            requests: VecDeque::new(),
+        }
+    }
+
+    /// Sends bytes: a request or a part of one.
+    pub fn send(&mut self, bytes: &[u8]) {
+        self.requests.extend(parse_request_line(bytes));
+        // The server may have closed the connection. The test then checks its response.
+        let _ = self.reader.get_mut().write_all(bytes);
+    }
+
+    /// Sends a head with `Expect: 100-continue`, and waits until the server reads the body.
+    ///
+    /// Otherwise a later request on another connection could overtake this one.
+    #[track_caller]
+    pub fn begin(&mut self, head: &[u8]) {
+        self.send(head);
+        assert_eq!(self.read_line(), "HTTP/1.1 100 Continue");
+        assert_eq!(self.read_line(), "");
+    }
+
+    /// Reads a line of a response that the test checks itself.
+    pub fn line(&mut self) -> String {
+        self.requests.clear();
+        self.read_line()
+    }
+
+    fn read_line(&mut self) -> String {
+        let mut line = String::new();
+        self.reader.read_line(&mut line).unwrap();
+        line.trim_end().to_owned()
+    }
+
+    /// Reads the next response, and compares it with the OpenAPI document.
+    ///
+    /// `method` is that of the request, since a HEAD has no body.
+    #[track_caller]
+    pub fn reply(&mut self, method: &str) -> Response {
+        let reply = self.read_reply(method);
+        if let Some((sent, path)) = self.requests.pop_front()
+            && sent == method
+        {
+            check_response(method, &path, &reply);
+        }
+        reply
+    }
+
+    fn read_reply(&mut self, method: &str) -> Response {
+        let status_line = self.read_line();
+        let status = status_line
+            .split(' ')
+            .nth(1)
+            .unwrap_or_else(|| panic!("{status_line:?}"))
+            .parse()
+            .unwrap();
+        let mut fields = Vec::new();
+        loop {
+            let line = self.read_line();
+            if line.is_empty() {
+                break;
+            }
+            let (name, value) = line.split_once(": ").unwrap_or_else(|| panic!("{line:?}"));
+            fields.push((name.to_ascii_lowercase(), value.to_owned()));
+        }
+        let mut reply = Response {
+            status,
+            fields,
+            body: Vec::new(),
+        };
+        if method == "HEAD" || matches!(status, 204 | 304) {
+            return reply;
+        }
+        if reply.field("transfer-encoding") == Some("chunked") {
+            loop {
+                let size = usize::from_str_radix(&self.read_line(), 16).unwrap();
+                let mut chunk = vec![0; size + 2];
+                self.reader.read_exact(&mut chunk).unwrap();
+                assert!(chunk.ends_with(b"\r\n"));
+                chunk.truncate(size);
+                if size == 0 {
+                    return reply;
+                }
+                reply.body.extend_from_slice(&chunk);
+            }
+        }
+        let length = reply.field("content-length").unwrap().parse().unwrap();
+        reply.body = vec![0; length];
+        self.reader.read_exact(&mut reply.body).unwrap();
+        reply
+    }
+
+    /// Returns true if the server has closed the connection.
+    pub fn is_closed(&mut self) -> bool {
+        matches!(self.reader.read(&mut [0]), Ok(0) | Err(_))
+    }
+}
+
+/// Returns method and path if a request begins with these bytes.
+fn parse_request_line(bytes: &[u8]) -> Option<(String, String)> {
+    let start = &bytes[..bytes.len().min(REQUEST_LINE_MAX_BYTES)];
+    let line = start.split(|byte| *byte == b'\r').next()?;
+    let mut words = std::str::from_utf8(line).ok()?.split(' ');
+    let (method, target) = (words.next()?, words.next()?);
+    let path = target.split('?').next()?;
+    let is_request = words.next()?.starts_with("HTTP/1.");
+    is_request.then(|| (method.to_owned(), path.to_owned()))
+}
+
+/// HTTP response.
+#[derive(Debug)]
+pub struct Response {
+    /// Status code.
+    pub status: u16,
+    fields: Vec<(String, String)>,
+    /// Body without its transfer coding.
+    pub body: Vec<u8>,
+}
+
+impl Response {
+    /// Returns a header field, given by its name in lower case.
+    pub fn field(&self, name: &str) -> Option<&str> {
+        self.fields
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// Parses the body as JSON.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
+    }
+
+    /// Asserts that the response is a problem document with this status.
+    pub fn is_problem(&self, status: u16) {
+        assert_eq!(self.status, status, "{}", self.text());
+        assert_eq!(self.field("content-type"), Some("application/problem+json"));
+        let problem = self.json();
+        assert_eq!(problem["status"], status);
+        assert_eq!(problem["rslt"], "ERROR");
+        assert!(
+            problem["detail"]
+                .as_str()
+                .is_some_and(|detail| !detail.is_empty())
+        );
+    }
+}

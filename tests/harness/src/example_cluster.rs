@@ -1,0 +1,99 @@
+//! The cluster of `tools/example/run`, which starts three members and two nodes as separate processes.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use crate::process::run;
+use crate::signal::{self, Signal};
+
+/// Running example. Stops its processes when it is dropped.
+pub struct Example {
+    child: Child,
+    lines: Vec<String>,
+}
+
+impl Example {
+    /// Starts the example with these programs. It uses the ports from `port` + 1 to `port` + 28.
+    pub fn start(home: &Path, port: u16, programs: &Path) -> Self {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/example/run");
+        let mut child = Command::new(script)
+            .arg(home)
+            .env("FILEGRID_BIN", programs)
+            .env("PORT", port.to_string())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut lines: Vec<String> = Vec::new();
+        for line in output {
+            lines.push(line.unwrap());
+            if lines.last().is_some_and(|line| line.contains("Ctrl-C stops")) {
+                break;
+            }
+        }
+        let example = Self { child, lines };
+        let keys = example.all("SecretKey").len();
+        assert_eq!(keys, 2, "the example did not start; see its output");
+        example
+    }
+
+    /// Returns the printed values of a name, one for each node.
+    pub fn all(&self, name: &str) -> Vec<&str> {
+        let head = format!("  {name}: ");
+        let values = self.lines.iter().filter_map(|line| line.strip_prefix(&head));
+        values.collect()
+    }
+}
+
+impl Drop for Example {
+    fn drop(&mut self) {
+        signal::send(self.child.id(), Signal::TERM);
+        let _ = self.child.wait();
+    }
+}
+
+/// Returns the first port of a free range.
+///
+/// It lies below the ports that the kernel assigns, so no other socket takes one while its process restarts.
+pub fn free_ports() -> u16 {
+    for _ in 0..10_000 {
+        let assigned = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let first = 12_000 + assigned.port() % 500 * 32;
+        let all: Option<Vec<_>> = (first..=first + 28)
+            .map(|port| TcpListener::bind(("127.0.0.1", port)).ok())
+            .collect();
+        if all.is_some() {
+            return first;
+        }
+    }
+    panic!("no free ports");
+}
+
+/// Runs curl and returns its output.
+pub fn curl(arguments: &[&str]) -> String {
+    let output = run(Command::new("curl").arg("-sS").args(arguments));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Logs in with the keys of both associations, and returns a header field for each.
+pub fn tokens(example: &Example, port: u16) -> Vec<String> {
+    let names = ["AssociationKey", "AccessKey", "SecretKey"];
+    let keys = names.map(|name| example.all(name));
+    let login = |number: usize| {
+        let at = format!(
+            "http://127.0.0.1:{}/apiaccess/auth",
+            port + 10 * (number as u16 + 1) + 1
+        );
+        let body: serde_json::Map<_, _> = names
+            .iter()
+            .zip(&keys)
+            .map(|(name, values)| ((*name).to_owned(), values[number].into()))
+            .collect();
+        let body = serde_json::Value::Object(body).to_string();
+        let answer: serde_json::Value = serde_json::from_str(&curl(&[&at, "--json", &body])).unwrap();
+        format!("Authorization: Bearer {}", answer["token"].as_str().unwrap())
+    };
+    (0..2).map(login).collect()
+}

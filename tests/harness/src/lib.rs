@@ -1,0 +1,30 @@
+//! Harness of the black-box tests: the node under test, and clients of all its protocols.
+//!
+//! It runs the node as a process and must not know its inside. A helper that only one folder of tests needs stays in
+//! that folder.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+pub mod built_programs;
+pub mod certificates;
+mod connection;
+pub mod contract;
+pub mod dav;
+pub mod example_cluster;
+pub mod ftp;
+pub mod limits;
+mod payload;
+pub mod process;
+pub mod receiver;
+pub mod scripts;
+mod server;
+pub mod sftp;
+pub mod signal;
+pub mod tus;
+mod wait;
+pub mod wire;
+
+pub use self::connection::{Connection, Response};
+pub use self::payload::{form, random_bytes, request};
+pub use self::server::{Server, blobs, directory, program};
+pub use self::wait::{poll, until};

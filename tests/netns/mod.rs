@@ -1,0 +1,16 @@
+//! Tests of failures with three members and two nodes as processes in network namespaces.
+//!
+//! The tests kill and suspend processes, disconnect hosts, fill and remove disks, and restore older data. In
+//! the meantime, clients upload files and change accounts. In the end, all acknowledged changes must exist.
+//!
+//! Requires root and `ip` of iproute2.
+
+mod away;
+mod backups;
+mod cluster;
+mod disks;
+mod init;
+mod leader;
+mod load;
+mod member;
+mod net;

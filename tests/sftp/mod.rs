@@ -1,0 +1,12 @@
+//! Black-box tests of SFTP and SCP against the built program.
+
+mod clients;
+mod hostile;
+mod imported_accounts;
+mod limits;
+mod logins;
+mod openssh;
+mod partials;
+mod requests;
+mod scp;
+mod stdio;

@@ -1,0 +1,15 @@
+//! Black-box tests of one node: its protocols, events, limits, storage targets and pages.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+#![allow(missing_docs, reason = "test names describe the behaviour")]
+
+mod dav;
+mod events;
+mod ftp;
+mod https;
+mod limits;
+mod rest;
+mod sftp;
+mod targets;
+mod tus;
+mod web;

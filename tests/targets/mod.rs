@@ -1,0 +1,19 @@
+//! Tests of storage targets at real servers, by the library and by the REST API of the program.
+
+mod api;
+mod chaos;
+mod clients;
+mod damaged_reads;
+mod faults;
+mod guides;
+mod losses;
+mod messages;
+mod mirrors;
+mod passive;
+mod real_stores;
+mod recalls;
+mod recovery;
+mod retention;
+mod servers;
+mod skipped_backups;
+mod stores;

@@ -1,0 +1,12 @@
+//! Tests of upgrades from earlier versions.
+
+mod changelog;
+mod clients;
+mod cluster;
+mod data;
+mod facts;
+mod fixture;
+mod promises;
+mod protocols;
+mod release_programs;
+mod tour;
