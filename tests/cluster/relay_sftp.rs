@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use filegrid_harness::process::{assert_success, run, spawn};
+use filegrid_harness::process::{assert_success, run, spawn, ssh_with_password};
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
@@ -32,13 +32,8 @@ fn pair_with(rights: &str, settings: &[(&str, &str)]) -> (Pair, u64) {
 ///
 /// It accepts every host key and reads the password from a script.
 pub(crate) fn client(server: &Server, program: &str) -> Command {
-    let askpass = directory(server, "ask").join("tell");
-    std::fs::write(&askpass, format!("#!/bin/sh\necho '{PASSWORD}'\n")).unwrap();
-    std::fs::set_permissions(&askpass, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
-    let mut command = Command::new(program);
+    let mut command = ssh_with_password(server, program, PASSWORD);
     command
-        .env("SSH_ASKPASS", &askpass)
-        .env("SSH_ASKPASS_REQUIRE", "force")
         .args(["-q", "-F", "/dev/null", "-o", "UserKnownHostsFile=/dev/null"])
         .args(["-o", "StrictHostKeyChecking=no", "-o", "PubkeyAuthentication=no"])
         .args(["-P", &server.port_of("sftp").to_string()]);

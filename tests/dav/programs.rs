@@ -1,10 +1,9 @@
 //! Tests with common WebDAV clients.
 
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use filegrid_harness::dav::{events, now};
-use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::process::{Mounted, assert_success, run};
 use filegrid_harness::{Server, directory, random_bytes};
 
 /// Not every client can send a password with a space.
@@ -122,15 +121,6 @@ fn cadaver() {
     assert!(!text.contains("failed"), "{text}");
     assert_eq!(std::fs::read(at.join("down")).unwrap(), b"content");
     assert_eq!(server.tree(), ["/", "/d", "/d/g", "/d/h"]);
-}
-
-/// Mounted directory. Unmounted when it is dropped, after the upload of all changes.
-struct Mounted(PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg(&self.0).status();
-    }
 }
 
 #[test]

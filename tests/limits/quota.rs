@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use filegrid_harness::limits::set_limits;
+use filegrid_harness::process::ssh_with_password;
 use filegrid_harness::{Response, Server, directory};
 use serde_json::{Value, json};
 
@@ -68,15 +69,8 @@ pub(crate) fn lftp(server: &Server, script: &str) -> Command {
 ///
 /// It accepts every host key, and reads the password from a script.
 pub(crate) fn ssh(server: &Server, program: &str) -> Command {
-    let askpass = directory(server, "ask").join("tell");
-    if !askpass.exists() {
-        std::fs::write(&askpass, format!("#!/bin/sh\necho '{PASSWORD}'\n")).unwrap();
-        std::fs::set_permissions(&askpass, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
-    }
-    let mut command = Command::new(program);
+    let mut command = ssh_with_password(server, program, PASSWORD);
     command
-        .env("SSH_ASKPASS", &askpass)
-        .env("SSH_ASKPASS_REQUIRE", "force")
         .args(["-F", "/dev/null", "-o", "UserKnownHostsFile=/dev/null"])
         .args(["-o", "StrictHostKeyChecking=no", "-o", "PubkeyAuthentication=no"]);
     command

@@ -1,11 +1,11 @@
 //! Space that clients show to their users.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use filegrid_harness::ftp::Ftp;
 use filegrid_harness::limits::set_limits;
-use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::process::{Mounted, assert_success, run};
 use filegrid_harness::sftp::{self, Sftp};
 use filegrid_harness::{Server, directory, poll};
 use filegrid_sftp::field_reader::{FieldReader, put_string};
@@ -72,15 +72,6 @@ fn each_protocol_shows_the_quota_as_free_space() {
     set_limits(&server, None, &json!({"maxBytes": null, "maxFiles": null}));
     assert_ne!(ftp.expect("AVBL", 213).trim_end(), format!("213 {FREE}"));
     assert!(ftp.expect("SITE QUOTA", 200).contains("no quota"));
-}
-
-/// Mounted directory. Unmounted when it is dropped.
-struct Mounted(PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg(&self.0).status();
-    }
 }
 
 /// Returns size and free bytes of a filesystem as `df` shows them.

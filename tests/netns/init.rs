@@ -2,8 +2,9 @@
 
 use std::io::{Read, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
+use filegrid_harness::process::Running;
 use filegrid_harness::{built_programs, poll, wire};
 use rustls::{ClientConnection, StreamOwned};
 
@@ -11,16 +12,6 @@ use crate::netns::net::{HUB, Net};
 
 /// Address of the server.
 const HOST: &str = "10.0.0.1";
-
-/// Running server, which is killed when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Reads as many bytes as `expected` has, and compares them.
 #[track_caller]

@@ -2,9 +2,9 @@
 
 use std::fs::File;
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command};
+use std::process::Command;
 
-use filegrid_harness::process::{NODE_MODULES, assert_success, run, spawn};
+use filegrid_harness::process::{NODE_MODULES, Running, assert_success, run, spawn};
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
@@ -13,16 +13,6 @@ const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples");
 const GO_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/go");
 /// File that the programs upload.
 const NAME: &str = "report 1.bin";
-
-/// Program that ends with the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Returns a command with the server and its keys in the environment.
 fn command(server: &Server, program: &str) -> Command {

@@ -3,22 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::process::{assert_success, run, ssh_with_password};
 use filegrid_harness::sftp::{NAME, OK, PASSWORD, PUT, Sftp, server, until};
 use filegrid_harness::{Server, directory, random_bytes};
 
 /// Returns a command that reads the password from a script.
 pub(crate) fn command_with_password(server: &Server, program: &str) -> Command {
-    let askpass = directory(server, "ask").join("tell");
-    if !askpass.exists() {
-        std::fs::write(&askpass, format!("#!/bin/sh\necho '{PASSWORD}'\n")).unwrap();
-        std::fs::set_permissions(&askpass, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
-    }
-    let mut command = Command::new(program);
-    command
-        .env("SSH_ASKPASS", &askpass)
-        .env("SSH_ASKPASS_REQUIRE", "force");
-    command
+    ssh_with_password(server, program, PASSWORD)
 }
 
 /// Returns a command for an OpenSSH client that accepts every host key.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use filegrid_harness::limits::set_limits;
-use filegrid_harness::process::assert_success;
+use filegrid_harness::process::{Running, assert_success};
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
@@ -161,17 +161,6 @@ fn a_passive_node_restores_no_cold_object() {
             refused.is_problem(503);
             refused.text().contains("a passive node restores nothing")
         });
-    }
-}
-
-/// Process that ends with the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 
-use filegrid_harness::example_cluster::{Example, curl, free_ports, tokens};
+use filegrid_harness::example_cluster::{ExampleCluster, curl, free_ports, tokens};
 use filegrid_harness::ftp::PASSWORD;
 use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{built_programs, poll};
@@ -135,7 +135,7 @@ impl Drop for StopAtEnd<'_> {
 
 /// Creates the example cluster with the last version, and an account in both associations.
 fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
-    let example = Example::start(home, port, programs);
+    let example = ExampleCluster::start(home, port, programs);
     for (token, node) in tokens(&example, port).iter().zip(1..) {
         let url = format!("http://127.0.0.1:{}/ftpaccounts/create", port + 10 * node + 1);
         let account = json!({"Username": "anna", "Password": PASSWORD, "Chroot": "/", "AccessRights": "RW"});

@@ -9,12 +9,12 @@ use crate::process::run;
 use crate::signal::{self, Signal};
 
 /// Running example. Stops its processes when it is dropped.
-pub struct Example {
+pub struct ExampleCluster {
     child: Child,
     lines: Vec<String>,
 }
 
-impl Example {
+impl ExampleCluster {
     /// Starts the example with these programs. It uses the ports from `port` + 1 to `port` + 28.
     pub fn start(home: &Path, port: u16, programs: &Path) -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/example/run");
@@ -47,7 +47,7 @@ impl Example {
     }
 }
 
-impl Drop for Example {
+impl Drop for ExampleCluster {
     fn drop(&mut self) {
         signal::send(self.child.id(), Signal::TERM);
         let _ = self.child.wait();
@@ -78,7 +78,7 @@ pub fn curl(arguments: &[&str]) -> String {
 }
 
 /// Logs in with the keys of both associations, and returns a header field for each.
-pub fn tokens(example: &Example, port: u16) -> Vec<String> {
+pub fn tokens(example: &ExampleCluster, port: u16) -> Vec<String> {
     let names = ["AssociationKey", "AccessKey", "SecretKey"];
     let keys = names.map(|name| example.all(name));
     let login = |number: usize| {

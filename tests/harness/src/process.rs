@@ -2,7 +2,12 @@
 //!
 //! A test names each program that a minimal Debian lacks in its `ignore` attribute, and fails without it.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
 use std::process::{Child, Command, Output};
+
+use crate::{Server, directory};
 
 /// Folder with the packages of Node.js, which `tests/run` installs.
 pub const NODE_MODULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/npm/node_modules");
@@ -37,4 +42,40 @@ pub fn assert_success(output: &Output) -> String {
         String::from_utf8_lossy(&output.stderr)
     );
     text
+}
+
+/// Returns a command for a program that uses OpenSSH, which reads the password from a script.
+///
+/// The first call for a server sets the password.
+pub fn ssh_with_password(server: &Server, program: &str, password: &str) -> Command {
+    let askpass = directory(server, "ask").join("tell");
+    if !askpass.exists() {
+        std::fs::write(&askpass, format!("#!/bin/sh\necho '{password}'\n")).unwrap();
+        std::fs::set_permissions(&askpass, Permissions::from_mode(0o700)).unwrap();
+    }
+    let mut command = Command::new(program);
+    command
+        .env("SSH_ASKPASS", &askpass)
+        .env("SSH_ASKPASS_REQUIRE", "force");
+    command
+}
+
+/// Process that is killed when it is dropped.
+pub struct Running(pub Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Mounted directory. Unmounted when it is dropped, after the upload of all changes.
+pub struct Mounted(pub PathBuf);
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg(&self.0).status();
+    }
 }
