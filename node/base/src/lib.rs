@@ -15,5 +15,7 @@ pub mod metrics;
 pub mod network;
 pub mod open_sessions;
 pub mod rate_limit;
+pub mod runtime_thread;
 pub mod ssh_packets;
+pub mod stop_signal;
 pub mod uring;

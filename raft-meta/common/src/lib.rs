@@ -3,6 +3,7 @@
 //! It must not know Raft, so that the lower crates of the node cannot use it.
 
 pub mod atomic_file;
+pub mod backoff;
 pub mod chunk;
 pub mod clock;
 pub mod config_loader;
@@ -20,3 +21,4 @@ pub mod registry;
 pub mod rpc;
 pub mod service_manager;
 pub mod text_file;
+pub mod threads;
