@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use filegrid_common::threads::new_runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -55,8 +56,7 @@ pub struct Outcome {
 ///
 /// If nothing was measured. The files of the run are then deleted too, as far as possible.
 pub fn run(config: RunConfig) -> Result<Outcome, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start the runtime: {error}"))?;
+    let runtime = new_runtime()?;
     let servers = Servers::find(&config)?;
     runtime.block_on(async {
         let first = config

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError, mpsc as blocking};
 use std::thread::JoinHandle;
 
+use filegrid_common::threads::{new_runtime, spawn};
 use rustix::thread::{Pid, gettid};
 use tokio::sync::{mpsc, watch};
 
@@ -45,12 +46,10 @@ impl Threads {
                 .filter_map(|number| worker(number, shared, servers, &tally))
                 .collect();
             let (stages, finished, id_sender) = (stages.subscribe(), finished.clone(), id_sender.clone());
-            let spawned = std::thread::Builder::new()
-                .name(format!("load-{thread}"))
-                .spawn(move || {
-                    let _ = id_sender.send(gettid());
-                    serve(workers, &stages, &finished);
-                });
+            let spawned = spawn(&format!("load-{thread}"), move || {
+                let _ = id_sender.send(gettid());
+                serve(workers, &stages, &finished);
+            });
             threads
                 .joins
                 .push(spawned.map_err(|error| format!("cannot start a thread: {error}"))?);
@@ -108,10 +107,10 @@ fn serve(
     stages: &watch::Receiver<RunPhase>,
     finished: &mpsc::UnboundedSender<PhaseResult>,
 ) {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let runtime = match new_runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = finished.send(Err(format!("cannot start a thread: {error}")));
+            let _ = finished.send(Err(error));
             return;
         }
     };

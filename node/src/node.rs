@@ -18,6 +18,7 @@ use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::{self, Announcement, MetadataClient, MetadataConfig, SessionContext};
 use filegrid_cluster::relay::NodeDialer;
 use filegrid_common::credentials::random_node;
+use filegrid_common::threads::spawn;
 use filegrid_dav::LockTable;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
@@ -268,8 +269,8 @@ impl Shards {
             let (sender, started) = oneshot::channel();
             sockets.push(sender);
             let (context, ready) = (Arc::clone(context), ready.clone());
-            let thread = std::thread::Builder::new().name(format!("shard-{}", parts.number));
-            let thread = thread.spawn(move || shard::run(&context, parts, &ready, started));
+            let name = format!("shard-{}", parts.number);
+            let thread = spawn(&name, move || shard::run(&context, parts, &ready, started));
             threads.push(thread.map_err(|error| format!("cannot start the thread of a shard: {error}"))?);
         }
         drop(ready);

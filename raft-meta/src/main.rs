@@ -8,6 +8,7 @@ use clap::Parser;
 use filegrid_common::data_dir::write_ports;
 use filegrid_common::log_filter;
 use filegrid_common::service_manager::ServiceManager;
+use filegrid_common::threads::new_runtime;
 use filegrid_meta::cli::Cli;
 use filegrid_meta::health_server::HealthServer;
 use filegrid_meta::server::MemberServer;
@@ -46,11 +47,7 @@ fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<(), String> {
     let config = cli.config()?;
     let mut manager = ServiceManager::start();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| format!("cannot start the tokio runtime: {error}"))?;
-    runtime.block_on(async {
+    new_runtime()?.block_on(async {
         let no_signals = |error| format!("cannot install the signal handlers: {error}");
         let mut term = signal(SignalKind::terminate()).map_err(no_signals)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;

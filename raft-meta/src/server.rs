@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use filegrid_common::data_dir::{open_data_dir, write_ports};
 use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, Listener, Method, Service, Transport};
+use filegrid_common::threads;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
@@ -164,8 +165,7 @@ async fn open_log(config: &Config) -> Result<(Log, std::thread::JoinHandle<()>),
     let opened = tokio::task::spawn_blocking(move || Log::open(Arc::new(RealDisk), directory, options));
     let opened = opened.await.map_err(|error| error.to_string())?;
     let (log, writer) = opened.map_err(|error| error.to_string())?;
-    let thread = std::thread::Builder::new().name("raft-log".to_owned());
-    let thread = thread.spawn(move || writer.run());
+    let thread = threads::spawn("raft-log", move || writer.run());
     Ok((log, thread.map_err(|error| error.to_string())?))
 }
 

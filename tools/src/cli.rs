@@ -15,6 +15,7 @@ use clap::{Args, Parser, Subcommand};
 use filegrid_common::config_loader::variables;
 use filegrid_common::credentials;
 use filegrid_common::registry::{AssociationChange, Edit, Scopes, UserChange};
+use filegrid_common::threads::new_runtime;
 use uuid::Uuid;
 
 use self::account::Account;
@@ -464,9 +465,7 @@ impl Cli {
         request: impl AsyncFnOnce(&OperatorClient) -> Result<CommandOutput, String>,
     ) -> Result<CommandOutput, String> {
         let settings = settings::load(self.config.as_deref(), variables())?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-        runtime.block_on(async { request(&OperatorClient::new(settings)).await })
+        new_runtime()?.block_on(async { request(&OperatorClient::new(settings)).await })
     }
 }
 

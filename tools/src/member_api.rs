@@ -10,6 +10,7 @@ use filegrid_common::registry::{
     Account, ApiUser, AssociationState, FIRST_OPERATOR, Registry, RegistryCommand,
 };
 use filegrid_common::rpc::{CallError, RpcError};
+use filegrid_common::threads::new_runtime;
 use filegrid_meta::node_api::{
     LIST, LOST, ListRequest, NODE_LIST, NodeStatus, REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate,
     TreePage, write_position,
@@ -40,8 +41,7 @@ pub(crate) struct MemberApi {
 impl MemberApi {
     /// Creates a client. `cause` is the reason why no node serves the commands.
     pub(crate) fn new(settings: Settings, cause: String) -> Result<Self, String> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
+        let runtime = new_runtime()?;
         Ok(Self {
             operator: runtime.block_on(async { OperatorClient::new(settings) }),
             known: Mutex::default(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
+use filegrid_common::threads::spawn;
 use futures::channel::oneshot;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -119,9 +120,7 @@ impl HashPool {
         };
         for number in 0..threads.max(1) {
             let queues = Arc::clone(&queues);
-            std::thread::Builder::new()
-                .name(format!("{name}-{number}"))
-                .spawn(move || queues.work())?;
+            spawn(&format!("{name}-{number}"), move || queues.work())?;
         }
         Ok(pool)
     }

@@ -12,6 +12,7 @@ use arc_swap::ArcSwap;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, RowChange};
+use filegrid_common::threads;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -236,27 +237,17 @@ impl RegistryCache {
     /// # Errors
     ///
     /// If the thread cannot be started.
-    #[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
     pub fn start_saving(self: &Arc<Self>) -> std::io::Result<()> {
-        let weak = Arc::downgrade(self);
-        let run = move || {
-            let mut logged = None;
-            while let Some(file) = weak.upgrade() {
-                let failed = file.rewrite_if_due().err();
-                if failed != logged {
-                    if let Some(error) = &failed {
-                        tracing::error!(error, "cannot save the registry");
-                    }
-                    logged = failed;
+        let mut logged = None;
+        threads::spawn_periodic("registry", self, SAVE_INTERVAL, move |file| {
+            let failed = file.rewrite_if_due().err();
+            if failed != logged {
+                if let Some(error) = &failed {
+                    tracing::error!(error, "cannot save the registry");
                 }
-                drop(file);
-                std::thread::sleep(SAVE_INTERVAL);
+                logged = failed;
             }
-        };
-        std::thread::Builder::new()
-            .name("registry".into())
-            .spawn(run)
-            .map(drop)
+        })
     }
 }
 

@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use filegrid_common::threads;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -362,7 +363,7 @@ struct LogWriter {
 ///
 /// If the thread cannot be started.
 pub fn start(format: Format) -> std::io::Result<()> {
-    let thread = thread::Builder::new().name("access-log".to_owned()).spawn(run)?;
+    let thread = threads::spawn("access-log", run)?;
     let is_enabled = tracing::enabled!(target: TARGET, tracing::Level::INFO);
     let _ = WRITER.set(LogWriter {
         format,

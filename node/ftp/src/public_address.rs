@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use filegrid_common::threads;
 
 /// Interval between two look-ups of the host names.
 const LOOK_UP_INTERVAL: Duration = Duration::from_secs(60);
@@ -85,26 +86,14 @@ impl PublicAddresses {
     /// # Errors
     ///
     /// If the thread cannot be started.
-    #[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
     pub fn start(rules: Vec<Rule>) -> std::io::Result<Arc<Self>> {
         let addresses = Arc::new(Self {
             rules,
             known: ArcSwap::default(),
         });
-        if addresses.names().next().is_none() {
-            return Ok(addresses);
+        if addresses.names().next().is_some() {
+            threads::spawn_periodic("public-names", &addresses, LOOK_UP_INTERVAL, Self::look_up)?;
         }
-        let weak = Arc::downgrade(&addresses);
-        let look_up = move || {
-            while let Some(addresses) = weak.upgrade() {
-                addresses.look_up();
-                drop(addresses);
-                std::thread::sleep(LOOK_UP_INTERVAL);
-            }
-        };
-        std::thread::Builder::new()
-            .name("public-names".into())
-            .spawn(look_up)?;
         Ok(addresses)
     }
 

@@ -6,7 +6,6 @@
 //! |---|---|
 //! | `packet`, `attributes`, `reply`, `extent_map` | pure parsers and formatters |
 //! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH |
-//! | `runtime_thread` | threads of SSH, each with a tokio runtime |
 //! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
 //! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
@@ -38,7 +37,6 @@ mod read_handle;
 mod relay;
 pub mod reply;
 mod reply_timeout;
-mod runtime_thread;
 pub mod scp;
 mod server;
 mod service;

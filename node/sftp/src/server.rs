@@ -11,6 +11,7 @@ use filegrid_auth::Login;
 use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::network::network;
+use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;
 use filegrid_net::limits::{ACCEPT_RETRY_MS, PROXY_HEADER_TIMEOUT};
@@ -28,7 +29,6 @@ use super::connection::{Connection, ConnectionError};
 use super::flow_control::Flow;
 use super::host_keys::HostKeys;
 use super::open_connections::{Connections, OpenConnection};
-use super::runtime_thread::RuntimeThread;
 use super::service::SessionStart;
 use super::throttled_stream::ThrottledStream;
 use super::{relay, unix_socket};
@@ -148,8 +148,9 @@ pub struct Server {
     shared: Arc<Shared>,
     /// Dropped to stop accepting connections.
     stop: Option<oneshot::Sender<()>>,
-    /// Accepts connections; `None` only while the server is dropped.
-    acceptor: Option<RuntimeThread>,
+    /// Accepts connections.
+    acceptor: RuntimeThread,
+    /// Run the connections. A shared runtime would wake a second thread for each request and each reply.
     threads: Vec<RuntimeThread>,
 }
 
@@ -160,10 +161,9 @@ impl Server {
     ///
     /// A message for the operator if a listener or a thread cannot start.
     pub fn start(parts: ServerParts, socket: Option<OwnedFd>) -> Result<Self, String> {
-        let start =
-            |name| RuntimeThread::start(name).map_err(|error| format!("cannot start a thread: {error}"));
-        let acceptor = start("ssh".to_owned())?;
-        let threads = (0..parts.shards.len().max(1)).map(|number| start(format!("ssh-{number}")));
+        let start = |name: &str| RuntimeThread::start(name, async |mut signal| signal.stopped().await);
+        let acceptor = start("ssh")?;
+        let threads = (0..parts.shards.len().max(1)).map(|number| start(&format!("ssh-{number}")));
         let threads = threads.collect::<Result<Vec<_>, _>>()?;
         let (listener, local) = {
             let _entered = acceptor.runtime().enter();
@@ -203,7 +203,7 @@ impl Server {
         Ok(Self {
             shared,
             stop: Some(stop),
-            acceptor: Some(acceptor),
+            acceptor,
             threads,
         })
     }
@@ -216,17 +216,18 @@ impl Server {
     /// Returns true while all threads run.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.acceptor
-            .iter()
-            .chain(&self.threads)
-            .all(RuntimeThread::is_running)
+        self.acceptor.is_running() && self.threads.iter().all(RuntimeThread::is_running)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.acceptor.take();
+        // A panic of a thread is already reported.
+        let _ = self.acceptor.join();
         self.shared.connections.cut_all();
+        for thread in &self.threads {
+            let _ = thread.join();
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use clap::Args;
 use filegrid_base::calendar::rfc3339;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::config_loader;
+use filegrid_common::threads::new_runtime;
 use filegrid_lifecycle::recovery::{self, RestoreOptions};
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetCredentials, TargetKind, TargetSettings, Targets};
@@ -58,9 +59,7 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
         .as_ref()
         .map(|id| u64::from_str_radix(id, 16).map_err(|_| format!("--node: {id:?} is not the ID of a node")));
     let node = node.transpose()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-    let restored = runtime.block_on(async {
+    let restored = new_runtime()?.block_on(async {
         let target = open_target(config, options)?;
         let options = RestoreOptions {
             target: &target,

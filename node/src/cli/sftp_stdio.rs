@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 
 use clap::Args;
 use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
+use filegrid_common::threads;
 use filegrid_sftp::{Hello, connect};
 
 use crate::config::Config;
@@ -36,11 +37,12 @@ pub fn sftp_stdio(config: &Config, session: &SftpStdio) -> Result<(), String> {
     let mut input = duplicate(&io::stdin()).map_err(failed)?;
     let mut output = duplicate(&io::stdout()).map_err(failed)?;
     let mut to_node = stream.try_clone().map_err(failed)?;
-    std::thread::spawn(move || {
+    let relay_input = move || {
         // The node must see the end of the input even after an error.
         let _ = pass_on(&mut input, &mut to_node);
         let _ = to_node.shutdown(Shutdown::Write);
-    });
+    };
+    threads::spawn("stdin", relay_input).map_err(failed)?;
     pass_on(&mut &stream, &mut output).map_err(failed)
 }
 

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use filegrid_common::threads;
 use loadtest::clock;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -78,8 +79,7 @@ fn serve(arrivals: Arrivals) -> io::Result<u16> {
         socket.listen(BACKLOG)
     })?;
     let port = listener.local_addr()?.port();
-    let thread = std::thread::Builder::new().name("receiver".to_owned());
-    thread.spawn(move || runtime.block_on(accept(listener, arrivals)))?;
+    threads::spawn("receiver", move || runtime.block_on(accept(listener, arrivals)))?;
     Ok(port)
 }
 

@@ -14,6 +14,8 @@ use std::net::TcpListener;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use filegrid_common::threads;
+
 use crate::options::{Action, Options, USAGE};
 
 #[allow(clippy::print_stdout, clippy::print_stderr, reason = "prints help and errors")]
@@ -49,6 +51,6 @@ fn serve(options: Options) -> std::io::Result<()> {
         let (stream, _) = listener.accept()?;
         let options = options.clone();
         // An error ends only the thread of its connection.
-        std::thread::Builder::new().spawn(move || connection::serve(&stream, &options))?;
+        threads::spawn("connection", move || connection::serve(&stream, &options))?;
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{OnceLock, mpsc};
 
+use filegrid_common::threads;
 use futures::channel::oneshot;
 
 struct Job {
@@ -34,7 +35,7 @@ fn start() -> mpsc::Sender<Job> {
             let _ = done.send(std::fs::remove_file(path));
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("unlink".into()).spawn(work) {
+    if let Err(error) = threads::spawn("unlink", work) {
         tracing::error!(%error, "cannot start the thread that removes files; restart the node");
     }
     sender

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use filegrid_auth::BootstrapCredentials;
 use filegrid_common::registry::{Registry, RegistryPosition};
+use filegrid_common::threads::new_runtime;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use tokio::time::timeout;
 
@@ -24,9 +25,7 @@ pub fn join(
     node: u64,
     first: impl FnOnce() -> Result<(Registry, BootstrapCredentials), String>,
 ) -> Result<(Registry, Option<BootstrapCredentials>), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-    runtime.block_on(async {
+    new_runtime()?.block_on(async {
         let (serving, way) = open_backend(place, node).await?;
         let mut joining = Joining {
             way,

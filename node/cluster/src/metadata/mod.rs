@@ -22,11 +22,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use filegrid_auth::{LoginThrottle, RegistryCache, SecretBox};
 use filegrid_base::error::Error;
+use filegrid_base::runtime_thread::RuntimeThread;
+use filegrid_base::stop_signal::StopSignal;
 use filegrid_base::{atomic_file, clock};
 use filegrid_common::registry::{Outcome, RegistryCommand};
 use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
@@ -216,17 +217,12 @@ pub struct MetadataClient {
     store: Arc<OnceLock<Arc<MetadataStore>>>,
     registry: Arc<RegistryCache>,
     logs: Mutex<BTreeMap<u8, Arc<ShipProgress>>>,
-    running: Mutex<Option<Running>>,
+    /// `None` in a simulation.
+    thread: Option<RuntimeThread>,
     is_set_aside: Arc<AtomicBool>,
     /// Nodes that could not be reached, with the time of the next attempt.
     away: Mutex<HashMap<u64, Instant>>,
     losses: Losses,
-}
-
-struct Running {
-    /// Stops the thread when dropped.
-    stop: tokio::sync::oneshot::Sender<()>,
-    thread: JoinHandle<()>,
 }
 
 impl MetadataClient {
@@ -237,7 +233,6 @@ impl MetadataClient {
     /// Fails if the thread cannot be started.
     pub fn start(place: MetadataConfig, us: SessionContext) -> Result<Arc<Self>, String> {
         let (requests, asked) = mpsc::unbounded_channel();
-        let (stop, stopped) = tokio::sync::oneshot::channel();
         let store = Arc::new(OnceLock::new());
         let (node, is_embedded) = (us.node, matches!(place, MetadataConfig::Embedded(_)));
         let opened = Arc::clone(&store);
@@ -248,16 +243,11 @@ impl MetadataClient {
         };
         let is_set_aside = Arc::new(AtomicBool::new(false));
         let set_aside_now = Arc::clone(&is_set_aside);
-        let thread = std::thread::Builder::new().name("metadata".to_owned());
-        let thread = thread.spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let ended = match runtime {
-                Ok(runtime) => {
-                    let session = |way| Session::new(way, us);
-                    runtime.block_on(live(place, node, session, &opened, asked, stopped))
-                }
-                Err(error) => Err(format!("cannot start a runtime: {error}")),
-            };
+        let thread = RuntimeThread::start_with("metadata", move |runtime, stop| {
+            let session = |way| Session::new(way, us);
+            let ended = runtime.block_on(live(place, node, session, &opened, asked, stop));
+            // Waits for blocking work, which may still write the registry or the data of the member.
+            drop(runtime);
             let Err(error) = ended else { return };
             tracing::error!(error, "metadata member stopped");
             // A member that could not be opened has already been replaced.
@@ -267,8 +257,7 @@ impl MetadataClient {
                     Err(error) => tracing::error!(error, "cannot replace the metadata member"),
                 }
             }
-        });
-        let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        })?;
         Ok(Arc::new(Self {
             node,
             is_embedded,
@@ -276,7 +265,7 @@ impl MetadataClient {
             store,
             registry,
             logs: Mutex::default(),
-            running: Mutex::new(Some(Running { stop, thread })),
+            thread: Some(thread),
             is_set_aside,
             away: Mutex::default(),
             losses: Losses::default(),
@@ -298,10 +287,7 @@ impl MetadataClient {
     /// Returns true if the metadata thread is running. It stops by itself only after a failure.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        let running = self.running();
-        running
-            .as_ref()
-            .is_none_or(|running| !running.thread.is_finished())
+        self.thread.as_ref().is_none_or(RuntimeThread::is_running)
     }
 
     /// Returns true if the embedded member has failed and the next start will create a new one.
@@ -316,13 +302,7 @@ impl MetadataClient {
     ///
     /// Fails if the thread has panicked.
     pub fn stop(&self) -> Result<(), String> {
-        let Some(Running { stop, thread }) = self.running().take() else {
-            return Ok(());
-        };
-        drop(stop);
-        thread
-            .join()
-            .map_err(|_| "the metadata thread has panicked".to_owned())
+        self.thread.as_ref().map_or(Ok(()), RuntimeThread::join)
     }
 
     /// Returns the associations whose home node is this node.
@@ -426,10 +406,6 @@ impl MetadataClient {
     fn logs(&self) -> MutexGuard<'_, BTreeMap<u8, Arc<ShipProgress>>> {
         self.logs.lock()
     }
-
-    fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock()
-    }
 }
 
 fn unavailable(cause: impl std::fmt::Display) -> Error {
@@ -505,7 +481,7 @@ async fn live(
     session: impl FnOnce(MetadataBackend) -> Arc<Session>,
     opened: &OnceLock<Arc<MetadataStore>>,
     mut requests: mpsc::UnboundedReceiver<Request>,
-    mut stopped: tokio::sync::oneshot::Receiver<()>,
+    mut stop: StopSignal,
 ) -> Result<(), String> {
     let (serving, way) = open_or_replace(&place, node).await?;
     if let Some(serving) = &serving {
@@ -527,7 +503,7 @@ async fn live(
         loop {
             tokio::select! {
                 error = &mut failed => break Err(error),
-                _ = &mut stopped => break Ok(()),
+                () = stop.stopped() => break Ok(()),
                 Some(request) = requests.recv() => {
                     tasks.spawn(Arc::clone(&session).answer(request));
                 }

@@ -40,7 +40,7 @@ impl SimulatedMember {
             store: Arc::new(store.map(OnceLock::from).unwrap_or_default()),
             registry: Arc::clone(&context.registry),
             logs: Mutex::default(),
-            running: Mutex::default(),
+            thread: None,
             is_set_aside: Arc::default(),
             away: Mutex::default(),
             losses: Losses::default(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
 use filegrid_base::clock;
-use filegrid_common::{expiry, key_file};
+use filegrid_common::{expiry, key_file, threads};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::ServerName;
@@ -134,27 +134,17 @@ impl Certificates {
     /// # Errors
     ///
     /// Fails if the thread cannot be started.
-    #[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
     pub(super) fn watch(self: &Arc<Self>) -> std::io::Result<()> {
-        let weak = Arc::downgrade(self);
         let mut loaded = stamps(&self.files);
         let mut seen = loaded.clone();
-        let poll = move || {
-            while let Some(certificates) = weak.upgrade() {
-                let now = stamps(&certificates.files);
-                if now != loaded && now == seen {
-                    certificates.reload_and_log();
-                    loaded.clone_from(&now);
-                }
-                seen = now;
-                drop(certificates);
-                std::thread::sleep(WATCH_INTERVAL);
+        threads::spawn_periodic("certificates", self, WATCH_INTERVAL, move |certificates| {
+            let now = stamps(&certificates.files);
+            if now != loaded && now == seen {
+                certificates.reload_and_log();
+                loaded.clone_from(&now);
             }
-        };
-        std::thread::Builder::new()
-            .name("certificates".into())
-            .spawn(poll)
-            .map(drop)
+            seen = now;
+        })
     }
 
     /// Reloads the files and logs the result.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use filegrid_base::clock;
+use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_net::tls::Tls;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
@@ -73,16 +74,9 @@ impl CertificateRenewal {
             next_suggestion_at_s: 0,
             is_logged: false,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
         let (retries, receiver) = mpsc::unbounded_channel();
-        let run = move || {
-            runtime.block_on(task.run(receiver));
-            // Look-ups of host names may still be running.
-            runtime.shutdown_background();
-        };
-        let thread = std::thread::Builder::new().name("acme".to_owned()).spawn(run);
-        thread.map_err(|error| format!("cannot start a thread: {error}"))?;
+        // The closed channel ends the task, but only between two steps, so that no order is cut off.
+        RuntimeThread::start("acme", async move |_| task.run(receiver).await)?;
         Ok(Self { retries })
     }
 

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use filegrid_common::threads;
+
 use super::DiskSpace;
 use crate::limits::{BALLAST_DISK_PART, BALLAST_MAX_BYTES, BALLAST_MIN_BYTES, BALLAST_TREE_FACTOR};
 
@@ -67,22 +69,15 @@ impl Ballast {
     /// # Errors
     ///
     /// If no thread can be started.
-    #[allow(clippy::disallowed_methods, reason = "a plain thread, which may sleep")]
     pub fn watch(self: &Arc<Self>) -> io::Result<()> {
-        let weak = Arc::downgrade(self);
-        let watch = move || {
-            for look in 1_u64.. {
-                let Some(ballast) = weak.upgrade() else { break };
-                ballast.adjust();
-                if look.is_multiple_of(MEASURE_EVERY) {
-                    ballast.grow();
-                }
-                drop(ballast);
-                std::thread::sleep(LOOK_INTERVAL);
+        let mut looks = 0_u64;
+        threads::spawn_periodic("ballast", self, LOOK_INTERVAL, move |ballast| {
+            ballast.adjust();
+            looks += 1;
+            if looks.is_multiple_of(MEASURE_EVERY) {
+                ballast.grow();
             }
-        };
-        let thread = std::thread::Builder::new().name("ballast".to_owned());
-        thread.spawn(watch).map(drop)
+        })
     }
 
     /// Returns the free bytes that are kept for the ballast.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use filegrid_base::atomic_file::set_aside;
 use filegrid_base::clock;
 use filegrid_common::fjall_journal::sync_journal;
+use filegrid_common::threads;
 use filegrid_tree::{View, ViewError, Visit};
 use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot};
 use futures::channel::oneshot;
@@ -212,8 +213,7 @@ impl KvStore for FjallStore {
         }
         let (view, copies) = (self.snapshot(), Arc::clone(&self.copies));
         let (database, directory) = (self.database.clone(), self.directory.clone());
-        let thread = std::thread::Builder::new().name("tree-copy".into());
-        let started = thread.spawn(move || {
+        let started = threads::spawn("tree-copy", move || {
             let persist = || sync_journal(&database, &directory).map_err(io::Error::other);
             copies.write(view.as_ref(), persist);
         });
@@ -240,15 +240,13 @@ impl KvStore for FjallStore {
         let damage = Arc::clone(&self.damage);
         let (database, directory) = (self.database.clone(), self.directory.clone());
         // Syncs are rare enough for one thread each.
-        let thread = std::thread::Builder::new()
-            .name("tree-sync".into())
-            .spawn(move || {
-                // The receiver may be gone; the sync still counts.
-                let _ = done.send(sync_journal(&database, &directory).map_err(|error| {
-                    damage.look_at(&error);
-                    broken(error)
-                }));
-            });
+        let thread = threads::spawn("tree-sync", move || {
+            // The receiver may be gone; the sync still counts.
+            let _ = done.send(sync_journal(&database, &directory).map_err(|error| {
+                damage.look_at(&error);
+                broken(error)
+            }));
+        });
         let gone = |error: &dyn std::fmt::Display| KvError(format!("the sync failed: {error}"));
         Box::pin(async move {
             thread.map_err(|error| gone(&error))?;

@@ -72,6 +72,7 @@ fn count(rows: &Rows, after: usize) -> usize {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "sets the size of the stack")]
 fn the_deepest_directories_are_walked_on_a_small_stack() {
     let times = 8;
     let walked = std::thread::Builder::new()
