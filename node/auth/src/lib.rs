@@ -7,11 +7,11 @@
 
 mod account;
 mod account_managers;
-mod backoff;
 mod bootstrap;
 pub mod client_limits;
 mod confirmed;
 mod creator;
+mod failed_logins;
 mod hash_pool;
 mod imported_passwords;
 mod jwt;

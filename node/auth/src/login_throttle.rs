@@ -14,7 +14,7 @@ use filegrid_common::credentials::LoginReport;
 use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::backoff::FailedLogins;
+use super::failed_logins::FailedLogins;
 use crate::limits::LOGIN_ATTEMPTS_UNSENT_MAX_COUNT;
 
 /// Network of a client, and the hash of the login name that it tries.
