@@ -8,10 +8,14 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use filegrid_common::backoff::Backoff;
+
 /// Failures with one key that cause no waiting time.
 const FREE_FAILURES: u32 = 5;
 /// Longest waiting time, in seconds.
 const WAIT_MAX_S: u64 = 300;
+/// Waiting times after the failures beyond the free ones.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(WAIT_MAX_S));
 /// Failures of an address over all keys that cause no waiting time: an office may share one address.
 const ADDRESS_FREE_FAILURES: u64 = 100;
 /// Time after which one failure of an address expires, in seconds: beyond the limit, the waiting time.
@@ -75,11 +79,7 @@ impl FailedLogins {
         }
         entry.count += 1;
         let over = entry.count.saturating_sub(FREE_FAILURES);
-        let wait_s = if over == 0 {
-            0
-        } else {
-            (1 << over.min(16)).min(WAIT_MAX_S)
-        };
+        let wait_s = BACKOFF.delay_after(over).as_secs();
         // Failures that other nodes report may be older than the last one.
         entry.until_s = entry.until_s.max(now_s + wait_s);
     }

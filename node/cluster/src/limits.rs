@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use filegrid_common::backoff::Backoff;
+
 /// Maximum number of changes in one batch to the metadata cluster.
 ///
 /// With [`SHIP_MAX_BYTES`] it limits a batch to some milliseconds of a member's time.
@@ -35,14 +37,12 @@ pub(crate) const COMPARE_RETRY: Duration = Duration::from_secs(60);
 pub(crate) const MARK_LOST_MAX_COUNT: usize = filegrid_meta::limits::LOST_PAGE_MAX_COUNT;
 /// Timeout for the metadata cluster to apply what it has acknowledged; shipping waits meanwhile.
 pub(crate) const COMPARE_TIMEOUT_MS: u64 = 1000;
-/// First pause before a refused batch is sent again.
-pub(crate) const SHIP_RETRY_MIN_MS: u64 = 20;
 /// Longest pause before a refused batch is sent again.
-pub(crate) const SHIP_RETRY_MAX_MS: u64 = 1000;
-/// Longest pause before log shipping reads an unreadable disk again.
-///
-/// Each attempt may have to send all rows.
-pub(crate) const SHIP_UNREADABLE_RETRY_MAX_MS: u64 = 600_000;
+pub(crate) const SHIP_RETRY_MAX: Duration = Duration::from_secs(1);
+/// Pauses before a refused batch or another request to the metadata cluster is sent again.
+pub(crate) const SHIP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), SHIP_RETRY_MAX);
+/// Pauses before log shipping reads an unreadable disk again. Each attempt may have to send all rows.
+pub(crate) const SHIP_UNREADABLE_BACKOFF: Backoff = Backoff::new(SHIP_RETRY_MAX, Duration::from_secs(600));
 /// Heartbeat interval of a node with nothing to ship, towards external members.
 ///
 /// It tells members that their tree is complete and not only behind.

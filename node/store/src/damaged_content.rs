@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use filegrid_base::{clock, metrics};
+use filegrid_common::backoff::Backoff;
 use filegrid_tree::{Extent, FileRow};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
@@ -21,8 +22,7 @@ use super::{BlobLocation, Store, StoreClient, StoreError};
 /// Entries of one association. A further one replaces the one that was refused longest ago.
 const ENTRIES_MAX_COUNT: usize = 1000;
 /// Pause between two verifications of an object. It doubles, because each transfers all bytes.
-const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
-const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(600);
+const RECHECK_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 
 /// Content that is known to be damaged. All shards share it.
 #[derive(Default)]
@@ -44,7 +44,7 @@ struct Entry {
     refused_at: Instant,
     /// Time from which a refused read causes a verification; `None` while one waits or runs.
     recheck_at: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 /// Damaged content that is due for another verification, see [`Store::recheck`].
@@ -70,10 +70,11 @@ impl DamagedContent {
             }
         }
         let is_blob = matches!(bytes.location, BytesLocation::Blob { .. });
+        let mut backoff = RECHECK_BACKOFF;
         let entry = Entry {
             refused_at: now,
-            recheck_at: (!is_blob).then(|| now + RECHECK_PAUSE_MIN),
-            pause: RECHECK_PAUSE_MIN,
+            recheck_at: (!is_blob).then_some(now + backoff.next_delay()),
+            backoff,
         };
         entries.insert(bytes.clone(), entry);
         waiting.extend(is_blob.then(|| bytes.clone()));
@@ -131,8 +132,7 @@ impl DamagedContent {
         if !stays_refused {
             damage.entries.remove(bytes);
         } else if let Some(entry) = damage.entries.get_mut(bytes) {
-            entry.pause = (entry.pause * 2).min(RECHECK_PAUSE_MAX);
-            entry.recheck_at = Some(clock::monotonic() + entry.pause);
+            entry.recheck_at = Some(clock::monotonic() + entry.backoff.next_delay());
         }
         if damage.entries.is_empty() {
             associations.remove(&bytes.association);

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::backend::{MetadataBackend, unreadable};
 use super::registry_watch::take_over;
 use super::{MetadataConfig, open_backend};
-use crate::limits::{JOIN_TIMEOUT_S, SHIP_RETRY_MAX_MS};
+use crate::limits::{JOIN_TIMEOUT_S, SHIP_RETRY_MAX};
 
 /// Returns the registry of the cluster, for a node that has none. Blocks.
 ///
@@ -69,7 +69,7 @@ impl<F: FnOnce() -> Result<(Registry, BootstrapCredentials), String>> Joining<F>
                 Ok(known) => known,
                 Err(error) => {
                     *cause = error;
-                    tokio::time::sleep(Duration::from_millis(SHIP_RETRY_MAX_MS / 4)).await;
+                    tokio::time::sleep(SHIP_RETRY_MAX / 4).await;
                     continue;
                 }
             };

@@ -21,7 +21,7 @@ use super::session::{Session, unexpected};
 use super::{MetadataClient, Request, unavailable};
 use crate::limits::{
     REGISTRY_CHANGE_TIMEOUT_MS, REGISTRY_INBOX_INTERVAL_MS, REGISTRY_SIGN_MS, REGISTRY_WATCH_TIMEOUT_MS,
-    SHIP_RETRY_MAX_MS, SHIP_RETRY_MIN_MS,
+    SHIP_BACKOFF,
 };
 
 impl RegistryBackend for MetadataClient {
@@ -38,7 +38,7 @@ impl RegistryBackend for MetadataClient {
 impl Session {
     /// Follows the registry of the cluster. Never returns, and continues after failures.
     pub(super) async fn follow(&self) {
-        let mut pause_ms = SHIP_RETRY_MIN_MS;
+        let mut backoff = SHIP_BACKOFF;
         loop {
             let before = self.known_revision();
             let Err(why) = match self.backend() {
@@ -49,10 +49,9 @@ impl Session {
             };
             let _ = self.note_unreachable(&why);
             if self.known_revision() != before {
-                pause_ms = SHIP_RETRY_MIN_MS;
+                backoff.reset();
             }
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-            pause_ms = (pause_ms * 2).min(SHIP_RETRY_MAX_MS);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

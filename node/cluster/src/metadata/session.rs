@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::backend::MetadataBackend;
 use super::{Batch, EpochGrant, Request, SessionContext, ShipOutcome, synced_epoch, unavailable};
-use crate::limits::{SHIP_RETRY_MAX_MS, SHIP_RETRY_MIN_MS};
+use crate::limits::SHIP_BACKOFF;
 
 /// Session with the cluster.
 pub(super) struct Session {
@@ -86,11 +86,10 @@ impl Session {
 
     /// Has this start admitted and then follows the registry. Never returns.
     pub(super) async fn run(self: Arc<Self>) {
-        let mut pause_ms = SHIP_RETRY_MIN_MS;
+        let mut backoff = SHIP_BACKOFF;
         while let Err(why) = self.enter().await {
             let _ = self.note_unreachable(&why);
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-            pause_ms = (pause_ms * 2).min(SHIP_RETRY_MAX_MS);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         self.follow().await;
     }

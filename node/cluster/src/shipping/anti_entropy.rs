@@ -14,7 +14,7 @@ use super::full_sync::{last_event, putting};
 use super::row_diff::{DirectoryRef, Round, Run, differences, split};
 use super::{LogShipper, StopReason};
 use crate::limits::{
-    COMPARE_EVERY_MS, COMPARE_RETRY, MARK_LOST_MAX_COUNT, SHIP_RETRY_MAX_MS, SHIP_ROWS_MAX_COUNT,
+    COMPARE_EVERY_MS, COMPARE_RETRY, MARK_LOST_MAX_COUNT, SHIP_RETRY_MAX, SHIP_ROWS_MAX_COUNT,
 };
 
 /// Schedule and state of the comparison rounds.
@@ -173,7 +173,7 @@ impl LogShipper {
         };
         match is_compared {
             Ok(true) => {}
-            Ok(false) => self.rounds.pause(Duration::from_millis(SHIP_RETRY_MAX_MS)),
+            Ok(false) => self.rounds.pause(SHIP_RETRY_MAX),
             // A single unreadable row must not stop shipping.
             Err(StopReason::Store(error)) => {
                 tracing::error!(

@@ -21,8 +21,8 @@ use filegrid_tree::Change;
 use self::anti_entropy::Rounds;
 use self::full_sync::FullSync;
 use crate::limits::{
-    SHIP_HEARTBEAT_MS, SHIP_INTERVAL_MS, SHIP_MAX_BYTES, SHIP_MAX_COUNT, SHIP_RETRY_MAX_MS,
-    SHIP_RETRY_MIN_MS, SHIP_ROWS_MAX_COUNT, SHIP_UNREADABLE_RETRY_MAX_MS,
+    SHIP_BACKOFF, SHIP_HEARTBEAT_MS, SHIP_INTERVAL_MS, SHIP_MAX_BYTES, SHIP_MAX_COUNT, SHIP_ROWS_MAX_COUNT,
+    SHIP_UNREADABLE_BACKOFF,
 };
 use crate::metadata::{Batch, MetadataClient, ShipOutcome};
 
@@ -139,10 +139,10 @@ impl LogShipper {
         {
             return ended;
         }
-        let (mut reported, mut pause_ms) = (String::new(), SHIP_RETRY_MAX_MS);
+        let (mut reported, mut backoff) = (String::new(), SHIP_UNREADABLE_BACKOFF);
         loop {
             match self.run_step().await {
-                Ok(()) => (reported, pause_ms) = (String::new(), SHIP_RETRY_MAX_MS),
+                Ok(()) => (reported, backoff) = (String::new(), SHIP_UNREADABLE_BACKOFF),
                 Err(StopReason::Store(error)) if !matches!(error, StoreError::Fenced) => {
                     // The disk may recover. A stopped shipper would block uploads once too many changes are
                     // unshipped.
@@ -152,8 +152,7 @@ impl LogShipper {
                         reported = error;
                     }
                     self.cursor = TailCursor::default();
-                    uring::sleep(Duration::from_millis(pause_ms)).await;
-                    pause_ms = (pause_ms * 2).min(SHIP_UNREADABLE_RETRY_MAX_MS);
+                    uring::sleep(backoff.next_delay()).await;
                 }
                 Err(ended) => return ended,
             }
@@ -267,17 +266,14 @@ impl LogShipper {
 
     /// Repeats a request until the cluster applies or refuses it.
     async fn retry<T: Future<Output = ShipOutcome>>(&self, send: impl Fn() -> T) -> Result<Sent, StopReason> {
-        let mut pause_ms = SHIP_RETRY_MIN_MS;
+        let mut backoff = SHIP_BACKOFF;
         loop {
             match send().await {
                 ShipOutcome::Applied(applied) => return Ok(Sent::Applied(applied)),
                 ShipOutcome::Gap(next) => return Ok(Sent::Gap(next)),
                 ShipOutcome::Fenced => return Err(StopReason::Fenced),
                 ShipOutcome::Stopped => return Err(StopReason::Stopped),
-                ShipOutcome::Unreachable => {
-                    uring::sleep(Duration::from_millis(pause_ms)).await;
-                    pause_ms = (pause_ms * 2).min(SHIP_RETRY_MAX_MS);
-                }
+                ShipOutcome::Unreachable => uring::sleep(backoff.next_delay()).await,
             }
         }
     }

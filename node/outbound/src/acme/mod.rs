@@ -15,6 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use filegrid_base::clock;
 use filegrid_base::runtime_thread::RuntimeThread;
+use filegrid_common::backoff::Backoff;
 use filegrid_net::tls::Tls;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
@@ -27,11 +28,9 @@ pub use self::settings::AcmeSettings;
 
 /// Maximum time for an order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(600);
-/// Pause after the first failure. Each further one multiplies it by [`PAUSE_FACTOR`].
-const FIRST_PAUSE_S: u64 = 10;
-const PAUSE_FACTOR: u64 = 6;
-/// Maximum pause after a failure, unless the authority asks for a longer one.
-const PAUSE_MAX_S: u64 = 3 * 3600;
+/// Pauses after failed orders, unless the authority asks for a longer one.
+const ORDER_BACKOFF: Backoff =
+    Backoff::new(Duration::from_secs(10), Duration::from_secs(3 * 3600)).with_factor(6);
 /// Longest sleep. Afterwards the clock is read again, which may have been set meanwhile.
 const SLEEP_MAX_S: u64 = 3600;
 /// Limits of the pause between two requests for the suggested renewal (RFC 9773, section 4.3.3).
@@ -45,8 +44,7 @@ pub struct CertificateRenewal {
 /// State of the thread.
 struct RenewalTask {
     authority: Authority,
-    /// Number of orders that have failed since the last successful one.
-    failures: u32,
+    backoff: Backoff,
     /// Time of the renewal that the authority suggests for the current certificate.
     suggested_at_s: u64,
     /// Time of the next request for it.
@@ -69,7 +67,7 @@ impl CertificateRenewal {
     ) -> Result<Self, String> {
         let task = RenewalTask {
             authority: Authority::open(settings, data, connector, tls)?,
-            failures: 0,
+            backoff: ORDER_BACKOFF,
             suggested_at_s: u64::MAX,
             next_suggestion_at_s: 0,
             is_logged: false,
@@ -157,7 +155,7 @@ impl RenewalTask {
         match ordered {
             Ok(()) => {
                 tracing::info!(names, "the authority has issued a certificate");
-                self.failures = 0;
+                self.backoff.reset();
                 self.suggested_at_s = u64::MAX;
                 self.next_suggestion_at_s = 0;
                 self.is_logged = false;
@@ -165,20 +163,12 @@ impl RenewalTask {
             }
             Err(error) => {
                 let limit_s = self.authority.files.order_wait_s(clock::now_s());
-                let retry_s = pause_s(self.failures).max(asked_s).max(limit_s);
-                self.failures += 1;
+                let retry_s = self.backoff.next_delay().as_secs().max(asked_s).max(limit_s);
                 tracing::warn!(names, error, retry_s, "cannot get a certificate");
                 retry_s
             }
         }
     }
-}
-
-/// Returns the pause in seconds after a failure, which follows this number of others.
-fn pause_s(failures: u32) -> u64 {
-    FIRST_PAUSE_S
-        .saturating_mul(PAUSE_FACTOR.saturating_pow(failures))
-        .min(PAUSE_MAX_S)
 }
 
 #[cfg(test)]
@@ -187,7 +177,7 @@ mod tests {
 
     #[test]
     fn pauses_grow() {
-        let pauses = [0, 1, 2, 3, 4, u32::MAX].map(pause_s);
+        let pauses = [1, 2, 3, 4, 5, u32::MAX].map(|failures| ORDER_BACKOFF.delay_after(failures).as_secs());
         assert_eq!(pauses, [10, 60, 360, 2160, 10_800, 10_800]);
     }
 }
