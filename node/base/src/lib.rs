@@ -5,7 +5,6 @@
 pub mod access_log;
 pub mod atomic_file;
 pub mod budget;
-pub mod calendar;
 pub mod clock;
 pub mod error;
 pub mod fair_queue;

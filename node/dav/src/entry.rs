@@ -1,7 +1,7 @@
 //! Properties of files and directories in responses (RFC 4918 §15).
 
-use filegrid_base::calendar::rfc3339;
 use filegrid_base::error::Error;
+use filegrid_common::calendar::rfc3339;
 use filegrid_files::UserSpace;
 use filegrid_http::conditional::{file_etag, http_date};
 use filegrid_http::content_headers::media_type;

@@ -1,6 +1,6 @@
 //! Formats directory entries as lines: like `ls -l` for FTP and SFTP, or with the facts of MLSD.
 
-use filegrid_base::calendar as time;
+use filegrid_common::calendar;
 use filegrid_tree::{Row, RowRef};
 
 /// Properties of a directory entry that listings show.
@@ -129,8 +129,8 @@ impl Facts {
                 Fact::Type => "file".to_owned(),
                 Fact::Size if entry.directory => continue,
                 Fact::Size => entry.size.to_string(),
-                Fact::Modify => time::format(entry.modified),
-                Fact::Create => time::format(entry.created),
+                Fact::Modify => calendar::format(entry.modified),
+                Fact::Create => calendar::format(entry.created),
                 Fact::Perm => perm(entry.directory, writable).to_owned(),
             };
             line += &format!("{}={value};", fact.name());
@@ -161,7 +161,7 @@ pub fn long(entry: &ListingEntry<'_>, writable: bool, now_ms: i64) -> String {
     format!(
         "{mode}   1 ftp      ftp      {:>12} {} {}",
         entry.size,
-        time::listed(entry.modified, now_ms),
+        calendar::listed(entry.modified, now_ms),
         printable(entry.name)
     )
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use encoding_rs::WINDOWS_1252;
-use filegrid_base::calendar as time;
+use filegrid_common::calendar;
 
 use super::address::{EprtError, parse_eprt, parse_port};
 use super::reply::FtpReply;
@@ -243,7 +243,7 @@ fn offset(text: &str) -> Result<u64, FtpReply> {
 
 fn mfmt(text: &str) -> Result<FtpCommand, FtpReply> {
     let (time, path) = text.split_once(' ').unwrap_or((text, ""));
-    match time::parse(time).filter(|_| !path.is_empty()) {
+    match calendar::parse(time).filter(|_| !path.is_empty()) {
         Some(time) => Ok(FtpCommand::Mfmt(time, path.to_owned())),
         None => Err(FtpReply::new(501, "MFMT takes YYYYMMDDHHMMSS and a path")),
     }

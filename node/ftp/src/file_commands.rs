@@ -1,7 +1,7 @@
 //! Commands on files and directories that need no data connection, such as CWD, DELE, MDTM and HASH.
 
-use filegrid_base::calendar as time;
 use filegrid_base::error::Error;
+use filegrid_common::calendar;
 use filegrid_tree::{Command, FileRow, RemoveKind, Row, TreeError, TreePath};
 
 use super::command::{FtpCommand, HashAlgorithm};
@@ -39,7 +39,7 @@ impl Session {
             FtpCommand::Mdtm(argument) => self.modified(&argument).await,
             FtpCommand::Mfmt(time, path) => {
                 self.set_time(time, &path).await?;
-                Ok(FtpReply::new(213, format!("Modify={}; {path}", time::in_seconds(time))).into())
+                Ok(FtpReply::new(213, format!("Modify={}; {path}", calendar::in_seconds(time))).into())
             }
             FtpCommand::Mlst(path) => self.mlst(path.as_deref()),
             FtpCommand::Hash(path) => self.hash(&path).await,
@@ -165,15 +165,15 @@ impl Session {
     async fn modified(&self, argument: &str) -> Result<CommandResult, Error> {
         let found = self.file(argument);
         if let (Err(_), Some((text, path))) = (&found, argument.split_once(' '))
-            && let Some(time) = time::parse(text)
+            && let Some(time) = calendar::parse(text)
         {
             if !self.state.is_writable() {
                 return Ok(FtpReply::new(550, "This account is read-only").into());
             }
             self.set_time(time, path).await?;
-            return Ok(FtpReply::new(213, time::in_seconds(time)).into());
+            return Ok(FtpReply::new(213, calendar::in_seconds(time)).into());
         }
-        Ok(FtpReply::new(213, time::in_seconds(found?.mtime)).into())
+        Ok(FtpReply::new(213, calendar::in_seconds(found?.mtime)).into())
     }
 
     async fn hash(&self, path: &str) -> Result<CommandResult, Error> {

@@ -1,6 +1,6 @@
 use std::net::SocketAddr;
 
-use filegrid_base::calendar as time;
+use filegrid_common::calendar;
 use filegrid_files::{CurrentDir, Pattern};
 use filegrid_ftp::address::{parse_eprt, parse_port, six_numbers};
 use filegrid_ftp::command::FtpCommand;
@@ -115,8 +115,8 @@ fn arguments(text: &str) {
             Ok(address)
         );
     }
-    if let Some(at) = time::parse(text) {
-        assert_eq!(time::parse(&time::format(at)), Some(at));
+    if let Some(at) = calendar::parse(text) {
+        assert_eq!(calendar::parse(&calendar::format(at)), Some(at));
     }
     let mut current = CurrentDir::default();
     if let Ok(path) = current.resolve(text) {

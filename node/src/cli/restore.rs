@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use filegrid_base::calendar::rfc3339;
 use filegrid_cluster::metadata::MetadataConfig;
+use filegrid_common::calendar::rfc3339;
 use filegrid_common::config_loader;
 use filegrid_common::threads::new_runtime;
 use filegrid_lifecycle::recovery::{self, RestoreOptions};

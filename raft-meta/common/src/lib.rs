@@ -4,6 +4,7 @@
 
 pub mod atomic_file;
 pub mod backoff;
+pub mod calendar;
 pub mod chunk;
 pub mod clock;
 pub mod config_loader;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use filegrid_base::calendar as time;
+use filegrid_common::calendar;
 use filegrid_store::StoredEvent;
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
@@ -111,7 +111,7 @@ impl ClientEvent {
         file: Option<FileVersion>,
         cursor: EventCursor,
     ) -> Self {
-        let time = time::rfc3339(stored.time_ms);
+        let time = calendar::rfc3339(stored.time_ms);
         Self {
             specversion: "1.0",
             id,

@@ -1,6 +1,6 @@
 //! Events without a sequence, and messages of the server itself, in the form that clients receive.
 
-use filegrid_base::calendar as time;
+use filegrid_common::calendar;
 use filegrid_store::Notice;
 use serde::Serialize;
 use uuid::Uuid;
@@ -21,7 +21,7 @@ impl<'a, T> ServerEvent<'a, T> {
     /// Creates an event of an association. `time_ms` is in Unix milliseconds.
     #[must_use]
     pub fn new(association: Uuid, id: &'a str, kind: &'a str, time_ms: i64, data: T) -> Self {
-        let time = time::rfc3339(time_ms);
+        let time = calendar::rfc3339(time_ms);
         Self {
             specversion: "1.0",
             id,

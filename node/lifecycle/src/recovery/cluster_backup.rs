@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_auth::SecretBox;
-use filegrid_base::{calendar as time, clock, uring};
+use filegrid_base::{clock, uring};
 use filegrid_common::registry::{Registry, RegistryPosition, ResourceKind};
-use filegrid_common::{key_file, text_file};
+use filegrid_common::{calendar, key_file, text_file};
 use filegrid_meta::backup::{applied_entries, write_store};
 use filegrid_meta::store::MetadataStore;
 use filegrid_store::RemoteFileScan;
@@ -214,7 +214,7 @@ fn interval(bytes: u64) -> Duration {
 
 /// Returns the time that the name of a backup contains, in Unix milliseconds.
 pub(super) fn taken_ms(location: &ObjectPath) -> Option<i64> {
-    time::parse(location.filename()?.strip_suffix(EXTENSION)?)
+    calendar::parse(location.filename()?.strip_suffix(EXTENSION)?)
 }
 
 /// Lists the backups of a node, the newest last.
@@ -284,7 +284,7 @@ async fn write_backup(
     let writer = uring::spawn_blocking(move || {
         write_sealed(&store, registrar.secrets(), &manifest, ChannelWriter(sender))
     });
-    let name = time::in_seconds(clock::now_ms());
+    let name = calendar::in_seconds(clock::now_ms());
     let location = ObjectPath::parse(format!("{DIRECTORY}/{node:016x}/{name}{EXTENSION}"));
     let location = location.map_err(|error| error.to_string())?;
     let mut upload = BackupUpload::new(target, location);
@@ -395,7 +395,7 @@ mod tests {
     #[test]
     fn the_name_of_a_backup_has_its_time() {
         let location = ObjectPath::parse(".filegrid/backups/1/20261224100000.backup").unwrap();
-        assert_eq!(taken_ms(&location), time::parse("20261224100000"));
+        assert_eq!(taken_ms(&location), calendar::parse("20261224100000"));
         let other = ObjectPath::parse(".filegrid/backups/1/notes.txt").unwrap();
         assert_eq!(taken_ms(&other), None);
     }

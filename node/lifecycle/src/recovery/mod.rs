@@ -28,8 +28,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_base::calendar::rfc3339;
 use filegrid_base::error::Error;
+use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_store::{StoreError, log_of};
 use futures::StreamExt as _;
