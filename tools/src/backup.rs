@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use filegrid_common::chunk;
 use filegrid_common::rpc::{Destination, Method};
+use filegrid_common::{calendar, chunk};
 use filegrid_meta::backup::{self, BackupError, BackupReader, BackupWriter, Header};
 use filegrid_meta::config;
 use filegrid_meta::operator_api::{BACKUP_BEGIN, BACKUP_ROWS, BackupChunkRequest, StartedBackup};
@@ -196,56 +196,5 @@ fn backup_output(file: &Path, header: &Header, rows: u64) -> CommandOutput {
 
 /// Formats the time of a backup as in RFC 3339, in UTC.
 fn format_time(header: &Header) -> String {
-    let seconds = header.taken_ms.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = date_of(days);
-    format!(
-        "taken {year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
-        second / 3600,
-        second / 60 % 60,
-        second % 60
-    )
-}
-
-/// Returns the Gregorian date of a day, counted from 1970-01-01.
-///
-/// Years begin in March here, so that a leap day is the last day of its year.
-fn date_of(days: i64) -> (i64, i64, i64) {
-    const DAYS_OF_400_YEARS: i64 = 146_097;
-    // 0000-03-01 is 719,468 days before 1970-01-01.
-    let days = days + 719_468;
-    let (era, day) = (
-        days.div_euclid(DAYS_OF_400_YEARS),
-        days.rem_euclid(DAYS_OF_400_YEARS),
-    );
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let first = (153 * month + 2) / 5;
-    let (month_of_year, next) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
-    (era * 400 + year + next, month_of_year, day - first + 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn days_are_dates() {
-        for (days, date) in [
-            (0, (1970, 1, 1)),
-            (-1, (1969, 12, 31)),
-            (11_016, (2000, 2, 29)),
-            (11_017, (2000, 3, 1)),
-            (20_787, (2026, 11, 30)),
-            (47_540, (2100, 2, 28)),
-            (47_541, (2100, 3, 1)),
-        ] {
-            assert_eq!(date_of(days), date, "{days}");
-        }
-    }
+    calendar::strftime(header.taken_ms, "taken %Y-%m-%dT%H:%M:%SZ")
 }

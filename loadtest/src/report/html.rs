@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use filegrid_common::calendar;
+
 use super::Report;
 use super::plot::{Curve, Plot, Scale};
 use super::text::{latencies, lines, title, usage};
@@ -208,22 +210,9 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-/// Formats a Unix time in UTC, by the algorithm of days and eras (proleptic Gregorian calendar).
+/// Formats a Unix time in UTC.
 fn date(unix_s: u64) -> String {
-    let (days, second) = (unix_s / 86_400 + 719_468, unix_s % 86_400);
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let of_era_years = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * of_era_years + of_era_years / 4 - of_era_years / 100);
-    // Years begin in March here, so that the leap day is their last.
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = of_era_years + era * 400 + u64::from(month <= 2);
-    format!(
-        "{year:04}-{month:02}-{day:02} {:02}:{:02} UTC",
-        second / 3600,
-        second / 60 % 60
-    )
+    calendar::strftime(unix_s.cast_signed().saturating_mul(1000), "%Y-%m-%d %H:%M UTC")
 }
 
 /// Formats a value as the label of a scale.
@@ -239,8 +228,9 @@ pub(super) fn label(scale: Scale, value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #[test]

@@ -19,8 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use filegrid_common::threads;
-use jiff::Timestamp;
+use filegrid_common::{calendar, threads};
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
@@ -184,12 +183,7 @@ struct Now;
 
 impl Display for Now {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let now_us = i64::try_from(clock::now_us()).unwrap_or(i64::MAX);
-        write!(
-            f,
-            "{:.6}",
-            Timestamp::from_microsecond(now_us).unwrap_or(Timestamp::MAX)
-        )
+        calendar::rfc3339_us(clock::now_us()).fmt(f)
     }
 }
 

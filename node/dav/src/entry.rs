@@ -1,9 +1,9 @@
 //! Properties of files and directories in responses (RFC 4918 §15).
 
 use filegrid_base::error::Error;
-use filegrid_common::calendar::rfc3339;
+use filegrid_common::calendar::{http_date, rfc3339};
 use filegrid_files::UserSpace;
-use filegrid_http::conditional::{file_etag, http_date};
+use filegrid_http::conditional::file_etag;
 use filegrid_http::content_headers::media_type;
 use filegrid_http::problem::reason;
 use filegrid_tree::{Properties, RowRef, TreePath};

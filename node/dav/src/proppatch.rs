@@ -2,6 +2,7 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_common::calendar::parse_http_date;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Command, PropertyChange, Row};
 
@@ -123,12 +124,8 @@ impl PropertyUpdate {
 
 /// Parses an HTTP date or Unix seconds, and returns Unix milliseconds.
 fn parse_time(text: &str) -> Option<i64> {
-    if let Ok(seconds) = text.parse::<i64>() {
-        return seconds.checked_mul(1000);
-    }
-    let time = httpdate::parse_http_date(text).ok()?;
-    let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
-    i64::try_from(since.as_millis()).ok()
+    let seconds: i64 = text.parse().ok().or_else(|| parse_http_date(text))?;
+    seconds.checked_mul(1000)
 }
 
 #[cfg(test)]

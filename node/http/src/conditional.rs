@@ -1,6 +1,6 @@
 //! Conditional requests (RFC 9110 §13).
 
-use std::time::{Duration, UNIX_EPOCH};
+use filegrid_common::calendar::parse_http_date;
 
 use super::exchange::RequestHead;
 use super::range::{Ranges, parse};
@@ -95,16 +95,8 @@ pub fn file_etag(version: u64, size: u64) -> String {
     format!("\"{version:x}-{size:x}\"")
 }
 
-/// Formats Unix seconds as an HTTP date, for example for `Last-Modified`.
-#[must_use]
-pub fn http_date(seconds: u64) -> String {
-    // An HTTP date has four digits for the year.
-    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds.min(253_402_300_799)))
-}
-
 fn date(value: &[u8]) -> Option<u64> {
-    let time = httpdate::parse_http_date(std::str::from_utf8(value).ok()?.trim()).ok()?;
-    time.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs())
+    parse_http_date(std::str::from_utf8(value).ok()?.trim()).map(i64::unsigned_abs)
 }
 
 fn joined(head: &RequestHead, name: &str) -> Option<String> {

@@ -9,11 +9,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_base::uring::AlignedBuf;
+use filegrid_common::calendar::http_date;
 use filegrid_files::send;
 use filegrid_store::{FileChunk, FileReader, OpenFile};
 use uuid::Uuid;
 
-use super::conditional::{Validators, Verdict, file_etag, http_date};
+use super::conditional::{Validators, Verdict, file_etag};
 use super::content_headers::{Disposition, content_disposition, is_active, media_type, needs_content};
 use super::exchange::{BodyLength, Exchange, RequestHead, Response, ResponseHead};
 use super::range::{Ranges, byte_ranges};

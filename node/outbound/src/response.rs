@@ -1,8 +1,8 @@
 //! Parts of HTTP responses and errors that all clients of other servers use.
 
 use std::error::Error as StdError;
-use std::time::UNIX_EPOCH;
 
+use filegrid_common::calendar::parse_http_date;
 use hyper::HeaderMap;
 use hyper::header::RETRY_AFTER;
 
@@ -26,9 +26,7 @@ fn parse_retry_after(text: &str, now_ms: i64) -> Option<i64> {
     if let Ok(seconds) = text.trim().parse::<u32>() {
         return Some(i64::from(seconds) * 1000);
     }
-    let date = httpdate::parse_http_date(text).ok()?;
-    let date_ms = date.duration_since(UNIX_EPOCH).ok()?.as_millis();
-    Some(i64::try_from(date_ms).ok()?.saturating_sub(now_ms).max(0))
+    Some((parse_http_date(text)? * 1000).saturating_sub(now_ms).max(0))
 }
 
 #[cfg(test)]

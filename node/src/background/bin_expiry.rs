@@ -9,6 +9,7 @@ use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_common::calendar::DAY_MS;
 use filegrid_store::Store;
 use filegrid_tree::{Command, Protocol};
 
@@ -21,7 +22,6 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 const RELEASE_TIME: Duration = Duration::from_secs(5);
 /// Longest wait for the garbage collection, which clients could keep busy for ever.
 const BUSY_MAX: Duration = Duration::from_secs(600);
-const DAY_MS: i64 = 86_400_000;
 /// Part of the low-water mark by which the free space must exceed it.
 ///
 /// Uploads are refused only below the mark.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_common::calendar::DAY_MS;
 
 use super::{Committers, Job};
 use crate::config::RawConfig;
 
 const PAUSE: Duration = Duration::from_secs(60);
-const DAY_MS: i64 = 86_400_000;
 
 /// Removes the expired events of a shard's logs.
 pub(crate) struct EventExpiry {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use filegrid_common::calendar::parse_http_date;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use object_store::path::Path;
@@ -134,7 +135,7 @@ impl Entry {
             }
             "Size" | "Content-Length" => self.size = value.parse().ok(),
             "LastModified" => self.modified = value.parse().ok(),
-            "Last-Modified" => self.modified = httpdate::parse_http_date(value).ok().map(DateTime::from),
+            "Last-Modified" => self.modified = parse_http_date(value).and_then(DateTime::from_timestamp_secs),
             "ETag" | "Etag" => self.e_tag = Some(value.to_owned()),
             "ResourceType" => self.is_directory = value == "directory",
             _ => {}

@@ -2,9 +2,9 @@
 
 use std::error::Error as StdError;
 use std::io::{self, ErrorKind};
-use std::time::UNIX_EPOCH;
 
 use filegrid_base::clock;
+use filegrid_common::calendar::parse_http_date;
 use hyper::header::{DATE, LOCATION};
 use hyper::{HeaderMap, Method};
 use rustls::CertificateError;
@@ -228,9 +228,8 @@ impl Refusal {
     /// Reads the head and the body of a response.
     pub(super) fn new(request: RequestKind, status: u16, headers: &HeaderMap, body: &str) -> Self {
         let header = |name: &str| Some(shorten(headers.get(name)?.to_str().ok()?));
-        let date = header(DATE.as_str()).and_then(|date| httpdate::parse_http_date(&date).ok());
-        let server_s = date.and_then(|date| date.duration_since(UNIX_EPOCH).ok());
-        let offset = server_s.map(|server| clock::now_s().cast_signed() - server.as_secs().cast_signed());
+        let server_s = header(DATE.as_str()).and_then(|date| parse_http_date(&date));
+        let offset = server_s.map(|server_s| clock::now_s().cast_signed() - server_s);
         Self {
             request,
             status,

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Access;
 
 use super::directives::Directives;
@@ -16,7 +17,6 @@ use crate::nodes::now_ms;
 const PEOPLE: RangeInclusive<u32> = 1000..=59_999;
 /// Largest `authorized_keys`: hundreds of keys.
 const KEYS_FILE_MAX_BYTES: u64 = 256 << 10;
-const DAY_MS: i64 = 86_400_000;
 
 /// Line of passwd(5).
 struct PasswdEntry<'t> {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
@@ -30,7 +31,6 @@ const PRIMARY: u64 = 1;
 const MEMBERSHIP: u64 = 3;
 /// Provider of encrypted files in the home directory.
 const ENCRYPTED_DISK: u64 = 4;
-const DAY_MS: i64 = 86_400_000;
 /// Unit of bandwidths.
 const KIB: u64 = 1024;
 

@@ -2,11 +2,11 @@
 
 use std::cell::RefCell;
 use std::mem::MaybeUninit;
-use std::time::{Duration, SystemTime};
 
 use filegrid_base::access_log::RequestId;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_common::calendar::http_date;
 
 use super::target;
 use crate::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT, TARGET_MAX_BYTES};
@@ -487,8 +487,7 @@ fn write_date(out: &mut Vec<u8>) {
         let now_s = clock::now_s();
         if *made_s != now_s || field.is_empty() {
             *made_s = now_s;
-            let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now_s);
-            *field = format!("Date: {}\r\n", httpdate::fmt_http_date(now));
+            *field = format!("Date: {}\r\n", http_date(now_s));
         }
         out.extend_from_slice(field.as_bytes());
     });

@@ -1,5 +1,7 @@
 //! Headers of a ZIP archive (APPNOTE 4.3). Only values that need it get a ZIP64 field.
 
+use filegrid_common::calendar::dos_time;
+
 use super::ArchiveEntry;
 
 /// Value of a 32-bit field whose real value is in the ZIP64 field.
@@ -158,28 +160,4 @@ fn time_field(out: &mut Vec<u8>, entry: &ArchiveEntry) {
 /// Appends a 16-bit value; a larger one is in the ZIP64 record.
 fn put16(out: &mut Vec<u8>, value: u64) {
     out.extend_from_slice(&u16::try_from(value).unwrap_or(u16::MAX).to_le_bytes());
-}
-
-/// Returns time and date in DOS format, in UTC, limited to the years 1980 to 2107.
-fn dos_time(mtime_ms: i64) -> (u16, u16) {
-    let seconds = mtime_ms.div_euclid(1000).clamp(315_532_800, 4_354_819_198);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
-    let time = (second / 3600) << 11 | (second / 60 % 60) << 5 | (second % 60 / 2);
-    let date = (year - 1980) << 9 | month << 5 | day;
-    (u16::try_from(time).unwrap_or(0), u16::try_from(date).unwrap_or(0))
-}
-
-/// Returns the Gregorian year, month and day of a number of days since 1970.
-fn civil(days: i64) -> (i64, i64, i64) {
-    // Counted from 1 March of year 0, so that the leap day is the last day of a year.
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let of_era = days.rem_euclid(146_097);
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (year + era * 400 + i64::from(month <= 2), month, day)
 }

@@ -11,11 +11,12 @@ mod settings;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_common::backoff::Backoff;
+use filegrid_common::calendar::http_date;
 use filegrid_net::tls::Tls;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
@@ -139,7 +140,7 @@ impl RenewalTask {
         }
         let renewal_at_s = renewal_at_s.min(self.suggested_at_s);
         if renewal_at_s > now_s && !std::mem::replace(&mut self.is_logged, true) {
-            let renewal = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(renewal_at_s));
+            let renewal = http_date(renewal_at_s);
             let names = self.authority.settings.names.join(" ");
             tracing::info!(names, renewal, "the certificate of the authority is valid");
         }
