@@ -4,10 +4,10 @@ use std::path::Path;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::{atomic_file, clock};
-use filegrid_common::credentials;
 use filegrid_common::registry::{FIRST_OPERATOR, NamedOperator, Registry, RegistryCommand};
+use filegrid_common::{atomic_file, credentials};
 
 use super::jwt;
 

@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use filegrid_base::atomic_file;
+use filegrid_common::atomic_file;
 use filegrid_common::registry::{Registry, RegistryPosition, Row, RowChange};
 use serde::{Deserialize, Serialize};
 

@@ -8,10 +8,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::{atomic_file, clock};
-use filegrid_common::credentials;
 use filegrid_common::registry::RegistryCommand;
+use filegrid_common::{atomic_file, credentials};
 
 use super::registry_file::read_data;
 

@@ -24,10 +24,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use filegrid_base::atomic_file;
 use filegrid_base::error::Error;
-use filegrid_common::credentials;
 use filegrid_common::registry::Row;
+use filegrid_common::{atomic_file, credentials};
 use uuid::Uuid;
 
 use super::signing_keys;

@@ -3,7 +3,6 @@
 //! It must not know files, users or a server of any protocol. A change here rebuilds the whole node.
 
 pub mod access_log;
-pub mod atomic_file;
 pub mod budget;
 pub mod clock;
 pub mod error;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::{self as auth, SecretBox};
-use filegrid_base::atomic_file::sync_parent;
 use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::{MetadataClient, MetadataConfig};
+use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::data_version::check_version;
 use filegrid_lifecycle::recovery;
 use filegrid_store::disk::{Ballast, Disk, RealDisk};

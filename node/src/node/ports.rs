@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use filegrid_base::atomic_file::replace;
 use filegrid_base::uring;
+use filegrid_common::atomic_file::replace;
 
 use crate::config::Addresses;
 

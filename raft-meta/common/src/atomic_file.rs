@@ -1,9 +1,12 @@
-//! Creates and replaces small files durably. Only the user of the process may read them.
+//! Durable changes of names: creates and replaces small files, and moves damaged directories aside.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Extension of damaged directories that were moved aside.
+pub const DAMAGED: &str = "damaged";
 
 /// Creates or replaces a file atomically and durably. Only the user of the process may read it.
 ///
@@ -34,6 +37,26 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
     match linked {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => sync_parent(path),
+    }
+}
+
+/// Moves a damaged directory to the same path with the extension [`DAMAGED`], and returns that path.
+///
+/// If an earlier one is there, deletes the new one instead: the earlier one is the most complete.
+///
+/// # Errors
+///
+/// If the directory cannot be moved or deleted. It may be missing.
+pub fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+    let aside = directory.with_extension(DAMAGED);
+    let moved = if aside.try_exists()? {
+        std::fs::remove_dir_all(directory)
+    } else {
+        std::fs::rename(directory, &aside)
+    };
+    match moved {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => sync_parent(directory).map(|()| aside),
     }
 }
 

@@ -25,10 +25,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use filegrid_auth::{LoginThrottle, RegistryCache, SecretBox};
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::stop_signal::StopSignal;
-use filegrid_base::{atomic_file, clock};
+use filegrid_common::atomic_file;
 use filegrid_common::registry::{Outcome, RegistryCommand};
 use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
 use filegrid_meta::node_api::{ChangeId, ListRequest, NodeStatus, TreePage};

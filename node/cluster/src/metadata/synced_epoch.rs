@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use filegrid_base::atomic_file;
+use filegrid_common::atomic_file;
 
 /// Returns the stored epoch, or 0 if there is none.
 pub(super) fn last(data: &Path) -> u64 {

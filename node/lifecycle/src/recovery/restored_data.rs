@@ -9,7 +9,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use filegrid_auth::SecretBox;
-use filegrid_base::atomic_file::{create, sync_parent};
+use filegrid_common::atomic_file::{create, sync_parent};
 use filegrid_meta::backup;
 use filegrid_meta::store::Start;
 use filegrid_store::NodeState;

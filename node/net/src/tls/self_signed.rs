@@ -4,7 +4,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use filegrid_base::atomic_file;
+use filegrid_common::atomic_file;
 use rcgen::{CertificateParams, DnType, KeyPair};
 
 use super::CertificateFiles;

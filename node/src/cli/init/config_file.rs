@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use filegrid_base::atomic_file::sync_parent;
+use filegrid_common::atomic_file::sync_parent;
 use serde_json::Value;
 
 use crate::config::{self, Overrides};

@@ -16,7 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use bytes::BytesMut;
-use filegrid_base::atomic_file::sync_parent;
+use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::chunk::{self, Chunk};
 use filegrid_tree::{View, ViewError, keys};
 

@@ -9,8 +9,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use filegrid_base::atomic_file::{DAMAGED, sync_parent};
 use filegrid_base::clock;
+use filegrid_common::atomic_file::{DAMAGED, sync_parent};
 use filegrid_tree::View;
 use parking_lot::{Mutex, MutexGuard};
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use filegrid_base::atomic_file::sync_parent;
+use filegrid_common::atomic_file::sync_parent;
 
 /// `errno` values that do not mean damage: ENOMEM, ENFILE and EMFILE.
 const NO_RESOURCES: [i32; 3] = [12, 23, 24];

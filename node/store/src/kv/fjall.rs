@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_base::atomic_file::set_aside;
 use filegrid_base::clock;
+use filegrid_common::atomic_file::set_aside;
 use filegrid_common::fjall_journal::sync_journal;
 use filegrid_common::threads;
 use filegrid_tree::{View, ViewError, Visit};
