@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use filegrid_common::clock::now_ms;
 use filegrid_common::registry::{AssociationChange, RegistryCommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, PAGES, changed_fields, read};
 use crate::limits::{LimitsInfo, edited, limit_fields};
-use crate::nodes::{now_ms, parse_node};
+use crate::nodes::parse_node;
 use crate::output::CommandOutput;
 
 /// Longest wait of one request in seconds, shorter than its timeout.

@@ -1,11 +1,11 @@
 //! Commands for the bins of associations.
 
+use filegrid_common::clock::now_ms;
 use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, list_output, read};
-use crate::nodes::now_ms;
 use crate::output::{CommandOutput, size};
 
 #[derive(Deserialize)]

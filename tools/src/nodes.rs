@@ -1,8 +1,8 @@
 //! List of the storage nodes, and draining them.
 
 use std::fmt::Write as _;
-use std::time::SystemTime;
 
+use filegrid_common::clock::now_ms;
 use filegrid_common::registry::RegistryCommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -101,13 +101,6 @@ impl AdminClient {
 /// Parses a node ID as a number, as in the registry.
 pub(crate) fn parse_node(id: &str) -> Result<u64, String> {
     u64::from_str_radix(id, 16).map_err(|error| format!("{id} is not a node ID: {error}"))
-}
-
-/// Returns the time in Unix milliseconds.
-#[allow(clippy::disallowed_methods, reason = "shows times relative to now")]
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
 fn show(nodes: &[NodeInfo], now_ms: i64) -> CommandOutput {

@@ -2,13 +2,13 @@
 
 use std::fmt::Write as _;
 
+use filegrid_common::clock::now_ms;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, Page, read};
-use crate::nodes::now_ms;
 use crate::output::CommandOutput;
 
 #[derive(Deserialize)]

@@ -1,6 +1,6 @@
 //! Clocks. No other module reads them directly.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Returns the wall-clock time in Unix milliseconds; 0 if the clock is set to a time before 1970.
 #[must_use]
@@ -31,13 +31,12 @@ pub fn monotonic() -> Instant {
     Instant::now()
 }
 
-#[allow(clippy::disallowed_methods, reason = "only this module reads the clocks")]
 fn since_epoch() -> Duration {
     #[cfg(feature = "simulation")]
     if let Some((begin, since_epoch)) = SIMULATED.get() {
         return since_epoch + (monotonic() - begin);
     }
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    filegrid_common::clock::since_epoch()
 }
 
 #[cfg(feature = "simulation")]

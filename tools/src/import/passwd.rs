@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use filegrid_common::calendar::DAY_MS;
+use filegrid_common::clock::now_ms;
 use filegrid_common::registry::Access;
 
 use super::directives::Directives;
 use super::rights::FileRight;
 use super::vsftpd_conf::VsftpdConf;
 use super::{OldAccount, OldPassword, content_lines, read_optional, read_text};
-use crate::nodes::now_ms;
 
 /// UIDs of people; others belong to the system and its services.
 const PEOPLE: RangeInclusive<u32> = 1000..=59_999;

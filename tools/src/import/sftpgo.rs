@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use filegrid_common::calendar::DAY_MS;
+use filegrid_common::clock::now_ms;
 use filegrid_common::registry::{Access, Edit};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::rights::FileRight;
 use super::{OldAccount, OldPassword, is_listed, read_text};
-use crate::nodes::now_ms;
 
 /// Parts of a dump that restrict no user.
 const DUMP_HARMLESS: &str = "admins api_keys configs event_actions folders groups roles shares users version";

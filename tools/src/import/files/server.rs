@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_common::clock::now_ms;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use uuid::Uuid;
 use super::CONNECTIONS_COUNT;
 use super::form::{BOUNDARY, LargeForm, SourceError};
 use crate::admin_client::{AdminClient, read};
-use crate::nodes::now_ms;
 use crate::tls;
 
 /// Description of the API users that imports create.
