@@ -80,9 +80,7 @@ impl Admin {
         let party = Party::Association(key);
         let mut slice = Slice::begin(party).await;
         for account in &mut page.items {
-            if slice.is_over() {
-                slice = Slice::begin(party).await;
-            }
+            slice.renew(party).await;
             account.usage = self.usage(key, Some((account.id, account.chroot)));
         }
         self.reply_with_home_fields(exchange, &page, [key], &["usage"])

@@ -169,9 +169,7 @@ impl Admin {
         let party = Party::Association(Uuid::nil());
         let mut slice = Slice::begin(party).await;
         for association in &mut page.items {
-            if slice.is_over() {
-                slice = Slice::begin(party).await;
-            }
+            slice.renew(party).await;
             association.usage = self.usage(association.id, None);
         }
         let keys = page.items.iter().map(|association| association.id);

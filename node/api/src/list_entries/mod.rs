@@ -211,9 +211,7 @@ impl PageBuilder {
         names.sort_unstable();
         let mut slice = Slice::begin(party).await;
         for name in names {
-            if slice.is_over() {
-                slice = Slice::begin(party).await;
-            }
+            slice.renew(party).await;
             let mut added = Ok(());
             view.get(&keys::row(list.directory, name), &mut |bytes| {
                 added = RowRef::new(bytes).map(|row| self.add(name, &row));
