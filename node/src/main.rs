@@ -8,6 +8,7 @@ use filegrid::cli::{self, Cli, Command, Signals};
 use filegrid::config::Config;
 use filegrid::node::Node;
 use filegrid_base::access_log;
+use filegrid_common::log_filter;
 use filegrid_common::service_manager::ServiceManager;
 use rustix::fs::Mode;
 
@@ -29,11 +30,7 @@ fn main() -> ExitCode {
         None => serve(config),
     });
     access_log::flush();
-    if let Err(error) = ended {
-        cli::report_exit(&error);
-        return ExitCode::FAILURE;
-    }
-    ExitCode::SUCCESS
+    log_filter::report_exit("filegrid", ended)
 }
 
 /// Runs the node until a signal stops it.

@@ -31,17 +31,7 @@ fn main() -> ExitCode {
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }
-    match run(Cli::parse()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            if tracing::enabled!(tracing::Level::ERROR) {
-                tracing::error!("{error}");
-            } else {
-                log_filter::print_filtered("filegrid-meta", &error);
-            }
-            ExitCode::FAILURE
-        }
-    }
+    log_filter::report_exit("filegrid-meta", run(Cli::parse()))
 }
 
 fn run(cli: Cli) -> Result<(), String> {

@@ -18,9 +18,7 @@ use crate::config::{self, Config, Overrides};
 use crate::node::Node;
 
 pub use self::init::{Init, init};
-pub use self::process::{
-    Signals, raise_open_files, report_exit, restart_after_damage, restart_or_fail, start_log,
-};
+pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
 pub use self::restore::{Restore, restore};
 pub use self::sftp_stdio::{SftpStdio, sftp_stdio};
 

@@ -36,15 +36,6 @@ pub fn start_log(config: Option<&Config>) {
     }
 }
 
-/// Reports the cause of an exit, whatever the filter of the log is.
-pub fn report_exit(cause: &str) {
-    if tracing::enabled!(target: "filegrid", tracing::Level::ERROR) {
-        tracing::error!(target: "filegrid", "{cause}");
-    } else {
-        log_filter::print_filtered("filegrid", cause);
-    }
-}
-
 /// Continues as the owner of `DATA` if root runs a command.
 ///
 /// Otherwise the node could not read the files that the command writes.
