@@ -326,7 +326,7 @@ impl Services {
             webhooks: Arc::clone(&context.webhooks),
             targets: Arc::clone(&context.targets),
             storage: Arc::clone(&context.storage),
-            links: Rc::clone(&links),
+            node_pool: Rc::clone(&links),
         });
         let dav = DavService {
             store: store.clone(),
@@ -347,7 +347,7 @@ impl Services {
             memory: Arc::clone(&context.memory),
             limits: Rc::clone(&limits),
             cluster: Arc::clone(&context.cluster),
-            links: Rc::clone(&links),
+            node_pool: Rc::clone(&links),
             settings: ApiSettings {
                 external_url: config.external_url.clone(),
                 cors_origins: config.raw.cors_origins.clone(),

@@ -8,7 +8,7 @@ use filegrid_base::metrics::{self, Health};
 use filegrid_http::exchange::{Exchange, Response, ResponseHead, Service};
 use filegrid_http::problem;
 
-use super::router::{Route, find};
+use crate::router::{Route, find};
 
 /// Media type of the health checks.
 const PLAIN: &str = "text/plain; charset=utf-8";

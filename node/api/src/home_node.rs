@@ -6,13 +6,12 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_files::events::EventCursor;
 use filegrid_http::exchange::{Exchange, Response};
-use filegrid_http::relay;
-use filegrid_http::relay::NodeQuery;
+use filegrid_http::relay::{self, NodeQuery};
 use serde::Deserialize;
 
-use super::Api;
-use super::secret_urls::is_secret_url;
-use super::uploads::is_tus;
+use crate::Api;
+use crate::response::secret_urls::is_secret_url;
+use crate::upload::tus::is_tus;
 
 /// Empty page of the change feed.
 #[derive(Deserialize)]
@@ -48,7 +47,7 @@ impl Api {
                 let body = Cow::Borrowed(&[][..]);
                 exchange.reply(Response { head, body }).await
             }
-            None => relay::relay_request(&self.links, node, exchange).await,
+            None => relay::relay_request(&self.node_pool, node, exchange).await,
         }
     }
 
@@ -63,7 +62,7 @@ impl Api {
         let node = self.remote_home(exchange, principal).ok()??;
         // Any request for events does so.
         let query = NodeQuery::new(exchange, "GET", "/events?cursor=now");
-        let response = query.send(&self.links, node).await?;
+        let response = query.send(&self.node_pool, node).await?;
         let position: EventPosition = serde_json::from_slice(&response.body).ok()?;
         let cursor = position.cursor.parse::<EventCursor>();
         cursor.ok().map(|cursor| cursor.sequence)

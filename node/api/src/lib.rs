@@ -5,50 +5,25 @@
 //! `routes` has the table of routes. The handler of each route is in a file that is named like the URL.
 //! Paths in requests and responses begin at the root of the API user.
 
-mod account_request;
+mod accounts;
 mod admin;
-mod auth;
-mod bin;
-mod copy_files;
-mod cors;
-mod delete;
-mod download_content;
-mod download_multi;
-mod download_prepare;
-mod download_single;
-mod event_streams;
+mod changes;
+mod download;
 mod events;
-mod field_names;
-mod form;
-mod ftp_accounts;
 mod health;
 mod home_node;
 pub mod limits;
-mod links;
-mod list_dirs;
-mod list_entries;
-mod list_files;
-mod list_tree;
-mod mirrors;
-mod mkdir;
-mod move_files;
-mod multipart_upload;
+mod list;
+mod login;
 mod openapi;
-mod path_lists;
-mod prepared_downloads;
-mod request_body;
+mod request;
 mod resources;
-mod retention;
+mod response;
 mod router;
 mod routes;
-mod secret_urls;
-mod session;
 mod shares;
-mod targets;
+mod signed_links;
 mod upload;
-mod uploads;
-mod usage_json;
-mod webhook_json;
 mod webhooks;
 
 use std::borrow::Cow;
@@ -77,15 +52,17 @@ use filegrid_tree::{Actor, Origin, PathError, Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
 use serde::Serialize;
 
+use self::login::session;
+use self::response::secret_urls::with_secrecy_fields;
 use self::router::Handler;
 use self::routes::ROUTES;
-use self::secret_urls::with_secrecy_fields;
+use self::upload::tus;
 
 pub use self::admin::Admin;
-pub use self::event_streams::EventStreams;
+pub use self::download::prepared_downloads::PreparedDownloads;
+pub use self::events::streams::EventStreams;
 pub use self::health::HealthService;
-pub use self::list_tree::write_entry;
-pub use self::prepared_downloads::PreparedDownloads;
+pub use self::list::tree::write_entry;
 pub use self::shares::{ShareVisits, forget_visits};
 
 /// Response body of a request that succeeded and returns no data.
@@ -125,7 +102,7 @@ pub struct Api {
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Connections to other nodes.
-    pub links: Rc<NodeConnectionPool>,
+    pub node_pool: Rc<NodeConnectionPool>,
     /// Settings from the configuration of the node.
     pub settings: ApiSettings,
     /// Events of the associations.
@@ -182,7 +159,7 @@ impl Api {
         exchange: &mut Exchange,
         principal: Result<Rc<Principal>, Error>,
     ) -> Result<(), Error> {
-        if uploads::method_of(exchange.head()) == "OPTIONS" {
+        if tus::method_of(exchange.head()) == "OPTIONS" {
             exchange.log().operation = "preflight";
             return self.preflight(exchange).await;
         }
@@ -242,7 +219,7 @@ impl Api {
             Caller::User(principal) => hide_root(error, &principal.root),
             _ => error,
         };
-        let error = uploads::shown_error(exchange.head(), error);
+        let error = tus::shown_error(exchange.head(), error);
         match problem::error_response(&error, exchange.log().request_id) {
             Some(Response { head, body }) => {
                 let head = shares::with_password_challenge(exchange.head(), head);
@@ -290,7 +267,7 @@ impl Api {
 
     fn with_common_fields(&self, exchange: &Exchange, head: ResponseHead) -> ResponseHead {
         let (request, head) = (exchange.head(), self.with_cors(exchange, head));
-        with_secrecy_fields(request, uploads::with_tus_fields(request, head))
+        with_secrecy_fields(request, tus::with_tus_fields(request, head))
     }
 
     async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {

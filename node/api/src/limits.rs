@@ -28,10 +28,10 @@ pub const META_MAX_BYTES: usize = 4 << 20;
 
 /// Longest `Upload-Metadata`, part of the API contract.
 pub const UPLOAD_METADATA_MAX_BYTES: usize = 8 << 10;
-/// Time that a request for an upload resource waits for the home node, or for an older request to end.
+/// Time that a request for a tus upload waits for the home node, or for an older request to end.
 pub(crate) const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Time after its last byte at which an upload resource ends, part of the API contract.
-pub const UPLOAD_RESOURCE_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
+/// Time after its last byte at which a tus upload ends, part of the API contract.
+pub const TUS_UPLOAD_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
 /// Time for which a replaced webhook secret still signs, part of the API contract.
 pub(crate) const WEBHOOK_SECRET_OVERLAP_MS: i64 = 24 * 3_600_000;
 /// Deliveries of a webhook on one page: at most 1 MiB with the replies of the receiver.

@@ -10,8 +10,8 @@ use filegrid_http::exchange::{Exchange, Framing, RequestHead};
 use filegrid_http::urlencoded::pairs;
 use futures::future::LocalBoxFuture;
 
-use super::secret_urls::shown_path;
-use super::uploads::method_of;
+use crate::response::secret_urls::shown_path;
+use crate::upload::tus::method_of;
 
 /// Content codings that compress a body, without the prefix `x-`.
 const COMPRESSIONS: [&str; 7] = ["br", "compress", "dcb", "dcz", "deflate", "gzip", "zstd"];

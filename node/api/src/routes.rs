@@ -8,9 +8,9 @@ use filegrid_lifecycle::mirrors::{MirrorRequest, MirrorSettings};
 use filegrid_lifecycle::retention::RetentionSettings;
 use filegrid_targets::TargetSettings;
 
-use super::Api;
-use super::router::{Handler, Handling, Parameters, Query, Route};
-use super::webhooks::DeliveryQuery;
+use crate::Api;
+use crate::router::{Handler, Handling, Parameters, Query, Route};
+use crate::webhooks::DeliveryQuery;
 
 /// Routes for API users.
 pub(super) const ROUTES: &[Route<Api>] = &[

@@ -12,10 +12,12 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::associations::missing;
-use super::pages::PageRequest;
-use super::{Admin, Parameters, association_key, operator_of, request_body};
-use crate::account_request::AccountRequest;
-use crate::usage_json::{LimitsJson, UsageJson};
+use super::usage::{LimitsJson, UsageJson};
+use super::{Admin, association_key, operator_of};
+use crate::accounts::request::AccountRequest;
+use crate::request::body;
+use crate::request::pages::PageRequest;
+use crate::router::Parameters;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -102,7 +104,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let association = association_key(&parameters)?;
-        let mut request: AccountRequest = request_body::read(exchange).await?;
+        let mut request: AccountRequest = body::read(exchange).await?;
         let imported = request.password_hash.take().filter(|hash| !hash.is_empty());
         let hashed = request.hash_password(&self.registrar, association).await?;
         let password_hash = match (hashed, imported) {
@@ -134,7 +136,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let (association, id) = account_key(&parameters)?;
-        let mut request: AccountRequest = request_body::read(exchange).await?;
+        let mut request: AccountRequest = body::read(exchange).await?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
         let update = RegistryCommand::UpdateAccount {
             association,

@@ -19,11 +19,13 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::nodes::parse_node;
-use super::pages::PageRequest;
-use super::{Admin, ChangedJson, Parameters, association_key, operator_of, request_body};
-use crate::events::number;
+use super::usage::{LimitsJson, UsageJson, usage_json};
+use super::{Admin, ChangedJson, association_key, operator_of};
+use crate::events::feed::number;
 use crate::limits::EVENTS_WAIT_MAX_S;
-use crate::usage_json::{LimitsJson, UsageJson, usage_json};
+use crate::request::body;
+use crate::request::pages::PageRequest;
+use crate::router::Parameters;
 
 /// Interval at which a waiting request checks the progress of the home node.
 const HOME_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,30 +52,30 @@ struct CreateRequest {
 struct UpdateRequest {
     #[serde(alias = "Name")]
     name: Option<String>,
-    #[serde(alias = "Enabled", deserialize_with = "request_body::flag")]
+    #[serde(alias = "Enabled", deserialize_with = "body::flag")]
     enabled: Option<bool>,
     #[serde(alias = "Handle")]
     handle: Option<String>,
-    #[serde(alias = "BareNames", deserialize_with = "request_body::flag")]
+    #[serde(alias = "BareNames", deserialize_with = "body::flag")]
     bare_names: Option<bool>,
     cors_origins: Option<Vec<String>>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     max_bytes: Edit<u64>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     max_files: Edit<u64>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     max_sessions: Edit<u32>,
-    #[serde(deserialize_with = "request_body::list_edit")]
+    #[serde(deserialize_with = "body::list_edit")]
     allowed_networks: Edit<Vec<String>>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     upload_bytes_per_second: Edit<u64>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     download_bytes_per_second: Edit<u64>,
-    #[serde(deserialize_with = "request_body::number_edit")]
+    #[serde(deserialize_with = "body::number_edit")]
     bin_days: Edit<u32>,
-    #[serde(deserialize_with = "request_body::flag")]
+    #[serde(deserialize_with = "body::flag")]
     keep_replaced: Option<bool>,
-    #[serde(deserialize_with = "request_body::flag")]
+    #[serde(deserialize_with = "body::flag")]
     sharing: Option<bool>,
     // Read-only fields of responses, so that a client can send a response back.
     id: IgnoredAny,
@@ -126,7 +128,7 @@ struct AssociationJson<'a> {
 
 impl Admin {
     pub(super) async fn create_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let request: CreateRequest = request_body::read(exchange).await?;
+        let request: CreateRequest = body::read(exchange).await?;
         let own = self.cluster.node();
         let node = match &request.home {
             Some(home) => parse_node(home)?,
@@ -228,7 +230,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let key = association_key(&parameters)?;
-        let request: UpdateRequest = request_body::read(exchange).await?;
+        let request: UpdateRequest = body::read(exchange).await?;
         let change = AssociationChange {
             name: request.name,
             enabled: request.enabled,

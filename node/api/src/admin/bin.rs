@@ -12,9 +12,11 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::associations::missing;
-use super::{Admin, Parameters, association_key, request_body};
-use crate::bin::{RestoreRequest, VisibleBin, parse_cursor};
+use super::{Admin, association_key};
+use crate::changes::bin::{RestoreRequest, VisibleBin, parse_cursor};
 use crate::origin_of;
+use crate::request::body;
+use crate::router::Parameters;
 
 impl Admin {
     pub(super) async fn list_bin(
@@ -38,7 +40,7 @@ impl Admin {
         let Some(key) = self.local_association(exchange, &parameters).await? else {
             return Ok(());
         };
-        let request: RestoreRequest = request_body::read(exchange).await?;
+        let request: RestoreRequest = body::read(exchange).await?;
         let parse = |to: &str| TreePath::parse(to).map_err(|error| Error::BadRequest(error.to_string()));
         let to = request.path(parse)?;
         let (entry, old_path) = self.bin(key, &TreePath::root()).find(parameters.get(1))?;

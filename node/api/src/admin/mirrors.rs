@@ -11,10 +11,11 @@ use filegrid_lifecycle::mirrors::{MirrorSettings, MirrorStatus, MissingObject};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::webhooks::parse_cursor;
-use super::{Admin, Parameters};
+use super::Admin;
 use crate::limits::MIRRORS_PAGE_COUNT;
 use crate::resources::ResourceJson;
+use crate::router::Parameters;
+use crate::webhooks::operator::parse_cursor;
 use crate::webhooks::{ItemPage, is_not_missing};
 
 /// Missing objects that the operator sees.

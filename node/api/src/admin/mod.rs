@@ -11,13 +11,11 @@ mod mirrors;
 mod nodes;
 mod operators;
 mod other_nodes;
-mod pages;
-mod resources;
 mod sessions;
 mod targets;
 mod transport;
+mod usage;
 mod users;
-mod webhooks;
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -37,10 +35,9 @@ use filegrid_webhooks::WebhookService;
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::pages::PageRequest;
-use super::request_body;
-use super::router::{Handling, Parameters, Query, Route, find};
-use super::webhooks::DeliveryQuery;
+use crate::request::pages::PageRequest;
+use crate::router::{Handling, Parameters, Query, Route, find};
+use crate::webhooks::DeliveryQuery;
 
 pub(super) const ROUTES: &[Route<Admin>] = &[
     Route::open("GET, HEAD", "/", |_, exchange, _| {
@@ -268,7 +265,7 @@ pub struct Admin {
     /// Mirrors, retention rules and recovery.
     pub storage: Arc<StorageService>,
     /// Connections to other nodes.
-    pub links: Rc<NodeConnectionPool>,
+    pub node_pool: Rc<NodeConnectionPool>,
 }
 
 /// Object in the response to `PATCH`, with the field that programs for version 0.1.0 check.
@@ -311,12 +308,12 @@ impl Admin {
         route.call_open(self, exchange, parameters).await
     }
 
-    async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
+    pub(crate) async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
         self.object(exchange, 200, value).await
     }
 
     /// Replies with an object and this status, which is 201 for a new one.
-    async fn object(
+    pub(crate) async fn object(
         &self,
         exchange: &mut Exchange,
         status: u16,
@@ -327,7 +324,7 @@ impl Admin {
     }
 
     /// Replies that the request is done and returns nothing.
-    async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
+    pub(crate) async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
         self.empty(exchange, 204).await
     }
 
@@ -353,7 +350,7 @@ fn is_public(path: &str) -> bool {
 }
 
 /// Returns the name of the operator who has sent a request.
-fn operator_of(exchange: &Exchange) -> String {
+pub(crate) fn operator_of(exchange: &Exchange) -> String {
     match exchange.caller() {
         Caller::Named { name, .. } => name.clone(),
         // Only public paths have no operator, and they create nothing.

@@ -7,7 +7,9 @@ use filegrid_meta::node_api::NodeStatus;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Admin, Parameters, request_body};
+use super::Admin;
+use crate::request::body;
+use crate::router::Parameters;
 use crate::webhooks::ItemPage;
 
 /// New values of a node. An absent field does not change; null resets it.
@@ -91,7 +93,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let node = parse_node(parameters.get(0))?;
-        let request: UpdateRequest = request_body::read(exchange).await?;
+        let request: UpdateRequest = body::read(exchange).await?;
         if let Some(drained) = request.drained {
             let drained = drained.unwrap_or(false);
             self.registrar
@@ -115,7 +117,7 @@ pub(super) fn parse_node(text: &str) -> Result<u64, Error> {
 
 /// Deserializes true or false, which null resets.
 fn nullable_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<bool>>, D::Error> {
-    request_body::flag(deserializer).map(Some)
+    body::flag(deserializer).map(Some)
 }
 
 #[cfg(test)]

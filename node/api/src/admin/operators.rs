@@ -6,7 +6,9 @@ use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use serde::{Deserialize, Serialize};
 
-use super::{Admin, Parameters, operator_of, request_body};
+use super::{Admin, operator_of};
+use crate::request::body;
+use crate::router::Parameters;
 use crate::webhooks::ItemPage;
 
 #[derive(Deserialize)]
@@ -52,7 +54,7 @@ impl Admin {
     }
 
     pub(super) async fn create_operator(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let request: CreateRequest = request_body::read(exchange).await?;
+        let request: CreateRequest = body::read(exchange).await?;
         let caller = operator_of(exchange);
         let (command, token) = new_named_operator(&request.name, &caller).map_err(Error::Internal)?;
         self.registrar.submit(command).await?;

@@ -64,28 +64,30 @@ impl Admin {
     ) -> Vec<(u64, Option<NodeResponse>)> {
         let others = nodes.filter(|id| *id != self.cluster.node());
         let responses = others.map(|id| {
-            let response = query.send(&self.links, id);
+            let response = query.send(&self.node_pool, id);
             async move { (id, response.await) }
         });
         join_all(responses).await
     }
 
     /// Lets the home node of an association reply to a request. Returns false if that is this node.
-    pub(super) async fn relay_to_home_node(
+    pub(crate) async fn relay_to_home_node(
         &self,
         exchange: &mut Exchange,
         association: Uuid,
     ) -> Result<bool, Error> {
         match remote_home(self.registrar.registry(), exchange, association.as_bytes())? {
             None => Ok(false),
-            Some(node) => relay_request(&self.links, node, exchange).await.map(|()| true),
+            Some(node) => relay_request(&self.node_pool, node, exchange)
+                .await
+                .map(|()| true),
         }
     }
 
     /// Replies with an object or a page, with the fields that only the home nodes of `associations` know.
     ///
     /// The first of the `fields` is null on all other nodes. It stays so if the home node does not reply.
-    pub(super) async fn reply_with_home_fields(
+    pub(crate) async fn reply_with_home_fields(
         &self,
         exchange: &mut Exchange,
         body: &impl Serialize,

@@ -12,8 +12,10 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::Admin;
 use super::other_nodes::ClusterPage;
-use super::{Admin, PageRequest, Parameters};
+use crate::request::pages::PageRequest;
+use crate::router::Parameters;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -14,9 +14,10 @@ use filegrid_targets::{ObjectPlace, TargetSettings};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{Admin, Parameters, operator_of};
+use super::{Admin, operator_of};
+use crate::resources::targets::CHECK_TIMEOUT;
 use crate::resources::{ResourceAccess, ResourceRequest};
-use crate::targets::CHECK_TIMEOUT;
+use crate::router::Parameters;
 
 /// Header field with the changed target in a request of another node: Base64url of its JSON.
 const CHANGED_TARGET: &str = "filegrid-changed-target";

@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::associations::missing;
-use super::pages::PageRequest;
-use super::{Admin, ChangedJson, Parameters, association_key, operator_of, request_body};
+use super::{Admin, ChangedJson, association_key, operator_of};
+use crate::request::body;
+use crate::request::pages::PageRequest;
+use crate::router::Parameters;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -24,7 +26,7 @@ struct CreateRequest {
     #[serde(default, alias = "Description")]
     description: String,
     /// Time in Unix milliseconds; 0 for never.
-    #[serde(default, deserialize_with = "request_body::time")]
+    #[serde(default, deserialize_with = "body::time")]
     expires_at: Option<i64>,
 }
 
@@ -39,10 +41,10 @@ struct UpdateRequest {
     root: Option<String>,
     #[serde(alias = "Description")]
     description: Option<String>,
-    #[serde(alias = "Enabled", deserialize_with = "request_body::flag")]
+    #[serde(alias = "Enabled", deserialize_with = "body::flag")]
     enabled: Option<bool>,
     /// Time in Unix milliseconds; 0 for never, which null means here.
-    #[serde(deserialize_with = "request_body::time")]
+    #[serde(deserialize_with = "body::time")]
     expires_at: Option<i64>,
     // Read-only fields of responses, so that a client can send a response back.
     id: IgnoredAny,
@@ -95,7 +97,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let association = association_key(&parameters)?;
-        let request: CreateRequest = request_body::read(exchange).await?;
+        let request: CreateRequest = body::read(exchange).await?;
         let (root, description, expires_at) = (&request.root, &request.description, request.expires_at);
         if expires_at.is_some_and(|time_ms| (1..=clock::now_ms()).contains(&time_ms)) {
             let detail = "expiresAt must be in the future, in Unix milliseconds";
@@ -156,7 +158,7 @@ impl Admin {
         parameters: Parameters,
     ) -> Result<(), Error> {
         let association = association_key(&parameters)?;
-        let request: UpdateRequest = request_body::read(exchange).await?;
+        let request: UpdateRequest = body::read(exchange).await?;
         let update = RegistryCommand::UpdateUser {
             association,
             access_key: parameters.get(1).to_owned(),

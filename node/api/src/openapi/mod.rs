@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Response, ResponseHead};
 
-use super::{Admin, Api};
+use crate::{Admin, Api};
 
 const DOCUMENT: &str = include_str!("openapi.json");
 const OPERATOR_DOCUMENT: &str = include_str!("operator.json");

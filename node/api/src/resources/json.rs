@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::ResourceSettings;
-use crate::field_names::{field_names, normalize};
-use crate::request_body;
+use crate::request::body;
+use crate::request::field_names::{field_names, normalize};
 
 /// Fields of a JSON object.
 pub(crate) type Fields = Map<String, Value>;
@@ -32,7 +32,7 @@ pub(crate) struct ResourceRequest {
 #[serde(default, rename_all = "camelCase")]
 #[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
 struct CommonFields {
-    #[serde(deserialize_with = "request_body::nullable")]
+    #[serde(deserialize_with = "body::nullable")]
     enabled: Option<Option<bool>>,
     id: IgnoredAny,
     disabled_reason: IgnoredAny,
@@ -62,7 +62,7 @@ pub(crate) struct ResourceJson {
 impl ResourceRequest {
     /// Reads the body of a request.
     pub(crate) async fn read<S: ResourceSettings>(exchange: &mut Exchange) -> Result<Self, Error> {
-        Self::parse::<S>(request_body::read_object(exchange, REQUEST_BODY_MAX_BYTES).await?)
+        Self::parse::<S>(body::read_object(exchange, REQUEST_BODY_MAX_BYTES).await?)
     }
 
     pub(super) fn parse<S: ResourceSettings>(mut object: Vec<u8>) -> Result<Self, Error> {

@@ -6,6 +6,10 @@
 
 mod access;
 mod json;
+mod mirrors;
+mod operator;
+pub(crate) mod retention;
+pub(crate) mod targets;
 #[cfg(test)]
 mod tests;
 
@@ -21,9 +25,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::Api;
-use super::router::Parameters;
-use super::webhooks::{ItemPage, is_not_missing};
+use crate::Api;
+use crate::router::Parameters;
+use crate::webhooks::{ItemPage, is_not_missing};
 
 pub(super) use self::access::ResourceAccess;
 pub(super) use self::json::{ResourceJson, ResourceRequest, settings_of};

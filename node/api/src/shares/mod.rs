@@ -31,12 +31,12 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use self::settings::ShareSettings;
-use super::Api;
-use super::resources::{ResourceJson, ResourceRequest, ResourceSettings, settings_of};
-use super::retention::cursor_of;
-use super::router::Parameters;
-use super::webhooks::{ItemPage, is_not_missing};
+use crate::Api;
 use crate::limits::SHARES_PAGE_COUNT;
+use crate::resources::retention::cursor_of;
+use crate::resources::{ResourceJson, ResourceRequest, ResourceSettings, settings_of};
+use crate::router::Parameters;
+use crate::webhooks::{ItemPage, is_not_missing};
 
 pub use self::visits::{ShareVisits, forget_visits};
 

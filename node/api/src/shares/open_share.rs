@@ -18,9 +18,9 @@ use filegrid_tree::{Row, TreePath, lookup};
 use uuid::Uuid;
 
 use super::settings::{ShareCredentials, ShareSettings};
-use crate::limits::{SHARE_VISIT_MS, UPLOAD_RESOURCE_LIFETIME_MS};
+use crate::limits::{SHARE_VISIT_MS, TUS_UPLOAD_LIFETIME_MS};
+use crate::login::session::cookie_value;
 use crate::resources::{ResourceSettings, settings_of};
-use crate::session::cookie_value;
 use crate::{Api, check_length};
 
 /// Kind of the IDs that URLs have in encrypted form.
@@ -62,7 +62,7 @@ impl OpenShare {
         UploadLink {
             id: self.id.to_string(),
             // Uploads that have begun in time can be completed.
-            until_ms: expires_at.saturating_add(UPLOAD_RESOURCE_LIFETIME_MS),
+            until_ms: expires_at.saturating_add(TUS_UPLOAD_LIFETIME_MS),
             max_bytes: Some(self.settings.upload_bytes()),
             reference: String::new(),
             share: Some(ShareLimits {

@@ -12,8 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::limits::{SHARE_LIFETIME_MS, SHARE_MAX_BYTES, SHARE_PATHS_MAX_COUNT};
+use crate::request::body;
 use crate::resources::{ResourceSettings, SettingsContext};
-use crate::{Api, check_length, request_body};
+use crate::{Api, check_length};
 
 /// Lowest time that can be meant: 1973 in milliseconds. Clients that send seconds are far below it.
 const TIME_MIN_MS: i64 = 100_000_000_000;
@@ -30,13 +31,13 @@ pub(super) struct ShareSettings {
     #[serde(default, deserialize_with = "time")]
     pub(super) expires_at: Option<i64>,
     /// Maximum number of downloads.
-    #[serde(default, deserialize_with = "request_body::optional_number")]
+    #[serde(default, deserialize_with = "body::optional_number")]
     pub(super) max_downloads: Option<u64>,
     /// Maximum number of uploaded files.
-    #[serde(default, deserialize_with = "request_body::optional_number")]
+    #[serde(default, deserialize_with = "body::optional_number")]
     pub(super) max_uploads: Option<u64>,
     /// Maximum size of all uploaded files together, in bytes.
-    #[serde(default, deserialize_with = "request_body::optional_number")]
+    #[serde(default, deserialize_with = "body::optional_number")]
     pub(super) max_bytes: Option<u64>,
     /// Note of the creator, which visitors do not see.
     #[serde(default)]
@@ -75,7 +76,7 @@ pub(super) struct ShareCredentials {
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
-    let time_ms = request_body::optional_number(deserializer)?;
+    let time_ms = body::optional_number(deserializer)?;
     Ok(time_ms.map(|time_ms| i64::try_from(time_ms).unwrap_or(i64::MAX)))
 }
 

@@ -10,8 +10,8 @@ use filegrid_tree::{NewFile, Precondition, TreePath};
 use percent_encoding::percent_decode_str;
 
 use super::open_share::OpenShare;
-use crate::links::LinkedFiles;
-use crate::uploads::is_tus;
+use crate::signed_links::LinkedFiles;
+use crate::upload::tus::is_tus;
 use crate::{Api, check_length};
 
 impl Api {

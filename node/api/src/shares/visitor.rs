@@ -15,10 +15,11 @@ use serde::{Deserialize, Serialize};
 
 use super::open_share::{OpenShare, missing_entry};
 use super::settings::ShareAccess;
+use crate::Api;
 use crate::limits::LOGIN_BODY_MAX_BYTES;
-use crate::list_entries::{EntriesRequest, EntryJson, PageJson};
+use crate::list::entries::{EntriesRequest, EntryJson, PageJson};
+use crate::request::body;
 use crate::router::Parameters;
-use crate::{Api, request_body};
 
 /// Facts that the page needs.
 #[derive(Default, Serialize)]
@@ -119,7 +120,7 @@ impl Api {
         let Some((share, resource)) = self.open_locked_share(exchange, token, "login").await? else {
             return Ok(());
         };
-        let request: PasswordRequest = request_body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
+        let request: PasswordRequest = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
         if let Some(hash) = self.password_hash_of(&resource)? {
             self.check_share_password(exchange, share.id, request.password, hash.clone())
                 .await?;

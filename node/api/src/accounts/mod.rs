@@ -1,0 +1,239 @@
+//! `/ftpaccounts`: accounts, which log in over FTP, FTPS, SFTP and SCP.
+//!
+//! An API user with a root sees and creates only accounts below it. No account so has more files than its creator.
+
+pub(crate) mod request;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::limits::PATH_MAX_BYTES;
+use filegrid_common::registry::{Access, Account, Edit, Limits, Registry, RegistryCommand};
+use filegrid_files::limits::LISTING_PIECE_BYTES;
+use filegrid_http::exchange::{BodyLength, Exchange};
+use filegrid_tree::{PathError, TreePath};
+use serde::Serialize;
+use uuid::Uuid;
+
+use self::request::{AccountRequest, missing_field};
+use crate::request::body;
+use crate::router::Parameters;
+use crate::{Api, OK, root_prefix, strip_root};
+
+/// Account in a response, without its password.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AccountJson<'a> {
+    id: u64,
+    username: &'a str,
+    access_rights: Access,
+    chroot: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    description: Option<&'a str>,
+    enabled: bool,
+    /// Shortest name that works for the login.
+    login: String,
+    #[serde(flatten, skip_serializing_if = "Option::is_none")]
+    details: Option<Details<'a>>,
+    /// Only those that are set.
+    #[serde(flatten)]
+    limits: &'a Limits,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Details<'a> {
+    association_key: Uuid,
+    rsa_key: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    publish_unconfirmed: bool,
+}
+
+impl Api {
+    pub(super) async fn create_account(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let association = Uuid::from_bytes(principal.association);
+        let mut request: AccountRequest = body::read(exchange).await?;
+        if let Some(access) = request.access_rights {
+            check_rights(&principal, access)?;
+        }
+        request.chroot = parse_chroot(&principal, request.chroot)?;
+        let password_hash = request.hash_password(&self.registrar, association).await?;
+        let id = request
+            .create(&self.registrar, association, password_hash, &principal.access_key)
+            .await?;
+        let (account, prefix) = (self.visible_account(&principal, id)?, root_prefix(&principal));
+        let created = AccountJson {
+            description: None,
+            ..describe(&self.registrar.current(), &prefix, &account)
+        };
+        self.json_of(exchange, &created).await
+    }
+
+    pub(super) async fn list_accounts(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let association = registry.association_state(Uuid::from_bytes(principal.association));
+        let accounts = association.into_iter().flat_map(|state| state.accounts());
+        let prefix = root_prefix(&principal);
+        let head = self.head(exchange, 200).field("Content-Type", "application/json");
+        exchange.start(head, BodyLength::Chunked).await?;
+        let mut piece = vec![b'['];
+        let mut is_first = true;
+        let party = Party::of(&principal.association);
+        let mut slice = Slice::begin(party).await;
+        for account in accounts {
+            if is_below(&principal, account) {
+                if !std::mem::take(&mut is_first) {
+                    piece.push(b',');
+                }
+                // Writing to a vector does not fail.
+                let _ = serde_json::to_writer(&mut piece, &describe(&registry, &prefix, account));
+            }
+            if slice.is_over() {
+                if piece.len() >= LISTING_PIECE_BYTES {
+                    exchange.write(&piece).await?;
+                    piece.clear();
+                }
+                slice = Slice::begin(party).await;
+            }
+        }
+        piece.push(b']');
+        exchange.write(&piece).await?;
+        exchange.finish().await
+    }
+
+    pub(super) async fn get_account(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let id = account_id(parameters.get(0))?;
+        let account = self.visible_account(&principal, id)?;
+        let prefix = root_prefix(&principal);
+        let found = AccountJson {
+            details: Some(Details {
+                association_key: account.association,
+                rsa_key: account.rsa_key.as_deref(),
+                publish_unconfirmed: account.publish_unconfirmed,
+            }),
+            ..describe(&self.registrar.current(), &prefix, &account)
+        };
+        self.json_of(exchange, &found).await
+    }
+
+    pub(super) async fn update_account(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let mut request: AccountRequest = body::read(exchange).await?;
+        let id = request.id.ok_or_else(|| missing_field("Id"))?;
+        let account = self.visible_account(&principal, id)?;
+        // Null changes nothing here.
+        request.password = request.password.filter(Option::is_some);
+        request.rsa_key = request.rsa_key.filter(Option::is_some);
+        if opens_files(&request) {
+            check_rights(&principal, request.access_rights.unwrap_or(account.access))?;
+        }
+        request.chroot = parse_chroot(&principal, request.chroot)?;
+        let association = account.association;
+        let password_hash = request.hash_password(&self.registrar, association).await?;
+        let command = RegistryCommand::UpdateAccount {
+            association,
+            id,
+            change: request.into_change(password_hash)?,
+        };
+        self.registrar.submit(command).await?;
+        self.json(exchange, OK.to_vec()).await
+    }
+
+    pub(super) async fn delete_account(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let id = account_id(parameters.get(0))?;
+        let association = self.visible_account(&principal, id)?.association;
+        let command = RegistryCommand::DeleteAccount { association, id };
+        self.registrar.submit(command).await?;
+        self.json(exchange, OK.to_vec()).await
+    }
+
+    /// Returns an account, if the API user may see it.
+    fn visible_account(&self, principal: &Principal, id: u64) -> Result<Arc<Account>, Error> {
+        let registry = self.registrar.current();
+        let account = registry.account(Uuid::from_bytes(principal.association), id);
+        account
+            .filter(|account| is_below(principal, account))
+            .cloned()
+            .ok_or_else(|| Error::NotFound(format!("the FTP account {id} does not exist")))
+    }
+}
+
+fn account_id(text: &str) -> Result<u64, Error> {
+    text.parse()
+        .map_err(|_| Error::BadRequest(format!("{text} is no Id: it is a number")))
+}
+
+/// Returns the path in the tree for the `Chroot` of a request, if it has one.
+fn parse_chroot(principal: &Principal, text: Option<String>) -> Result<Option<String>, Error> {
+    let Some(text) = text else { return Ok(None) };
+    let refused = |error: PathError| Error::BadRequest(format!("Chroot: {error}"));
+    let path = TreePath::parse_chroot(&text).map_err(refused)?;
+    let joined = principal.root.join(&path).to_string();
+    if joined.len() > PATH_MAX_BYTES {
+        return Err(refused(PathError::TooLong));
+    }
+    Ok(Some(joined))
+}
+
+/// Checks that the API user has the file scopes that an account grants.
+fn check_rights(principal: &Principal, access: Access) -> Result<(), Error> {
+    let scopes = access.file_scopes();
+    scopes.iter().try_for_each(|scope| principal.require(*scope))
+}
+
+/// Returns true if a change may give somebody access to files.
+///
+/// That is any change but a new description or limit, disabling the account, or removing a password or key. Other
+/// networks count, because they let somebody in who already knows the password.
+fn opens_files(request: &AccountRequest) -> bool {
+    let sets = |text: &Option<Option<String>>| matches!(text, Some(Some(text)) if !text.is_empty());
+    request.username.is_some()
+        || request.access_rights.is_some()
+        || request.chroot.is_some()
+        || sets(&request.password)
+        || sets(&request.rsa_key)
+        || request.enabled == Some(true)
+        || request.allowed_networks != Edit::Keep
+}
+
+fn is_below(principal: &Principal, account: &Account) -> bool {
+    TreePath::parse(&account.chroot).is_ok_and(|path| path.strip_prefix(&principal.root).is_some())
+}
+
+fn describe<'a>(registry: &Registry, prefix: &str, account: &'a Account) -> AccountJson<'a> {
+    AccountJson {
+        id: account.id,
+        username: &account.username,
+        access_rights: account.access,
+        chroot: strip_root(prefix, &account.chroot),
+        description: Some(&account.description),
+        enabled: account.enabled,
+        login: registry.login_of(account.association, &account.username),
+        details: None,
+        limits: &account.limits,
+    }
+}

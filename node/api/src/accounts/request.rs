@@ -1,0 +1,169 @@
+//! Requests that create or change an account, at `/ftpaccounts` and `/admin`.
+
+use filegrid_auth::RegistryWriter;
+use filegrid_auth::limits::PASSWORD_MAX_BYTES;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_common::public_keys;
+use filegrid_common::registry::{
+    Access, AccountChange, Edit, Limits, LimitsChange, NewAccount, Outcome, RegistryCommand,
+};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use uuid::Uuid;
+
+use crate::request::body;
+
+/// Fields of a new or changed account. An absent field is `None`, or keeps its value.
+///
+/// The case of the names does not matter, so that `/admin` can begin them with a small letter.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "PascalCase")]
+#[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
+pub(crate) struct AccountRequest {
+    #[serde(deserialize_with = "body::optional_number")]
+    pub(crate) id: Option<u64>,
+    pub(crate) username: Option<String>,
+    pub(crate) access_rights: Option<Access>,
+    pub(crate) chroot: Option<String>,
+    #[serde(deserialize_with = "body::nullable")]
+    pub(crate) password: Option<Option<String>>,
+    /// Hash of the password by another server, instead of the password.
+    pub(crate) password_hash: Option<String>,
+    #[serde(deserialize_with = "body::nullable")]
+    pub(crate) rsa_key: Option<Option<String>>,
+    description: Option<String>,
+    #[serde(deserialize_with = "body::flag")]
+    pub(crate) enabled: Option<bool>,
+    #[serde(deserialize_with = "body::flag")]
+    publish_unconfirmed: Option<bool>,
+    #[serde(deserialize_with = "body::number_edit")]
+    max_bytes: Edit<u64>,
+    #[serde(deserialize_with = "body::number_edit")]
+    max_files: Edit<u64>,
+    #[serde(deserialize_with = "body::number_edit")]
+    max_sessions: Edit<u32>,
+    #[serde(deserialize_with = "body::list_edit")]
+    pub(crate) allowed_networks: Edit<Vec<String>>,
+    #[serde(deserialize_with = "body::number_edit")]
+    upload_bytes_per_second: Edit<u64>,
+    #[serde(deserialize_with = "body::number_edit")]
+    download_bytes_per_second: Edit<u64>,
+    // Read-only fields of responses, so that a client can send a response back.
+    association_key: IgnoredAny,
+    login: IgnoredAny,
+    has_password: IgnoredAny,
+    has_key: IgnoredAny,
+    usage: IgnoredAny,
+    created_at: IgnoredAny,
+    created_by: IgnoredAny,
+}
+
+impl AccountRequest {
+    /// Hashes a new password, and returns the change of the stored hash.
+    pub(crate) async fn hash_password(
+        &mut self,
+        registrar: &RegistryWriter,
+        association: Uuid,
+    ) -> Result<Edit, Error> {
+        if self.password_hash.is_some() {
+            return Err(Error::BadRequest(
+                "PasswordHash: only operators can send it, for a new account".to_owned(),
+            ));
+        }
+        match edit_of(self.password.take()) {
+            Edit::Set(password) => hash(registrar, association, password).await.map(Edit::Set),
+            other => Ok(other),
+        }
+    }
+
+    /// Creates an account, and returns its ID.
+    pub(crate) async fn create(
+        self,
+        registrar: &RegistryWriter,
+        association: Uuid,
+        password_hash: Edit,
+        created_by: &str,
+    ) -> Result<u64, Error> {
+        let change = self.into_change(password_hash)?;
+        let account = NewAccount {
+            username: change.username.ok_or_else(|| missing_field("Username"))?,
+            access: change.access.ok_or_else(|| missing_field("AccessRights"))?,
+            chroot: change.chroot.ok_or_else(|| missing_field("Chroot"))?,
+            password_hash: change.password_hash.apply_to(None),
+            rsa_key: change.rsa_key.apply_to(None),
+            description: change.description.unwrap_or_default(),
+            enabled: change.enabled.unwrap_or(true),
+            publish_unconfirmed: change.publish_unconfirmed.unwrap_or(false),
+            created_at: Some(clock::now_ms()),
+            created_by: Some(created_by.to_owned()),
+            limits: Limits::default().with(&change.limits),
+        };
+        let command = RegistryCommand::CreateAccount { association, account };
+        match registrar.submit(command).await? {
+            Outcome::Account { id } => Ok(id),
+            _ => Err(Error::Internal("a new account has no id".to_owned())),
+        }
+    }
+
+    /// Returns the new values of an existing account.
+    pub(crate) fn into_change(self, password_hash: Edit) -> Result<AccountChange, Error> {
+        Ok(AccountChange {
+            username: self.username,
+            access: self.access_rights,
+            chroot: self.chroot,
+            password_hash,
+            rsa_key: edit_of_keys(self.rsa_key)?,
+            description: self.description,
+            enabled: self.enabled,
+            publish_unconfirmed: self.publish_unconfirmed,
+            limits: LimitsChange {
+                max_bytes: self.max_bytes,
+                max_files: self.max_files,
+                max_sessions: self.max_sessions,
+                allowed_networks: self.allowed_networks,
+                upload_bytes_per_second: self.upload_bytes_per_second,
+                download_bytes_per_second: self.download_bytes_per_second,
+            },
+        })
+    }
+}
+
+/// Returns the change of the public keys, in the form that the registry accepts.
+fn edit_of_keys(value: Option<Option<String>>) -> Result<Edit, Error> {
+    match edit_of(value) {
+        Edit::Set(text) => public_keys::normalize(&text)
+            .map(Edit::Set)
+            .map_err(|cause| Error::BadRequest(format!("RsaKey: {cause}"))),
+        other => Ok(other),
+    }
+}
+
+/// Hashes the new password of an account.
+async fn hash(registrar: &RegistryWriter, association: Uuid, password: String) -> Result<String, Error> {
+    if password.len() > PASSWORD_MAX_BYTES {
+        return Err(Error::BadRequest(format!(
+            "Password: longer than {PASSWORD_MAX_BYTES} bytes"
+        )));
+    }
+    // FTP commands end at a line break, so such a password could not log in.
+    if password.contains(char::is_control) {
+        return Err(Error::BadRequest(
+            "Password: holds a control character".to_owned(),
+        ));
+    }
+    registrar.hash(association, password).await
+}
+
+/// Returns the change for a new value. Null and an empty one remove the old value.
+fn edit_of(value: Option<Option<String>>) -> Edit {
+    match value {
+        None => Edit::Keep,
+        Some(Some(value)) if !value.is_empty() => Edit::Set(value),
+        Some(_) => Edit::Clear,
+    }
+}
+
+pub(crate) fn missing_field(name: &str) -> Error {
+    Error::BadRequest(format!("the body: missing field `{name}`"))
+}

@@ -1,0 +1,92 @@
+//! Limits and usage of associations and accounts, as the operator's API returns them.
+
+use filegrid_auth::RegistryCache;
+use filegrid_base::error::Error;
+use filegrid_common::registry::Limits;
+use filegrid_store::Store;
+use filegrid_tree::TreePath;
+use serde::Serialize;
+use uuid::Uuid;
+
+/// Limits in a response. Null means unlimited.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LimitsJson<'a> {
+    max_bytes: Option<u64>,
+    max_files: Option<u64>,
+    max_sessions: Option<u32>,
+    allowed_networks: &'a [String],
+    upload_bytes_per_second: Option<u64>,
+    download_bytes_per_second: Option<u64>,
+}
+
+impl<'a> From<&'a Limits> for LimitsJson<'a> {
+    fn from(limits: &'a Limits) -> Self {
+        Self {
+            max_bytes: limits.max_bytes,
+            max_files: limits.max_files,
+            max_sessions: limits.max_sessions,
+            allowed_networks: &limits.allowed_networks,
+            upload_bytes_per_second: limits.upload_bytes_per_second,
+            download_bytes_per_second: limits.download_bytes_per_second,
+        }
+    }
+}
+
+/// Usage in a response.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UsageJson {
+    /// Bytes of files, without archived ones.
+    bytes: u64,
+    /// Number of files and directories.
+    files: u64,
+    archived_bytes: u64,
+    /// Bytes of unfinished uploads.
+    upload_bytes: u64,
+    /// Bytes in the bin, which only an association has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bin_bytes: Option<u64>,
+}
+
+/// Returns the usage of an association, or of its account with an ID and root directory.
+///
+/// `None` if another node has the files, or if the usage cannot be read.
+pub(crate) fn usage_json(
+    store: &Store,
+    registry: &RegistryCache,
+    association: Uuid,
+    account: Option<(u64, &str)>,
+) -> Option<UsageJson> {
+    registry.check_home(association.as_bytes()).ok()?;
+    let usage = match account {
+        None => association_usage(store, association.as_bytes()),
+        Some((id, root)) => account_usage(store, association.as_bytes(), id, root),
+    };
+    usage
+        .inspect_err(|error| tracing::warn!(%association, %error, "cannot read the usage"))
+        .ok()
+}
+
+fn association_usage(store: &Store, association: &[u8; 16]) -> Result<UsageJson, Error> {
+    let usage = store.usage(association)?;
+    Ok(UsageJson {
+        bytes: usage.files.bytes,
+        files: usage.files.entries,
+        archived_bytes: usage.files.archived_bytes,
+        upload_bytes: usage.upload_bytes,
+        bin_bytes: Some(usage.bin.bytes),
+    })
+}
+
+fn account_usage(store: &Store, association: &[u8; 16], id: u64, root: &str) -> Result<UsageJson, Error> {
+    let root = TreePath::parse(root).map_err(|error| Error::Internal(error.to_string()))?;
+    let usage = store.usage_of(association, &root)?;
+    Ok(UsageJson {
+        bytes: usage.bytes,
+        files: usage.entries,
+        archived_bytes: usage.archived_bytes,
+        upload_bytes: store.upload_bytes_of(association, id)?,
+        bin_bytes: None,
+    })
+}

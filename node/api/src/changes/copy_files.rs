@@ -1,0 +1,43 @@
+//! `POST /api/copy`.
+
+use std::rc::Rc;
+
+use filegrid_auth::{Principal, Scope};
+use filegrid_base::error::Error;
+use filegrid_http::exchange::Exchange;
+use filegrid_tree::Command;
+use serde::Deserialize;
+
+use super::move_files::PathPair;
+use crate::Api;
+use crate::request::body;
+use crate::request::path_lists::PathMemory;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CopyList {
+    #[serde(rename = "Copylist", alias = "Copylist[]")]
+    copies: Vec<PathPair>,
+}
+
+impl Api {
+    pub(crate) async fn copy_files(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        // The router has checked the scope of uploads.
+        principal.require(Scope::FileRead)?;
+        let request: CopyList = body::read_list(exchange).await?;
+        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let copies = PathPair::tree_paths(request.copies, &principal, &mut memory, exchange.log()).await?;
+        let command = Command::Copy {
+            copies,
+            is_deep: true,
+            replace: false,
+            staging: None,
+        };
+        let change = self.changed_files(&principal, exchange).change(command).await?;
+        self.done(exchange, &change).await
+    }
+}

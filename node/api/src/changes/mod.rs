@@ -1,0 +1,7 @@
+//! Requests that change the tree without an upload.
+
+pub(crate) mod bin;
+mod copy_files;
+mod delete;
+mod mkdir;
+mod move_files;

@@ -1,0 +1,84 @@
+//! `POST /api/move`.
+
+use std::rc::Rc;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_http::exchange::{Exchange, RequestLog};
+use filegrid_tree::{Command, TreePath};
+use serde::Deserialize;
+
+use crate::request::body;
+use crate::request::path_lists::{PathMemory, check_count};
+use crate::{Api, check_length, path_of};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MoveList {
+    #[serde(rename = "Movelist", alias = "Movelist[]")]
+    moves: Vec<PathPair>,
+}
+
+/// Entry of a list of moves or copies.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PathPair {
+    from: String,
+    to: String,
+}
+
+impl Api {
+    pub(crate) async fn move_files(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let request: MoveList = body::read_list(exchange).await?;
+        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let moves = PathPair::tree_paths(request.moves, &principal, &mut memory, exchange.log()).await?;
+        let command = Command::Move {
+            moves,
+            replace: false,
+        };
+        let change = self.changed_files(&principal, exchange).change(command).await?;
+        self.done(exchange, &change).await
+    }
+}
+
+impl PathPair {
+    /// Returns the old and the new paths in the tree, and logs them.
+    pub(crate) async fn tree_paths(
+        list: Vec<Self>,
+        principal: &Principal,
+        memory: &mut PathMemory,
+        log: &mut RequestLog,
+    ) -> Result<Vec<(TreePath, TreePath)>, Error> {
+        check_count(list.len())?;
+        let (mut pairs, mut slice) = (Vec::new(), Slice::first());
+        for pair in list {
+            slice.renew(Party::of(&principal.association)).await;
+            let (from, to) = pair.paths(principal)?;
+            memory.reserve(&from)?;
+            memory.reserve(&to)?;
+            pairs.push((from, to));
+        }
+        log.set_paths(pairs.iter().map(|(from, _)| from));
+        log.to = pairs.first().map(|(_, to)| to.to_string()).unwrap_or_default();
+        Ok(pairs)
+    }
+
+    /// Returns the old and the new path.
+    ///
+    /// A new path without a leading `/` begins in the directory of the old one.
+    fn paths(&self, principal: &Principal) -> Result<(TreePath, TreePath), Error> {
+        let from = path_of(principal, &self.from)?;
+        let to = if self.to.starts_with('/') {
+            path_of(principal, &self.to)?
+        } else {
+            let name = TreePath::parse(&self.to).map_err(|error| Error::BadRequest(error.to_string()))?;
+            check_length(from.parent().unwrap_or_default().join(&name))?
+        };
+        Ok((from, to))
+    }
+}

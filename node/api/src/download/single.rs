@@ -1,0 +1,47 @@
+//! `/api/download/single`.
+
+use std::rc::Rc;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
+use filegrid_http::exchange::Exchange;
+use filegrid_http::urlencoded::parameter;
+use filegrid_tree::TreePath;
+
+use crate::response::secret_urls::is_secret_url;
+use crate::{Api, path_of};
+
+impl Api {
+    pub(crate) async fn download(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let path = path_of(&principal, &parameter(exchange.head(), "path")?)?;
+        exchange.log().set_paths([&path]);
+        let name = path.name().unwrap_or_default();
+        self.send_file(exchange, &principal, &path, name).await
+    }
+
+    /// Replies with a file under a name.
+    pub(crate) async fn send_file(
+        &self,
+        exchange: &mut Exchange,
+        principal: &Principal,
+        path: &TreePath,
+        name: &str,
+    ) -> Result<(), Error> {
+        let file = self.files(principal).open_to_read(path)?;
+        reply_with_file(exchange, file, name, |exchange, status| {
+            let head = self.head(exchange, status);
+            // Responses to a secret URL have a stricter one.
+            if is_secret_url(exchange.head()) {
+                head
+            } else {
+                head.field("Cache-Control", PRIVATE_CACHE)
+            }
+        })
+        .await
+    }
+}

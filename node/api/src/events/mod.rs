@@ -1,0 +1,4 @@
+//! `/events`: the change feed.
+
+pub(crate) mod feed;
+pub(crate) mod streams;

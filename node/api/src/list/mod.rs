@@ -1,0 +1,6 @@
+//! `/api/list`: listings of the tree.
+
+mod dirs;
+pub(crate) mod entries;
+mod files;
+pub(crate) mod tree;

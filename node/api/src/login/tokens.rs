@@ -1,0 +1,113 @@
+//! `/apiaccess` and `GET /.well-known/jwks.json`: tokens, and the keys that verify them.
+
+use std::rc::Rc;
+
+use filegrid_auth::{AccessToken, Credentials, Principal};
+use filegrid_base::error::Error;
+use filegrid_base::metrics;
+use filegrid_common::registry::Scopes;
+use filegrid_http::exchange::{Caller, Exchange};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::session;
+use crate::Api;
+use crate::limits::LOGIN_BODY_MAX_BYTES;
+use crate::request::body;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AccountLogin {
+    username: String,
+    password: String,
+    /// True for a session of a browser instead of a token.
+    #[serde(default, deserialize_with = "body::flag")]
+    session: Option<bool>,
+}
+
+/// Response with a new session, whose token is in the cookie.
+#[derive(Serialize)]
+struct NewSession {
+    expires_in: u64,
+    /// Rights of the token, which the page cannot read.
+    scope: Scopes,
+}
+
+impl Api {
+    pub(crate) async fn login(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let credentials: Credentials = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
+        exchange.log().caller = Caller::Named {
+            association: credentials.association().map(Uuid::into_bytes),
+            name: credentials.access_key.clone(),
+        };
+        let client = exchange.client().ip();
+        let token = self.login.login(credentials, client).await;
+        metrics::logged_in(exchange.via(), &token);
+        self.json_of(exchange, &token?).await
+    }
+
+    pub(crate) async fn login_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let request: AccountLogin = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
+        exchange.log().caller = Caller::Named {
+            association: None,
+            name: request.username.clone(),
+        };
+        if !exchange.accepts_passwords() {
+            return Err(Error::Forbidden(
+                "passwords are accepted over TLS only: use https://".to_owned(),
+            ));
+        }
+        let client = exchange.client().ip();
+        let account = self
+            .login
+            .account(&request.username, request.password, client)
+            .await;
+        metrics::logged_in(exchange.via(), &account);
+        let account = account?;
+        exchange.log().caller = Caller::Named {
+            association: Some(account.association),
+            name: account.username.clone(),
+        };
+        let token = self.login.account_token(&account)?;
+        if !request.session.unwrap_or(false) {
+            return self.json_of(exchange, &token).await;
+        }
+        self.reply_with_session(exchange, &token).await
+    }
+
+    /// Replies with a new token for the owner of a valid one. A browser gets a new cookie.
+    pub(crate) async fn renew_token(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let token = self.login.renew(&principal)?;
+        if !session::has_session(exchange.head()) {
+            return self.json_of(exchange, &token).await;
+        }
+        self.reply_with_session(exchange, &token).await
+    }
+
+    async fn reply_with_session(&self, exchange: &mut Exchange, token: &AccessToken) -> Result<(), Error> {
+        let session = NewSession {
+            expires_in: token.expires_in,
+            scope: self
+                .authenticator
+                .authenticate_token(token.token.as_bytes())?
+                .scopes,
+        };
+        session::set_session(exchange, token);
+        self.json_of(exchange, &session).await
+    }
+
+    /// Ends the session of a browser, which cannot remove the cookie itself.
+    pub(crate) async fn logout(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        session::end_session(exchange);
+        self.no_content(exchange).await
+    }
+
+    pub(crate) async fn jwks(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let keys = self.login.jwks()?;
+        self.json(exchange, keys).await
+    }
+}

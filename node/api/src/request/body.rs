@@ -1,0 +1,184 @@
+//! Request bodies: JSON objects, or forms with the same fields.
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_common::registry::Edit;
+use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_http::exchange::Exchange;
+use filegrid_tree::TreePath;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+
+use super::{field_names, form};
+use crate::limits::LIST_BODY_MAX_BYTES;
+use crate::path_of;
+
+const FORM: &str = "application/x-www-form-urlencoded";
+/// UTF-8 byte order mark, with which many Windows tools begin JSON.
+pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// `{"Params":"/dir"}`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Params {
+    /// Path; `None` means the root.
+    #[serde(rename = "Params", default)]
+    path: Option<String>,
+}
+
+/// Reads the body of a request, and returns it as the text of a JSON object.
+///
+/// An empty body is an object without fields.
+pub(crate) async fn read_object(exchange: &mut Exchange, max_bytes: usize) -> Result<Vec<u8>, Error> {
+    let kind = exchange
+        .head()
+        .header("content-type")
+        .map(|kind| String::from_utf8_lossy(kind).into_owned());
+    let kind = kind.unwrap_or_default();
+    let media = kind
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase();
+    let mut body = exchange.read_body(max_bytes).await?;
+    if media != FORM && body.starts_with(BYTE_ORDER_MARK) {
+        body.drain(..BYTE_ORDER_MARK.len());
+    }
+    match media.as_str() {
+        _ if body.is_empty() => Ok(b"{}".to_vec()),
+        // serde would accept an array, and assign its values to the fields by their order.
+        "" | "application/json" if body.trim_ascii_start().starts_with(b"{") => Ok(body),
+        "" | "application/json" => Err(Error::BadRequest("the body is not a JSON object".to_owned())),
+        FORM => form::to_json(&body),
+        other => Err(Error::UnsupportedMedia(format!(
+            "{other} is not understood: send application/json or application/x-www-form-urlencoded"
+        ))),
+    }
+}
+
+/// Reads the body of a request.
+pub(crate) async fn read<T: DeserializeOwned>(exchange: &mut Exchange) -> Result<T, Error> {
+    read_up_to(exchange, REQUEST_BODY_MAX_BYTES).await
+}
+
+/// Reads the body of a request with a list, which may be longer.
+pub(crate) async fn read_list<T: DeserializeOwned>(exchange: &mut Exchange) -> Result<T, Error> {
+    read_up_to(exchange, LIST_BODY_MAX_BYTES).await
+}
+
+/// Reads the body of a request that names one path, and logs the path.
+pub(crate) async fn read_path(exchange: &mut Exchange, principal: &Principal) -> Result<TreePath, Error> {
+    let request: Params = read(exchange).await?;
+    let path = path_of(principal, request.path.as_deref().unwrap_or("/"))?;
+    exchange.log().set_paths([&path]);
+    Ok(path)
+}
+
+/// Reads the body of a request, which has at most `max_bytes`.
+pub(crate) async fn read_up_to<T: DeserializeOwned>(
+    exchange: &mut Exchange,
+    max_bytes: usize,
+) -> Result<T, Error> {
+    let mut object = read_object(exchange, max_bytes).await?;
+    field_names::normalize::<T>(&mut object);
+    serde_json::from_slice(&object).map_err(|error| Error::BadRequest(format!("the body: {error}")))
+}
+
+/// Deserializes a number, which forms send as text.
+pub(crate) fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Plain::deserialize(deserializer)?.into_number()
+}
+
+/// Deserializes a number, which forms send as text. Returns `None` for null and for an empty text.
+pub(crate) fn optional_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    match Option::<Plain>::deserialize(deserializer)? {
+        None => Ok(None),
+        Some(Plain::Text(text)) if text.is_empty() => Ok(None),
+        Some(value) => value.into_number().map(Some),
+    }
+}
+
+/// Deserializes a number that null or an empty text removes.
+pub(crate) fn number_edit<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Edit<T>, D::Error> {
+    let Some(number) = optional_number(deserializer)? else {
+        return Ok(Edit::Clear);
+    };
+    let value = T::try_from(number).map_err(|_| D::Error::custom(format!("{number} is too large")))?;
+    Ok(Edit::Set(value))
+}
+
+/// Deserializes a list that null removes. Forms send it as one text with commas.
+pub(crate) fn list_edit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Edit<Vec<String>>, D::Error> {
+    Ok(match Option::<List>::deserialize(deserializer)? {
+        None => Edit::Clear,
+        Some(List::Array(entries)) => Edit::Set(entries),
+        Some(List::Text(text)) => {
+            let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+            Edit::Set(entries.map(str::to_owned).collect())
+        }
+    })
+}
+
+/// Deserializes a time in Unix milliseconds, which forms send as text.
+///
+/// Returns 0 for null and for an empty text.
+pub(crate) fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
+    let time_ms = optional_number(deserializer)?.unwrap_or(0);
+    i64::try_from(time_ms).map(Some).map_err(D::Error::custom)
+}
+
+/// Deserializes true or false, which forms send as text. Returns `None` for null and for an empty text.
+pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
+    let value = Option::<Plain>::deserialize(deserializer)?;
+    match value {
+        None => Ok(None),
+        Some(Plain::Flag(flag)) => Ok(Some(flag)),
+        Some(Plain::Text(text)) => match text.as_str() {
+            "" => Ok(None),
+            "true" | "1" => Ok(Some(true)),
+            "false" | "0" => Ok(Some(false)),
+            _ => Err(D::Error::custom(format!("{text} is not true or false"))),
+        },
+        Some(Plain::Number(_)) => Err(D::Error::custom("true or false is needed")),
+    }
+}
+
+/// Deserializes a field that null resets: returns `Some(None)` for null. An absent field is `None`.
+pub(crate) fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<T>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    expecting = "a whole number from 0 on, a text, true or false is needed"
+)]
+enum Plain {
+    Flag(bool),
+    Number(u64),
+    Text(String),
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a list of texts is needed")]
+enum List {
+    Array(Vec<String>),
+    Text(String),
+}
+
+impl Plain {
+    fn into_number<E: serde::de::Error>(self) -> Result<u64, E> {
+        match self {
+            Self::Number(number) => Ok(number),
+            Self::Text(text) => text
+                .parse()
+                .map_err(|_| E::custom(format!("{text} is no number"))),
+            Self::Flag(_) => Err(E::custom("a number is needed")),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Lists of paths in requests, which only the length of the body limits.
+//!
+//! A parsed path takes many times the memory of its text, so handlers parse one path at a time, in slices, and keep
+//! only those that their change needs.
+
+use std::fmt;
+
+use filegrid_base::budget::Share;
+use filegrid_base::error::Error;
+use filegrid_tree::{TreeError, TreePath};
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use crate::limits::{LIST_CHANGES_MAX_COUNT, LIST_PATHS_MAX_BYTES};
+
+/// Memory of a short name in a parsed path: its `String`, and the smallest allocation.
+const NAME_BYTES: usize = size_of::<String>() + 32;
+
+/// `{"Filelist":["/a"]}`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FileList {
+    #[serde(rename = "Filelist", alias = "Filelist[]")]
+    pub(crate) paths: TextList,
+}
+
+/// List of texts in one allocation.
+///
+/// A million short ones would otherwise take 14 times the length of their JSON.
+#[derive(Default)]
+pub(crate) struct TextList {
+    joined: String,
+    /// End of each text in `joined`.
+    ends: Vec<u32>,
+}
+
+impl TextList {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &str> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| {
+            let end = *end as usize;
+            let start = std::mem::replace(&mut start, end);
+            self.joined.get(start..end).unwrap_or_default()
+        })
+    }
+}
+
+impl<'de> Deserialize<'de> for TextList {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for TextList {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a list of paths")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut entries: A) -> Result<Self, A::Error> {
+        while let Some(text) = entries.next_element::<String>()? {
+            self.joined.push_str(&text);
+            let end = u32::try_from(self.joined.len()).map_err(serde::de::Error::custom)?;
+            self.ends.push(end);
+        }
+        Ok(self)
+    }
+}
+
+/// Memory of the paths that a request keeps for its change, from its association's budget.
+pub(crate) struct PathMemory {
+    share: Share,
+    bytes: usize,
+}
+
+impl PathMemory {
+    pub(crate) fn new(share: Share) -> Self {
+        Self { share, bytes: 0 }
+    }
+
+    /// Reserves the memory of a path, and of a copy of its text.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TooLarge`] if this request needs too much, [`Error::Unavailable`] if all of the association do.
+    pub(crate) fn reserve(&mut self, path: &TreePath) -> Result<(), Error> {
+        let bytes = NAME_BYTES * (path.components().len() + 1) + 2 * path.text_bytes();
+        self.bytes += bytes;
+        if self.bytes > LIST_PATHS_MAX_BYTES {
+            let detail = "the paths of the list have too many names together; send several shorter lists";
+            return Err(Error::TooLarge(detail.to_owned()));
+        }
+        if !self.share.grow(bytes) {
+            return Err(Error::Unavailable {
+                detail: "too many long lists of this association are being read; try again".to_owned(),
+                retry_after: std::time::Duration::from_secs(1),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a number of moves, copies or deletes that no change can hold.
+///
+/// The committer would refuse them too, but only after it has resolved all of them in one step.
+pub(crate) fn check_count(changes: usize) -> Result<(), Error> {
+    if changes > LIST_CHANGES_MAX_COUNT {
+        return Err(TreeError::TooLarge.into());
+    }
+    Ok(())
+}

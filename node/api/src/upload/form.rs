@@ -1,0 +1,189 @@
+//! `POST /api/upload`.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use filegrid_auth::{Principal, Scope};
+use filegrid_base::error::Error;
+use filegrid_http::exchange::{Exchange, Framing};
+use filegrid_http::multipart::boundary_of;
+use filegrid_http::upload_body::{BodyLimit, check_space};
+use filegrid_tree::{Command, NewFile, Precondition, TreePath};
+use serde::Deserialize;
+
+use super::multipart::{MultipartUpload, UploadedFile};
+use crate::request::{body, field_names};
+use crate::{Api, check_length, path_of};
+
+/// Bytes of a form that may not belong to files.
+///
+/// Each of 10,000 parts has some hundred, and there is the field `meta`.
+const FORM_HEADS_MAX_BYTES: u64 = 8 << 20;
+
+/// Content of the field `meta`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Meta {
+    files: Vec<Mapping>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Mapping {
+    field: String,
+    path: String,
+    #[serde(default)]
+    name: Option<String>,
+    #[serde(default, rename = "modifiedAt")]
+    modified_at: Option<i64>,
+}
+
+/// Directory and properties of the files of a field.
+struct FieldTarget {
+    directory: TreePath,
+    /// Name that replaces those of the parts.
+    name: Option<TreePath>,
+    /// Modification time in Unix milliseconds.
+    modified_at: Option<i64>,
+    /// True if a file has the field.
+    is_used: Cell<bool>,
+}
+
+impl Api {
+    pub(crate) async fn upload(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let query = exchange.head().query().unwrap_or_default();
+        // Other parameters are ignored, but without this one the files would be stored in the wrong directory.
+        if form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name.eq_ignore_ascii_case("path")) {
+            let detail = "the parameter path is unknown: name the directory of each file in the field meta";
+            return Err(Error::BadRequest(detail.to_owned()));
+        }
+        let association = principal.association;
+        let room = self.files(&principal).room_for_any()?;
+        let mut upload = self.receive_form(exchange, &association, room.into()).await?;
+        // The upload may have taken hours.
+        self.authenticator.recheck(&principal, Scope::FileCreate)?;
+        let files = new_files(&principal, &mut upload)?;
+        exchange.log().set_paths(files.iter().map(|file| &file.path));
+        exchange.log().bytes = files.iter().map(|file| file.content.size).sum();
+        let publish = Command::Publish {
+            files,
+            make_parents: true,
+        };
+        let inline_blobs = std::mem::take(&mut upload.inline_blobs);
+        let staged = std::mem::take(&mut upload.staged);
+        let files = self.changed_files(&principal, exchange);
+        let change = files.commit(publish, inline_blobs, staged).await?;
+        if let Some(shard) = self.store.shard_of(&association) {
+            exchange.prefer_shard(shard);
+        }
+        self.done(exchange, &change).await
+    }
+
+    /// Receives a form. `limit` applies to all its files together.
+    pub(crate) async fn receive_form(
+        &self,
+        exchange: &mut Exchange,
+        association: &[u8; 16],
+        limit: BodyLimit,
+    ) -> Result<MultipartUpload, Error> {
+        if exchange.head().framing() == Framing::None {
+            return Err(Error::LengthRequired);
+        }
+        let boundary = boundary(exchange)?;
+        // The length of the files is known exactly only when they have arrived.
+        let declared = exchange.body_remaining().unwrap_or(0);
+        limit.check(declared.saturating_sub(FORM_HEADS_MAX_BYTES))?;
+        check_space(exchange, &self.store).await?;
+        let share = (association, self.memory.share(*association));
+        MultipartUpload::receive(exchange, &self.store, share, &boundary, limit).await
+    }
+}
+
+fn boundary(exchange: &Exchange) -> Result<String, Error> {
+    let kind = exchange
+        .head()
+        .header("content-type")
+        .map(String::from_utf8_lossy)
+        .unwrap_or_default();
+    boundary_of(&kind)
+        .map_err(|error| Error::BadRequest(error.to_string()))?
+        .ok_or_else(|| Error::UnsupportedMedia("send the files as multipart/form-data".to_owned()))
+}
+
+/// Returns the uploaded files with their paths in the tree.
+///
+/// The field `meta` maps each field to a directory. Without it, all files go to the root.
+fn new_files(principal: &Principal, upload: &mut MultipartUpload) -> Result<Vec<NewFile>, Error> {
+    let meta = upload.meta.take().map(|mut meta| {
+        field_names::normalize::<Meta>(&mut meta);
+        let json = meta.strip_prefix(body::BYTE_ORDER_MARK).unwrap_or(&meta);
+        serde_json::from_slice::<Meta>(json)
+            .map_err(|error| Error::BadRequest(format!("the field meta: {error}")))
+    });
+    let Some(meta) = meta.transpose()? else {
+        let root = FieldTarget {
+            directory: path_of(principal, "/")?,
+            name: None,
+            modified_at: None,
+            is_used: Cell::default(),
+        };
+        return upload.files.drain(..).map(|file| new_file(&root, file)).collect();
+    };
+    let mut targets: BTreeMap<String, FieldTarget> = BTreeMap::new();
+    for mapping in meta.files {
+        let target = FieldTarget {
+            directory: path_of(principal, &mapping.path)?,
+            name: mapping.name.as_deref().map(parse_name).transpose()?,
+            modified_at: mapping.modified_at,
+            is_used: Cell::default(),
+        };
+        let field = mapping.field;
+        if targets.contains_key(&field) {
+            return Err(Error::BadRequest(format!("meta maps the field {field} twice")));
+        }
+        targets.insert(field, target);
+    }
+    let used = upload.files.iter().filter_map(|file| targets.get(&file.field));
+    used.for_each(|target| target.is_used.set(true));
+    if let Some((unused, _)) = targets.iter().find(|(_, target)| !target.is_used.get()) {
+        return Err(Error::BadRequest(format!(
+            "meta maps the field {unused}, but no file has it"
+        )));
+    }
+    let unmapped = |field: &str| Error::BadRequest(format!("meta does not map the field {field}"));
+    upload
+        .files
+        .drain(..)
+        .map(|file| {
+            let target = targets.get(&file.field);
+            new_file(target.ok_or_else(|| unmapped(&file.field))?, file)
+        })
+        .collect()
+}
+
+/// Parses the name of a file in `meta`. Unlike the name of a part, it has no folders.
+fn parse_name(name: &str) -> Result<TreePath, Error> {
+    let refused = |cause: &dyn std::fmt::Display| {
+        Error::BadRequest(format!("the field meta: the name {name:?} is refused: {cause}"))
+    };
+    let path = TreePath::parse(name).map_err(|error| refused(&error))?;
+    if path.components() != [name] {
+        return Err(refused(&"it is not the name of one file"));
+    }
+    Ok(path)
+}
+
+fn new_file(target: &FieldTarget, file: UploadedFile) -> Result<NewFile, Error> {
+    let name = target.name.as_ref().unwrap_or(&file.path);
+    Ok(NewFile {
+        path: check_length(target.directory.join(name))?,
+        content: file.content,
+        base: Precondition::Any,
+        mtime: target.modified_at,
+    })
+}

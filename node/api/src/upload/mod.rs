@@ -1,0 +1,5 @@
+//! Uploads: a multipart form at `/api/upload`, or a resumable upload by tus at `/api/uploads`.
+
+mod form;
+pub(crate) mod multipart;
+pub(crate) mod tus;

@@ -1,0 +1,250 @@
+//! Receives multipart uploads and stores their files as blobs.
+//!
+//! The receive buffer serves for reading, parsing and writing. A part that is too large for the log becomes a
+//! blob of its own, which is written directly from this buffer; its payload is aligned there to whole blocks. Only
+//! few writes run at a time, so a slow disk slows down the client instead of filling the memory.
+
+mod part;
+mod receive_buffer;
+
+use filegrid_base::budget::Share;
+use filegrid_base::error::Error;
+use filegrid_base::metrics;
+use filegrid_http::exchange::Exchange;
+use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
+use filegrid_http::upload_body::BodyLimit;
+use filegrid_store::{InlineBlob, PinSet, StagedBlob, Store, content_of};
+use filegrid_tree::{FileContent, TreePath};
+
+use self::part::{OpenPart, PartContent};
+use self::receive_buffer::ReceiveBuffer;
+use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT, UPLOAD_INLINE_BLOBS_MAX_BYTES};
+
+/// Uploaded file that is stored but not published.
+pub(crate) struct UploadedFile {
+    /// Name of the form field.
+    pub(crate) field: String,
+    /// Path below the upload directory: the file name, with the folders that a browser sends.
+    pub(crate) path: TreePath,
+    /// Content of the file.
+    pub(crate) content: FileContent,
+}
+
+/// Received multipart upload. None of its files is visible yet.
+pub(crate) struct MultipartUpload {
+    /// Files in the order of the parts.
+    pub(crate) files: Vec<UploadedFile>,
+    /// Content of the field `meta`.
+    pub(crate) meta: Option<Vec<u8>>,
+    /// Small blobs that will be written to the log together with the change.
+    pub(crate) inline_blobs: Vec<InlineBlob>,
+    /// Small blobs that are already in the log.
+    pub(crate) staged: Vec<StagedBlob>,
+    /// Pins that keep the large blobs.
+    large: Vec<PinSet>,
+    /// Length of all `inline_blobs`.
+    inline_bytes: usize,
+    /// Memory reserved for `inline_blobs`.
+    share: Share,
+    /// Length of all files so far.
+    file_bytes: u64,
+}
+
+impl MultipartUpload {
+    /// Receives the body of an upload. `limit` applies to all its files together.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the body is malformed or exceeds a limit, or if the disk is full.
+    pub(crate) async fn receive(
+        exchange: &mut Exchange,
+        store: &Store,
+        (association, share): (&[u8; 16], Share),
+        boundary: &str,
+        limit: BodyLimit,
+    ) -> Result<Self, Error> {
+        let mut upload = Self {
+            files: Vec::new(),
+            meta: None,
+            inline_blobs: Vec::new(),
+            staged: Vec::new(),
+            large: Vec::new(),
+            inline_bytes: 0,
+            share,
+            file_bytes: 0,
+        };
+        upload
+            .read(exchange, store, association, (boundary, limit))
+            .await?;
+        Ok(upload)
+    }
+
+    async fn read(
+        &mut self,
+        exchange: &mut Exchange,
+        store: &Store,
+        association: &[u8; 16],
+        (boundary, limit): (&str, BodyLimit),
+    ) -> Result<(), Error> {
+        let mut parser = MultipartParser::new(boundary);
+        let mut buffer = ReceiveBuffer::new(exchange.body_remaining());
+        let mut open: Option<OpenPart> = None;
+        loop {
+            if buffer.rest().is_empty() && !buffer.receive(exchange, open.as_mut()).await? {
+                return parser.finish().map_err(malformed);
+            }
+            match parser.step(buffer.rest()).map_err(malformed)? {
+                ParserEvent::NeedMore => {
+                    if !buffer.receive(exchange, open.as_mut()).await? {
+                        return parser.finish().map_err(malformed);
+                    }
+                }
+                ParserEvent::Skip { consumed } | ParserEvent::End { consumed } => buffer.skip(consumed),
+                ParserEvent::PartStart { consumed, head } => {
+                    buffer.skip(consumed);
+                    exchange.show_file(head.filename.as_deref().unwrap_or_default());
+                    open = Some(self.begin(head)?);
+                }
+                ParserEvent::Data { consumed } => {
+                    if let Some(part) = open.as_mut() {
+                        if part.is_file() {
+                            let received = &metrics::mine().via(exchange.via()).received;
+                            received.add(consumed as u64);
+                            self.file_bytes += consumed as u64;
+                            limit.check(self.file_bytes)?;
+                        }
+                        part.payload(&mut buffer, consumed, store, association).await?;
+                    }
+                }
+                ParserEvent::PartEnd { consumed } => {
+                    if let Some(part) = open.take() {
+                        self.end(part, &mut buffer, store, association).await?;
+                    }
+                    buffer.skip(consumed);
+                }
+            }
+        }
+    }
+
+    fn begin(&self, head: PartHead) -> Result<OpenPart, Error> {
+        if head.field.len() > FIELD_NAME_MAX_BYTES {
+            return Err(Error::BadRequest(format!(
+                "the name of a form field is longer than {} bytes",
+                FIELD_NAME_MAX_BYTES
+            )));
+        }
+        if head.filename.is_some() {
+            if self.files.len() >= PARTS_MAX_COUNT {
+                return Err(Error::TooLarge(format!(
+                    "the upload has more than {} files",
+                    PARTS_MAX_COUNT
+                )));
+            }
+            path_below(&head)?;
+            return Ok(OpenPart::file(head));
+        }
+        match head.field.to_ascii_lowercase().as_str() {
+            "meta" if self.meta.is_none() => Ok(OpenPart::meta(head)),
+            "meta" => Err(Error::BadRequest("the field meta is given twice".to_owned())),
+            field if is_misspelt_meta(field) => Err(Error::BadRequest(format!(
+                "the field {} is unknown; write meta without other characters",
+                head.field
+            ))),
+            _ => Ok(OpenPart::ignored(head)),
+        }
+    }
+
+    async fn end(
+        &mut self,
+        part: OpenPart,
+        buffer: &mut ReceiveBuffer,
+        store: &Store,
+        association: &[u8; 16],
+    ) -> Result<(), Error> {
+        let (head, stored) = part.finish(buffer).await?;
+        let content = match stored {
+            PartContent::Meta(meta) => {
+                self.meta = Some(meta);
+                return Ok(());
+            }
+            PartContent::Nothing => return Ok(()),
+            PartContent::Small(bytes) => {
+                // A form with an empty file input sends an empty part without a file name.
+                if bytes.is_empty() && head.filename.as_deref() == Some("") {
+                    return Ok(());
+                }
+                self.add_small(bytes, store, association).await?
+            }
+            PartContent::Large(extent, pin) => {
+                self.large.push(pin);
+                content_of(extent, None)
+            }
+        };
+        let path = path_below(&head)?;
+        if path.is_root() {
+            return Err(Error::BadRequest(format!(
+                "the file in the field {} has no name",
+                head.field
+            )));
+        }
+        self.files.push(UploadedFile {
+            field: head.field,
+            path,
+            content,
+        });
+        Ok(())
+    }
+
+    /// Adds the blob of a small file to those that go into the log with the change.
+    ///
+    /// If they need too much memory, they are written to the log now.
+    async fn add_small(
+        &mut self,
+        bytes: Vec<u8>,
+        store: &Store,
+        association: &[u8; 16],
+    ) -> Result<FileContent, Error> {
+        let (content, blob) = store.small_content(bytes)?;
+        let Some(blob) = blob else {
+            return Ok(content);
+        };
+        self.inline_bytes += blob.bytes.len();
+        let has_room = self.share.grow(blob.bytes.len());
+        self.inline_blobs.push(blob);
+        if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_room {
+            for blob in std::mem::take(&mut self.inline_blobs) {
+                self.staged.push(store.stage(association, blob).await?);
+            }
+            self.inline_bytes = 0;
+            self.share.clear();
+        }
+        Ok(content)
+    }
+}
+
+/// Returns the path of a file below the upload directory, or the root for a part without a name.
+fn path_below(head: &PartHead) -> Result<TreePath, Error> {
+    let name = head.filename.as_deref().unwrap_or_default();
+    let refused = |cause: &dyn std::fmt::Display| {
+        Error::BadRequest(format!(
+            "the file {name:?} in the field {} is refused: {cause}",
+            head.field
+        ))
+    };
+    if name.ends_with('/') {
+        return Err(refused(&"its name ends with a slash, like that of a directory"));
+    }
+    TreePath::parse(name).map_err(|error| refused(&error))
+}
+
+/// Returns true for a text field whose name is probably a misspelling of `meta`. It is in lower case.
+fn is_misspelt_meta(field: &str) -> bool {
+    field.chars().filter(char::is_ascii_alphabetic).eq("meta".chars())
+}
+
+fn malformed(error: MultipartError) -> Error {
+    match error {
+        MultipartError::HeadTooLong => Error::TooLarge(error.to_string()),
+        _ => Error::BadRequest(error.to_string()),
+    }
+}

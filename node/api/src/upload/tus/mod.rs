@@ -1,0 +1,408 @@
+//! `/api/uploads`: resumable uploads by tus 1.0.0.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `body` | bytes of an upload, until a newer request continues it |
+//! | `create` | new uploads |
+//! | `headers` | header fields of the protocol |
+//!
+//! The URL of an upload is enough to continue, query or cancel it. It has the association and the ID in encrypted
+//! form, so nobody can guess it, and every node finds the home node.
+
+mod body;
+mod create;
+mod headers;
+
+use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::Scope;
+use filegrid_auth::client_limits::Direction;
+use filegrid_base::error::Error;
+use filegrid_base::{clock, metrics, uring};
+use filegrid_common::calendar::http_date;
+use filegrid_files::{ActiveUpload, AppendedContent, end_upload, with_limits};
+use filegrid_http::exchange::{Caller, Exchange, RequestHead, Response, ResponseHead};
+use filegrid_http::relay;
+use filegrid_http::upload_body::{check_file_length, check_space};
+use filegrid_store::{
+    ChangeId, ChangeSource, OpenUpload, UploadInfo, UploadLock, UploadResource, UploadState,
+};
+use filegrid_tree::{Actor, Id, Protocol, TreePath};
+use futures::future::{Either, select};
+
+use self::body::TusBody;
+use self::headers::{check_content_type, check_version, number};
+use crate::limits::{TUS_UPLOAD_LIFETIME_MS, UPLOAD_WAIT_MAX};
+use crate::router::Parameters;
+use crate::signed_links::source_of_link;
+use crate::{Api, origin_of};
+
+pub(crate) use self::headers::{is_tus, method_of, with_tus_fields};
+
+/// Context of the encrypted part of a URL.
+const CONTEXT: &str = "upload";
+/// Interval of the attempts to reach the home node.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+impl Api {
+    /// Serves a request to the URL of an upload.
+    pub(crate) async fn serve_upload(
+        &self,
+        exchange: &mut Exchange,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let (association, id) = self.unseal_url(parameters.get(0))?;
+        exchange.log().caller = Caller::Named {
+            association: Some(association),
+            name: String::new(),
+        };
+        if self.relay_upload(exchange, &association).await? {
+            return Ok(());
+        }
+        check_version(exchange.head())?;
+        let mut lock = self.lock_upload(id).await?;
+        let state = self.store.upload_state(&association, id)?;
+        let state = state.ok_or_else(|| {
+            Error::Gone("the upload was cancelled, has expired, or was completed long ago".to_owned())
+        })?;
+        self.limit_upload(exchange, &association, &state).await?;
+        let method = method_of(exchange.head()).to_owned();
+        let head = match (method.as_str(), state) {
+            ("DELETE", _) => {
+                end_upload(&self.store, association, id).await?;
+                self.head(exchange, 204)
+            }
+            ("PATCH", UploadState::Unfinished(upload)) => {
+                self.append_to_upload(exchange, *upload, &mut lock).await?
+            }
+            ("PATCH", UploadState::Published(upload)) => {
+                check_content_type(exchange.head())?;
+                check_offset(exchange.head(), upload.length)?;
+                TusBody::new(exchange, Some(&mut lock), 0)?.expect_end().await?;
+                let head = self.head(exchange, 204);
+                head.field("Upload-Offset", &upload.length.to_string())
+            }
+            (_, UploadState::Unfinished(upload)) => self.query_upload(exchange, *upload).await?,
+            (_, UploadState::Published(upload)) => {
+                let head = self.head(exchange, 200);
+                let head = with_facts(head, Some(upload.length), &upload.metadata);
+                head.field("Upload-Offset", &upload.length.to_string())
+            }
+        };
+        // The client may read the response slowly.
+        drop(lock);
+        self.reply_to_upload(exchange, &association, head).await
+    }
+
+    /// Applies the limits of an upload's creator to a request.
+    async fn limit_upload(
+        &self,
+        exchange: &mut Exchange,
+        association: &[u8; 16],
+        state: &UploadState,
+    ) -> Result<(), Error> {
+        let account = match state {
+            UploadState::Unfinished(upload) => upload.resource.info.account,
+            UploadState::Published(_) => None,
+        };
+        let direction = Direction::of_request("upload", method_of(exchange.head()));
+        let limited = exchange.apply_limits(&self.limits, (association, account), direction);
+        limited.await.map_err(|error| match error {
+            // The URL is all that the client needs, so there is no token to name.
+            Error::InvalidToken(_) => unknown_upload(),
+            other => other,
+        })
+    }
+
+    /// Returns the association and the ID in the URL of an upload.
+    fn unseal_url(&self, sealed: &str) -> Result<([u8; 16], Id), Error> {
+        let bytes = self
+            .secrets
+            .unseal(CONTEXT, sealed)
+            .map_err(|_| unknown_upload())?;
+        let (association, id) = bytes.split_first_chunk().ok_or_else(unknown_upload)?;
+        Ok((*association, Id(id.try_into().map_err(|_| unknown_upload())?)))
+    }
+
+    /// Relays a request to the home node. Returns false if that is this node.
+    ///
+    /// Repeats it for some seconds if the node cannot be reached, because it may restart.
+    async fn relay_upload(&self, exchange: &mut Exchange, association: &[u8; 16]) -> Result<bool, Error> {
+        let started = clock::monotonic();
+        loop {
+            let relayed = match relay::remote_home(self.registrar.registry(), exchange, association) {
+                Ok(None) => return Ok(false),
+                Ok(Some(node)) => relay::relay_request(&self.node_pool, node, exchange).await,
+                Err(error) => Err(error),
+            };
+            let may_repeat = match &relayed {
+                Err(Error::Unavailable { .. }) => true,
+                // The node may have received the request.
+                Err(Error::Gateway(_)) => method_of(exchange.head()) == "HEAD",
+                _ => false,
+            };
+            let has_time = clock::monotonic().duration_since(started) < UPLOAD_WAIT_MAX;
+            if !may_repeat || !has_time || exchange.is_started() {
+                return relayed.map(|()| true);
+            }
+            uring::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Locks an upload for a request, after ending an older one that works on it.
+    async fn lock_upload(&self, id: Id) -> Result<UploadLock, Error> {
+        let locked = self.store.upload_locks().lock(id);
+        match select(pin!(locked), pin!(uring::sleep(UPLOAD_WAIT_MAX))).await {
+            Either::Left((Some(lock), _)) => Ok(lock),
+            _ => Err(Error::Locked(
+                "another request works on this upload: try again".to_owned(),
+            )),
+        }
+    }
+
+    /// Returns the response to `HEAD`. An upload that has all its bytes is published first.
+    async fn query_upload(&self, exchange: &mut Exchange, upload: OpenUpload) -> Result<ResponseHead, Error> {
+        let UploadResource { info, row, .. } = &upload.resource;
+        let (association, last_byte_ms) = (upload.resource.association, row.mtime);
+        log_upload(exchange, &upload.resource);
+        let head = with_facts(self.head(exchange, 200), info.length, &info.metadata);
+        let source = self.limited_source(exchange, row.protocol, &association, info);
+        let mut upload = ActiveUpload::resume(&self.store, source, upload);
+        let change = match upload.unpublished() {
+            Some(content) => {
+                let published = self.publish_upload(exchange, &association, &mut upload, content);
+                Some(published.await?)
+            }
+            None => None,
+        };
+        Ok(with_progress(head, &upload, change.as_ref(), last_byte_ms))
+    }
+
+    /// Appends the body of a `PATCH`, and returns the response.
+    async fn append_to_upload(
+        &self,
+        exchange: &mut Exchange,
+        upload: OpenUpload,
+        lock: &mut UploadLock,
+    ) -> Result<ResponseHead, Error> {
+        let resource = &upload.resource;
+        let (association, mut last_byte_ms) = (resource.association, resource.row.mtime);
+        log_upload(exchange, resource);
+        check_content_type(exchange.head())?;
+        check_offset(exchange.head(), resource.row.size)?;
+        if let Some(link) = &resource.info.link {
+            self.check_upload_link(&association, link)?;
+        }
+        check_space(exchange, &self.store).await?;
+        let source = self.limited_source(exchange, resource.row.protocol, &association, &resource.info);
+        let mut upload = ActiveUpload::resume(&self.store, source, upload);
+        let has_new_length = set_length(&mut upload, exchange.head())?;
+        let announced = exchange.body_remaining();
+        let left = upload.info.max_length().saturating_sub(upload.offset());
+        let mut body = TusBody::new(exchange, Some(lock), left)?;
+        let has_checksum = body.has_checksum();
+        let (content, broken) = upload.receive(&mut body, announced, !has_checksum).await?;
+        let has_changed = has_new_length || content.length() > upload.offset();
+        if let Some(error) = broken {
+            // Without the rest of the request, its checksum cannot be verified.
+            if is_interruption(&error) && !has_checksum && has_changed {
+                upload.store(content).await?;
+            }
+            return Err(error);
+        }
+        body.verify()?;
+        let mut change = None;
+        if upload.is_complete(&content) {
+            let published = self.publish_upload(exchange, &association, &mut upload, content);
+            change = Some(published.await?);
+        } else if has_changed {
+            upload.store(content).await?;
+            last_byte_ms = clock::now_ms();
+        }
+        let head = self.head(exchange, 204);
+        Ok(with_progress(head, &upload, change.as_ref(), last_byte_ms))
+    }
+
+    /// Publishes an upload that has all its bytes, if its creator still has the right.
+    ///
+    /// Otherwise the bytes stay stored, and the next request tries it again.
+    async fn publish_upload(
+        &self,
+        exchange: &mut Exchange,
+        association: &[u8; 16],
+        upload: &mut ActiveUpload,
+        content: AppendedContent,
+    ) -> Result<ChangeId, Error> {
+        let info = &upload.info;
+        let (creator, path) = (
+            (info.creator.as_str(), info.account),
+            TreePath::from_walk(&info.path),
+        );
+        let checked = self
+            .authenticator
+            .check_creator(association, creator, Scope::FileCreate, &path);
+        let checked = checked.and_then(|()| match &info.link {
+            Some(link) => self.check_upload_link(association, link),
+            None => Ok(()),
+        });
+        if let Err(error) = checked {
+            if upload.id().is_some() && content.length() > upload.offset() {
+                upload.store(content).await?;
+            }
+            return Err(error);
+        }
+        let change = upload.publish(content).await?;
+        metrics::mine().via(exchange.via()).changes.add(1);
+        Ok(change)
+    }
+
+    /// Returns the source of a change by this request, with the present quotas of the creator.
+    fn limited_source(
+        &self,
+        exchange: &mut Exchange,
+        protocol: Protocol,
+        association: &[u8; 16],
+        info: &UploadInfo,
+    ) -> ChangeSource {
+        let source = source_of(exchange, protocol, info);
+        with_limits(source, self.registrar.registry(), association, info.account)
+    }
+
+    async fn reply_to_upload(
+        &self,
+        exchange: &mut Exchange,
+        association: &[u8; 16],
+        head: ResponseHead,
+    ) -> Result<(), Error> {
+        if let Some(shard) = self.store.shard_of(association) {
+            exchange.prefer_shard(shard);
+        }
+        let body = Cow::Borrowed(&[][..]);
+        exchange.reply(Response { head, body }).await
+    }
+}
+
+/// Returns the error for the URL of an upload that does not exist.
+///
+/// The URL is a secret, so it is not repeated.
+fn unknown_upload() -> Error {
+    Error::NotFound("there is no such upload".to_owned())
+}
+
+/// Returns the error that a client gets for an upload.
+///
+/// Clients start from zero if they cannot get the offset, but wait after `423`. After `408` or `429` they would give
+/// up.
+pub(crate) fn shown_error(head: &RequestHead, error: Error) -> Error {
+    if !is_tus(head) {
+        return error;
+    }
+    match error {
+        Error::Timeout(_) => Error::Disconnected,
+        Error::TooManyRequests { detail, .. } => Error::Locked(detail),
+        Error::Unavailable { .. } | Error::Gateway(_) | Error::StorageFull | Error::QuotaExceeded(_)
+            if method_of(head) == "HEAD" =>
+        {
+            Error::Locked(format!("the upload cannot be served at the moment: {error}"))
+        }
+        error => error,
+    }
+}
+
+/// Returns true if the client can continue after an error.
+fn is_interruption(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Disconnected | Error::Timeout(_) | Error::Conflict(_)
+    )
+}
+
+fn log_upload(exchange: &mut Exchange, upload: &UploadResource) {
+    exchange.log().path.clone_from(&upload.info.path);
+    exchange.log().caller = Caller::Named {
+        association: Some(upload.association),
+        name: upload.info.creator.clone(),
+    };
+}
+
+/// Returns the creator of an upload, or its link, as the source of a change by this request.
+fn source_of(exchange: &mut Exchange, protocol: Protocol, info: &UploadInfo) -> ChangeSource {
+    if let Some(link) = &info.link {
+        return source_of_link(exchange, protocol, link);
+    }
+    let name = info.creator.clone();
+    let actor = match info.account {
+        None => Actor::User(name),
+        Some(_) => Actor::Account(name),
+    };
+    ChangeSource {
+        origin: Some(Arc::new(origin_of(exchange, actor))),
+        ..ChangeSource::from(protocol)
+    }
+}
+
+/// Refuses a request that does not continue at the end of the stored bytes.
+fn check_offset(head: &RequestHead, stored: u64) -> Result<(), Error> {
+    match number(head, "Upload-Offset")? {
+        Some(offset) if offset == stored => Ok(()),
+        Some(_) => Err(Error::Conflict(format!(
+            "the upload has {stored} bytes: continue there"
+        ))),
+        None => Err(Error::BadRequest("Upload-Offset is missing".to_owned())),
+    }
+}
+
+/// Sets the length of an upload that was created without one.
+///
+/// Returns true if the request has changed it.
+fn set_length(upload: &mut ActiveUpload, head: &RequestHead) -> Result<bool, Error> {
+    let Some(length) = number(head, "Upload-Length")? else {
+        return Ok(false);
+    };
+    let refused = |why: &str| Err(Error::BadRequest(format!("Upload-Length is refused: {why}")));
+    match upload.info.length {
+        Some(known) if known == length => Ok(false),
+        Some(known) => refused(&format!("the upload has {known} bytes")),
+        None if length < upload.offset() => refused("more bytes are stored already"),
+        None => {
+            check_file_length(length, upload.info.max_length())?;
+            upload.info.length = Some(length);
+            Ok(true)
+        }
+    }
+}
+
+/// Adds the length and the metadata of an upload.
+fn with_facts(head: ResponseHead, length: Option<u64>, metadata: &str) -> ResponseHead {
+    let head = match length {
+        Some(length) => head.field("Upload-Length", &length.to_string()),
+        None => head.field("Upload-Defer-Length", "1"),
+    };
+    match metadata {
+        "" => head,
+        metadata => head.field("Upload-Metadata", metadata),
+    }
+}
+
+/// Adds the number of stored bytes.
+///
+/// Adds also the ID of the change that has published them, or the time at which the upload expires.
+fn with_progress(
+    head: ResponseHead,
+    upload: &ActiveUpload,
+    change: Option<&ChangeId>,
+    last_byte_ms: i64,
+) -> ResponseHead {
+    let head = head.field("Upload-Offset", &upload.offset().to_string());
+    if let Some(change) = change {
+        return head.field("Filegrid-Event", &change.to_string());
+    }
+    let expires_s = (last_byte_ms + TUS_UPLOAD_LIFETIME_MS) / 1000;
+    head.field(
+        "Upload-Expires",
+        &http_date(u64::try_from(expires_s).unwrap_or(0)),
+    )
+}

@@ -1,0 +1,400 @@
+//! `/webhooks`: URLs that receive the events of an association.
+//!
+//! An API user sees the webhooks whose root is its own or below it. Patterns of paths begin at the root of the
+//! webhook, which is that of its creator.
+
+mod json;
+pub(crate) mod operator;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::rand;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use filegrid_auth::{Principal, Scope};
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_cluster::limits::RELAY_RETRY_S;
+use filegrid_common::limits::WEBHOOK_SECRETS_MAX_COUNT;
+use filegrid_common::registry::{RegistryCommand, Webhook, WebhookChange, WebhookSecret};
+use filegrid_files::events::{EventCursor, EventFilter};
+use filegrid_http::exchange::Exchange;
+use filegrid_tree::TreePath;
+use filegrid_webhooks::{ReplayFrom, needs_new_creator};
+use serde::Serialize;
+use uuid::Uuid;
+
+use self::json::{NewWebhookJson, ReplayRequest, SecretJson, WebhookRequest, WebhookWithStatus, missing_url};
+use crate::limits::WEBHOOK_SECRET_OVERLAP_MS;
+use crate::request::body;
+use crate::router::Parameters;
+use crate::{Api, root_prefix};
+
+pub(super) use self::json::{DeliveryQuery, ItemPage, WebhookJson};
+
+/// Length of a signing secret in bytes. Standard Webhooks requires 24 to 64.
+const SECRET_BYTES: usize = 32;
+
+impl Api {
+    pub(super) async fn create_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        principal.require(Scope::FileList)?;
+        let request: WebhookRequest = body::read(exchange).await?;
+        let values = request.into_change(|| self.base_url(exchange))?;
+        let id = Uuid::new_v4();
+        let (secret, sealed) = self.new_secret(id)?;
+        let mut webhook = Webhook {
+            association: Uuid::from_bytes(principal.association),
+            id,
+            url: values.url.ok_or_else(missing_url)?,
+            types: values.types.unwrap_or_default(),
+            paths: values.paths.unwrap_or_default(),
+            exclude: values.exclude.flatten(),
+            description: values.description.unwrap_or_default(),
+            ordered: values.ordered.unwrap_or_default(),
+            checksum: values.checksum.unwrap_or_default(),
+            link_url: values.link_url.unwrap_or_default(),
+            format: values.format.unwrap_or_default(),
+            enabled: values.enabled.unwrap_or(true),
+            disabled_reason: String::new(),
+            root: principal.root.to_string(),
+            created_by: principal.access_key.clone(),
+            created_at: clock::now_ms(),
+            begin: 0,
+            secrets: vec![sealed],
+        };
+        check_patterns(&webhook)?;
+        require_files(&principal, &webhook)?;
+        let create = |webhook: &Webhook| RegistryCommand::CreateWebhook {
+            webhook: webhook.clone(),
+        };
+        // A refused webhook must not let the association store events.
+        self.registrar.current().resolve(&create(&webhook))?;
+        webhook.begin = self.events.enable(principal.association).await?;
+        self.registrar.submit(create(&webhook)).await?;
+        let created = NewWebhookJson {
+            webhook: WebhookJson::new(&webhook, &root_prefix(&principal)),
+            secret: &secret,
+            cursor: EventCursor::after(webhook.begin).to_string(),
+        };
+        self.created(exchange, &created).await
+    }
+
+    pub(super) async fn list_webhooks(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+    ) -> Result<(), Error> {
+        let registry = self.registrar.current();
+        let association = registry.association_state(Uuid::from_bytes(principal.association));
+        let webhooks = association.into_iter().flat_map(|state| state.webhooks());
+        let mut webhooks: Vec<_> = webhooks
+            .filter(|webhook| is_below(&principal, &webhook.root))
+            .collect();
+        webhooks.sort_by_key(|webhook| (webhook.created_at, webhook.id));
+        let prefix = root_prefix(&principal);
+        let items = webhooks
+            .into_iter()
+            .map(|webhook| self.with_status(webhook, &prefix));
+        let page = ItemPage {
+            items: items.filter(is_not_missing).collect::<Result<Vec<_>, _>>()?,
+            cursor: None,
+        };
+        self.send_list(exchange, &principal, &page).await
+    }
+
+    pub(super) async fn get_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let found = self.with_status(&webhook, &root_prefix(&principal))?;
+        self.json_of(exchange, &found).await
+    }
+
+    pub(super) async fn update_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        principal.require(Scope::FileList)?;
+        let request: WebhookRequest = body::read(exchange).await?;
+        let mut change = request.into_change(|| self.base_url(exchange))?;
+        let mut changed = Arc::unwrap_or_clone(self.visible_webhook(&principal, &parameters)?);
+        changed.link_url = change.link_url.clone().unwrap_or(changed.link_url);
+        require_files(&principal, &changed)?;
+        // Whoever enables a webhook whose creator has lost its rights takes it over.
+        if change.enabled == Some(true) && needs_new_creator(&self.registrar.current(), &changed) {
+            change.created_by = Some(principal.access_key.clone());
+        }
+        changed.types = change.types.clone().unwrap_or(changed.types);
+        changed.paths = change.paths.clone().unwrap_or(changed.paths);
+        changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
+        check_patterns(&changed)?;
+        self.submit_change(&changed, change).await?;
+        self.get_webhook(exchange, principal, parameters).await
+    }
+
+    pub(super) async fn delete_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let command = RegistryCommand::DeleteWebhook {
+            association: webhook.association,
+            id: webhook.id,
+        };
+        self.registrar.submit(command).await?;
+        self.no_content(exchange).await
+    }
+
+    /// Replaces the signing secret. The former one also signs for a day, so that receivers can change over.
+    pub(super) async fn rotate_webhook_secret(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        principal.require(Scope::FileList)?;
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let (secret, sealed) = self.new_secret(webhook.id)?;
+        // Without the secrets key of an earlier secret, that one would keep the webhook from being used.
+        let context = secret_context(webhook.id);
+        let is_readable = |secret: &&WebhookSecret| self.secrets.unseal(&context, &secret.sealed).is_ok();
+        let earlier: Vec<_> = webhook.secrets.iter().filter(is_readable).cloned().collect();
+        let change = WebhookChange {
+            secrets: Some(rotated(&earlier, sealed, clock::now_ms())?),
+            expected_secret: webhook.secrets.first().map(|secret| secret.sealed.clone()),
+            ..WebhookChange::default()
+        };
+        self.submit_change(&webhook, change).await?;
+        self.json_of(exchange, &SecretJson { secret: &secret }).await
+    }
+
+    pub(super) async fn test_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let result = self.webhooks.test(webhook.association, webhook.id).await?;
+        self.json_of(exchange, &result).await
+    }
+
+    pub(super) async fn list_deliveries(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let query = DeliveryQuery::parse(exchange.head())?;
+        let page = query.page(&self.webhooks, &webhook).await?;
+        self.send_list(exchange, &principal, &page).await
+    }
+
+    pub(super) async fn retry_delivery(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let delivery = parameters.get(1);
+        self.webhooks
+            .retry(webhook.association, webhook.id, delivery)
+            .await?;
+        self.no_content(exchange).await
+    }
+
+    pub(super) async fn replay_webhook(
+        &self,
+        exchange: &mut Exchange,
+        principal: Rc<Principal>,
+        parameters: Parameters,
+    ) -> Result<(), Error> {
+        let request: ReplayRequest = body::read(exchange).await?;
+        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let from = match (request.cursor, request.since) {
+            (Some(cursor), None) => ReplayFrom::Cursor(cursor.parse()?),
+            (None, Some(since_ms)) => ReplayFrom::Since(since_ms),
+            _ => {
+                return Err(Error::BadRequest(
+                    "send either cursor, or since as a time in Unix milliseconds".to_owned(),
+                ));
+            }
+        };
+        self.webhooks
+            .replay(webhook.association, webhook.id, from)
+            .await?;
+        self.no_content(exchange).await
+    }
+
+    /// Replies with a list, which counts against the memory of the association until the client has it.
+    ///
+    /// Patterns and replies of receivers can make it many megabytes long.
+    pub(super) async fn send_list(
+        &self,
+        exchange: &mut Exchange,
+        principal: &Principal,
+        list: &impl Serialize,
+    ) -> Result<(), Error> {
+        let body = serde_json::to_vec(list).map_err(|error| Error::Internal(error.to_string()))?;
+        let mut memory = self.memory.share(principal.association);
+        if !memory.grow(body.len()) {
+            return Err(Error::Unavailable {
+                detail: "too many requests of this association are open: wait until some are complete"
+                    .to_owned(),
+                retry_after: Duration::from_secs(RELAY_RETRY_S),
+            });
+        }
+        self.json(exchange, body).await
+    }
+
+    /// Returns the webhook of a request, if the API user may see it.
+    fn visible_webhook(&self, principal: &Principal, parameters: &Parameters) -> Result<Arc<Webhook>, Error> {
+        let id = parameters.get(0);
+        let registry = self.registrar.current();
+        let association = Uuid::from_bytes(principal.association);
+        let webhook = Uuid::try_parse(id)
+            .ok()
+            .and_then(|id| registry.webhook(association, id));
+        webhook
+            .filter(|webhook| is_below(principal, &webhook.root))
+            .cloned()
+            .ok_or_else(|| missing_webhook(id))
+    }
+
+    fn with_status<'a>(&self, webhook: &'a Webhook, prefix: &str) -> Result<WebhookWithStatus<'a>, Error> {
+        Ok(WebhookWithStatus {
+            webhook: WebhookJson::new(webhook, prefix),
+            status: self.webhooks.status(webhook.association, webhook.id)?,
+        })
+    }
+
+    async fn submit_change(&self, webhook: &Webhook, change: WebhookChange) -> Result<(), Error> {
+        let command = RegistryCommand::UpdateWebhook {
+            association: webhook.association,
+            id: webhook.id,
+            change,
+        };
+        self.registrar.submit(command).await.map(drop)
+    }
+
+    /// Creates a signing secret: the text for the receiver, and the encrypted form for the registry.
+    fn new_secret(&self, id: Uuid) -> Result<(String, WebhookSecret), Error> {
+        let mut secret = [0; SECRET_BYTES];
+        rand::fill(&mut secret).map_err(|_| {
+            Error::Internal("cannot create a webhook secret: the system returned no random bytes".to_owned())
+        })?;
+        let sealed = WebhookSecret {
+            sealed: self.secrets.seal(&secret_context(id), &secret)?,
+            expires_at: None,
+        };
+        Ok((format!("whsec_{}", STANDARD.encode(secret)), sealed))
+    }
+}
+
+/// Returns the context in which the secrets of a webhook are encrypted.
+fn secret_context(id: Uuid) -> String {
+    format!("webhook/{id}")
+}
+
+/// Returns the error for a webhook that does not exist, or that the caller may not see.
+pub(super) fn missing_webhook(id: &str) -> Error {
+    Error::NotFound(format!("the webhook {id} does not exist"))
+}
+
+/// Returns false for a webhook that was deleted while a list is made.
+pub(super) fn is_not_missing<T>(webhook: &Result<T, Error>) -> bool {
+    !matches!(webhook, Err(Error::NotFound(_)))
+}
+
+/// Returns true if the root of a webhook or resource is that of the API user or below it.
+pub(super) fn is_below(principal: &Principal, root: &str) -> bool {
+    TreePath::parse(root).is_ok_and(|root| root.strip_prefix(&principal.root).is_some())
+}
+
+/// Checks that the API user may read the files that the events of a webhook link to.
+fn require_files(principal: &Principal, webhook: &Webhook) -> Result<(), Error> {
+    if webhook.link_url.is_empty() {
+        return Ok(());
+    }
+    principal.require(Scope::FileRead)
+}
+
+/// Refuses event types and patterns that the delivery could not use.
+fn check_patterns(webhook: &Webhook) -> Result<(), Error> {
+    let root = TreePath::parse(&webhook.root).map_err(|error| Error::Internal(error.to_string()))?;
+    EventFilter::new(&root, &webhook.types, &webhook.paths, webhook.exclude.as_deref()).map(drop)
+}
+
+/// Returns the secrets after a rotation, the new one first. Expired ones are removed.
+///
+/// Earlier secrets stay until they expire: a client that repeats a request because it has lost the response must not
+/// invalidate the secret that its receiver has.
+fn rotated(secrets: &[WebhookSecret], new: WebhookSecret, now_ms: i64) -> Result<Vec<WebhookSecret>, Error> {
+    let expiring = secrets.iter().map(|secret| WebhookSecret {
+        sealed: secret.sealed.clone(),
+        expires_at: secret.expires_at.or(Some(now_ms + WEBHOOK_SECRET_OVERLAP_MS)),
+    });
+    let valid = expiring.filter(|secret| secret.expires_at > Some(now_ms));
+    let secrets: Vec<_> = std::iter::once(new).chain(valid).collect();
+    if secrets.len() > WEBHOOK_SECRETS_MAX_COUNT {
+        return Err(Error::Conflict(format!(
+            "the webhook has {WEBHOOK_SECRETS_MAX_COUNT} valid secrets, the maximum; \
+             wait until the oldest has expired, or create a new webhook"
+        )));
+    }
+    Ok(secrets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replaced_secrets_sign_for_a_day() {
+        let secret = |name: usize| WebhookSecret {
+            sealed: name.to_string(),
+            expires_at: None,
+        };
+        let times = |secrets: &[WebhookSecret]| {
+            let times = secrets
+                .iter()
+                .map(|secret| (secret.sealed.clone(), secret.expires_at));
+            times.collect::<Vec<_>>()
+        };
+        let (day_ms, name) = (WEBHOOK_SECRET_OVERLAP_MS, |name: &str| name.to_owned());
+        let secrets = rotated(&[secret(0)], secret(1), 0).unwrap();
+        assert_eq!(times(&secrets), [(name("1"), None), (name("0"), Some(day_ms))]);
+        let secrets = rotated(&secrets, secret(2), 5).unwrap();
+        let expected = [
+            (name("2"), None),
+            (name("1"), Some(day_ms + 5)),
+            (name("0"), Some(day_ms)),
+        ];
+        assert_eq!(times(&secrets), expected);
+        let secrets = rotated(&secrets, secret(3), day_ms).unwrap();
+        assert_eq!(secrets.len(), 3, "an expired secret is still there");
+        let mut secrets = Vec::new();
+        for number in 0..WEBHOOK_SECRETS_MAX_COUNT {
+            secrets = rotated(&secrets, secret(number), 0).unwrap();
+        }
+        assert!(matches!(
+            rotated(&secrets, secret(99), 0),
+            Err(Error::Conflict(_))
+        ));
+    }
+}
