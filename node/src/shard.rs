@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
-use filegrid_api::{Admin, Api, ApiSettings, HealthService};
+use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService};
 use filegrid_auth::Authenticator;
 use filegrid_auth::client_limits::ClientLimits;
 use filegrid_base::error::Error;
@@ -319,13 +319,16 @@ impl Services {
             Duration::from_secs(config.raw.relay_answer_s),
         );
         let limits = ClientLimits::new(Arc::clone(&context.registry), Arc::clone(&context.client_usage));
+        let engines = Engines {
+            webhooks: Arc::clone(&context.webhooks),
+            targets: Arc::clone(&context.targets),
+            storage: Arc::clone(&context.storage),
+        };
         let admin = Rc::new(Admin {
             store: store.clone(),
             registrar: Arc::clone(&context.registrar),
             cluster: Arc::clone(&context.cluster),
-            webhooks: Arc::clone(&context.webhooks),
-            targets: Arc::clone(&context.targets),
-            storage: Arc::clone(&context.storage),
+            engines: engines.clone(),
             node_pool: Rc::clone(&links),
         });
         let dav = DavService {
@@ -356,9 +359,7 @@ impl Services {
             },
             events: context.shared.event_log(),
             event_streams: Rc::default(),
-            webhooks: Arc::clone(&context.webhooks),
-            targets: Arc::clone(&context.targets),
-            storage: Arc::clone(&context.storage),
+            engines,
             secrets: Arc::clone(&context.secrets),
             dav,
             admin,

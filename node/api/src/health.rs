@@ -1,30 +1,27 @@
 //! `/metrics`, `/livez` and `/readyz`, on a listener of their own.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, Health};
 use filegrid_http::exchange::{Exchange, Response, ResponseHead, Service};
 use filegrid_http::problem;
 
-use crate::router::{Route, find};
+use crate::internal;
+use crate::router::{GET, Route, RouteRules, find};
 
 /// Media type of the health checks.
 const PLAIN: &str = "text/plain; charset=utf-8";
 
-const ROUTES: &[Route<HealthService>] = &[
-    Route::open("GET, HEAD", "/metrics", |service, exchange, _| {
-        Box::pin(service.metrics(exchange))
-    }),
-    Route::open("GET, HEAD", "/livez", |_, exchange, _| {
-        // The response itself shows that a shard is running.
-        Box::pin(reply(exchange, 200, PLAIN, "ok\n".to_owned()))
-    }),
-    Route::open("GET, HEAD", "/readyz", |service, exchange, _| {
-        Box::pin(service.ready(exchange))
-    }),
-];
+static ROUTES: LazyLock<Vec<Route<HealthService>>> = LazyLock::new(|| {
+    let rules = RouteRules::new("request");
+    vec![
+        rules.open(GET, "/metrics", HealthService::metrics),
+        rules.open(GET, "/livez", HealthService::live),
+        rules.open(GET, "/readyz", HealthService::ready),
+    ]
+});
 
 /// Metrics and health checks for monitoring systems and load balancers.
 pub struct HealthService {
@@ -47,13 +44,17 @@ impl Service for HealthService {
 impl HealthService {
     async fn route(&self, exchange: &mut Exchange) -> Result<(), Error> {
         // Scrapers may add parameters, so the query is not checked.
-        let (route, parameters) = find(ROUTES, exchange.head())?;
-        route.call_open(self, exchange, parameters).await
+        find(&ROUTES, exchange)?.call_open(self, exchange).await
     }
 
     async fn metrics(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let text = metrics::text(&self.health).map_err(|error| Error::Internal(error.to_string()))?;
+        let text = metrics::text(&self.health).map_err(internal)?;
         reply(exchange, 200, metrics::CONTENT_TYPE, text).await
+    }
+
+    async fn live(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        // The response itself shows that a shard is running.
+        reply(exchange, 200, PLAIN, "ok\n".to_owned()).await
     }
 
     async fn ready(&self, exchange: &mut Exchange) -> Result<(), Error> {

@@ -1,15 +1,14 @@
 //! Requests for files that another node stores: relays them, or redirects the client.
 
-use std::borrow::Cow;
-
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_files::events::EventCursor;
-use filegrid_http::exchange::{Exchange, Response};
+use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{self, NodeQuery};
 use serde::Deserialize;
 
 use crate::Api;
+use crate::response::empty;
 use crate::response::secret_urls::is_secret_url;
 use crate::upload::tus::is_tus;
 
@@ -44,8 +43,7 @@ impl Api {
             Some(url) => {
                 let target = format!("{url}{}", exchange.head().target());
                 let head = self.head(exchange, 307).field("Location", &target);
-                let body = Cow::Borrowed(&[][..]);
-                exchange.reply(Response { head, body }).await
+                exchange.reply(empty(head)).await
             }
             None => relay::relay_request(&self.node_pool, node, exchange).await,
         }

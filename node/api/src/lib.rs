@@ -2,7 +2,8 @@
 //!
 //! It must not know FTP, SFTP or the configuration file.
 //!
-//! `routes` has the table of routes. The handler of each route is in a file that is named like the URL.
+//! `routes` has the table of routes for clients, and `admin/routes` that for the operator. The handlers are in the
+//! module of their subject, such as `upload` or `webhooks`; `request` parses, and `response` replies.
 //! Paths in requests and responses begin at the root of the API user.
 
 mod accounts;
@@ -26,12 +27,12 @@ mod signed_links;
 mod upload;
 mod webhooks;
 
-use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_auth::client_limits::{ClientLimits, Direction};
-use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, SecretBox};
+use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, Scope, SecretBox};
 use filegrid_base::access_log::report_error;
 use filegrid_base::budget::Budget;
 use filegrid_base::error::Error;
@@ -39,22 +40,21 @@ use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::network::network;
+use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_dav::{DavService, is_dav_request};
 use filegrid_files::{UserFiles, hide_root};
-use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead, Service};
+use filegrid_http::exchange::{Caller, Exchange, Response, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::StorageService;
-use filegrid_store::{ChangeId, EventLog, Store};
+use filegrid_store::{EventLog, Store};
 use filegrid_targets::Targets;
 use filegrid_tree::{Actor, Origin, PathError, Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
-use serde::Serialize;
 
 use self::login::session;
-use self::response::secret_urls::with_secrecy_fields;
-use self::router::Handler;
+use self::router::{Handler, Relay};
 use self::routes::ROUTES;
 use self::upload::tus;
 
@@ -64,9 +64,6 @@ pub use self::events::streams::EventStreams;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::shares::{ShareVisits, forget_visits};
-
-/// Response body of a request that succeeded and returns no data.
-const OK: &[u8] = br#"{"rslt":"OK"}"#;
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.
 #[derive(Debug, Clone)]
@@ -79,6 +76,17 @@ pub struct ApiSettings {
     pub redirects: bool,
     /// True if the node runs no jobs.
     pub is_passive: bool,
+}
+
+/// Engines that run the webhooks and resources of this node.
+#[derive(Clone)]
+pub struct Engines {
+    /// Delivers events to webhooks.
+    pub webhooks: Arc<WebhookService>,
+    /// Storage targets of mirrors and archives.
+    pub targets: Arc<Targets>,
+    /// Mirrors, retention rules and recovery.
+    pub storage: Arc<StorageService>,
 }
 
 /// REST API of a shard.
@@ -109,12 +117,8 @@ pub struct Api {
     pub events: EventLog,
     /// Open requests for events.
     pub event_streams: Rc<EventStreams>,
-    /// Delivers events to webhooks.
-    pub webhooks: Arc<WebhookService>,
-    /// Storage targets of mirrors and archives.
-    pub targets: Arc<Targets>,
-    /// Mirrors, retention rules and recovery.
-    pub storage: Arc<StorageService>,
+    /// Engines of webhooks and resources.
+    pub engines: Engines,
     /// Encrypts the secrets of webhooks.
     pub secrets: Arc<SecretBox>,
     /// Serves WebDAV at the same addresses.
@@ -163,49 +167,41 @@ impl Api {
             exchange.log().operation = "preflight";
             return self.preflight(exchange).await;
         }
-        let (route, parameters) = router::find(ROUTES, exchange.head())?;
-        exchange.log().operation = route.operation;
-        let managed = [
-            "/ftpaccounts",
-            "/webhooks",
-            "/targets",
-            "/mirrors",
-            "/retention",
-            "/shares",
-        ];
-        if managed.iter().any(|prefix| route.path.starts_with(prefix)) {
+        let route = router::find(&ROUTES, exchange)?;
+        let rules = &route.rules;
+        exchange.log().operation = rules.operation;
+        if rules.logs_url {
             exchange.log().path = exchange.head().path().to_owned();
         }
         route.check(exchange.head())?;
-        let (scopes, handle) = match route.handler {
-            Handler::Open(handle) => return handle(self, exchange, parameters).await,
-            Handler::Scoped(scopes, handle) => (scopes, handle),
+        let handler = match &route.handler {
+            Handler::Open(handler) => return handler.handle(self, exchange).await,
+            Handler::User(handler) => handler,
         };
         let principal = principal?;
         exchange.log().caller = Caller::User(Rc::clone(&principal));
         exchange.charge(|| self.memory.share(principal.association));
-        if route.is_relayed
+        if rules.relay != Relay::Never
             && let Some(node) = self.remote_home(exchange, &principal)?
         {
-            if route.path == "/events" {
+            if rules.relay == Relay::Stream {
                 return self.relay_events(exchange, node, &principal).await;
             }
             return self.relay(exchange, node).await;
         }
-        let direction = Direction::of_request(route.operation, exchange.head().method());
+        let direction = Direction::of_request(rules.operation, exchange.head().method());
         let user = (&principal.association, principal.account);
         exchange.apply_limits(&self.limits, user, direction).await?;
         // One of the scopes is enough. Without any, the error names the first one.
-        if !scopes.iter().any(|scope| principal.scopes.has(*scope)) {
-            scopes.iter().try_for_each(|scope| principal.require(*scope))?;
+        if !rules.scopes.iter().any(|scope| principal.scopes.has(*scope)) {
+            require_all(&principal, rules.scopes)?;
         }
-        let is_job = matches!(route.operation, "webhooks" | "mirrors" | "retention");
-        if self.settings.is_passive && is_job && exchange.head().method() != "GET" {
+        if self.settings.is_passive && rules.is_job && exchange.head().method() != "GET" {
             let detail =
                 "this node was started with --passive, and runs no webhooks, mirrors or retention rules";
             return Err(Error::Conflict(detail.to_owned()));
         }
-        handle(self, exchange, principal, parameters).await
+        handler.handle(self, exchange, principal).await
     }
 
     /// Sends an error as the response, if none has begun.
@@ -240,6 +236,7 @@ impl Api {
             own_uploads: principal.is_write_only.then(Arc::default),
             protocol: Protocol::Api,
             origin: None,
+            link: None,
             registry: Arc::clone(self.registrar.registry()),
             account: principal.account,
         }
@@ -259,71 +256,6 @@ impl Api {
             ..self.files(principal)
         }
     }
-
-    /// Returns a response head with the fields that all responses of the route have.
-    fn head(&self, exchange: &Exchange, status: u16) -> ResponseHead {
-        self.with_common_fields(exchange, ResponseHead::new(status))
-    }
-
-    fn with_common_fields(&self, exchange: &Exchange, head: ResponseHead) -> ResponseHead {
-        let (request, head) = (exchange.head(), self.with_cors(exchange, head));
-        with_secrecy_fields(request, tus::with_tus_fields(request, head))
-    }
-
-    async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
-        let body = serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))?;
-        self.json(exchange, body).await
-    }
-
-    /// Replies with a new object.
-    async fn created(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
-        let body = serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))?;
-        self.json_with_status(exchange, 201, body).await
-    }
-
-    /// Replies that the request is done and returns nothing.
-    async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let (head, body) = (self.head(exchange, 204), Cow::Borrowed(&[][..]));
-        exchange.reply(Response { head, body }).await
-    }
-
-    async fn json(&self, exchange: &mut Exchange, body: Vec<u8>) -> Result<(), Error> {
-        self.json_with_status(exchange, 200, body).await
-    }
-
-    /// Replies with JSON, which may contain secrets and private data: no cache may store it.
-    async fn json_with_status(
-        &self,
-        exchange: &mut Exchange,
-        status: u16,
-        body: Vec<u8>,
-    ) -> Result<(), Error> {
-        let head = self
-            .head(exchange, status)
-            .field("Content-Type", "application/json")
-            .field("Cache-Control", "no-store");
-        exchange
-            .reply(Response {
-                head,
-                body: Cow::Owned(body),
-            })
-            .await
-    }
-
-    /// Counts a change of files, and replies with its ID.
-    async fn done(&self, exchange: &mut Exchange, change: &ChangeId) -> Result<(), Error> {
-        metrics::mine().via(exchange.via()).changes.add(1);
-        let head = self
-            .head(exchange, 200)
-            .field("Content-Type", "application/json")
-            .field("Filegrid-Event", &change.to_string());
-        exchange
-            .reply(Response {
-                head,
-                body: Cow::Borrowed(OK),
-            })
-            .await
-    }
 }
 
 /// Returns the origin of a change that a request makes.
@@ -338,8 +270,7 @@ fn origin_of(exchange: &mut Exchange, actor: Actor) -> Origin {
 
 /// Returns the path in the tree for a path in a request.
 fn path_of(principal: &Principal, text: &str) -> Result<TreePath, Error> {
-    let path = TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))?;
-    check_length(principal.root.join(&path))
+    check_length(principal.root.join(&parse_path(text)?))
 }
 
 /// Refuses a path that is too long together with the root.
@@ -367,5 +298,41 @@ fn strip_root<'p>(prefix: &str, path: &'p str) -> &'p str {
         Some("") => "/",
         Some(rest) => rest,
         None => path,
+    }
+}
+
+/// Parses a path in a request.
+fn parse_path(text: &str) -> Result<TreePath, Error> {
+    TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))
+}
+
+/// Returns true if the root of an account, webhook or resource is that of the API user or below it.
+fn sees_root(principal: &Principal, root: &str) -> bool {
+    TreePath::parse(root).is_ok_and(|root| root.strip_prefix(&principal.root).is_some())
+}
+
+/// Checks that an API user has all these scopes.
+fn require_all(principal: &Principal, scopes: &[Scope]) -> Result<(), Error> {
+    scopes.iter().try_for_each(|scope| principal.require(*scope))
+}
+
+/// Returns the error for a failure that only a bug can cause.
+fn internal(cause: impl std::fmt::Display) -> Error {
+    Error::Internal(cause.to_string())
+}
+
+/// Returns the error for a request that the client may repeat after a moment.
+fn unavailable(detail: impl Into<String>) -> Error {
+    Error::Unavailable {
+        detail: detail.into(),
+        retry_after: Duration::from_secs(RELAY_RETRY_S),
+    }
+}
+
+/// Rewrites paths of the tree as an API user sees them.
+fn strip_roots<'p>(principal: &Principal, paths: impl Iterator<Item = &'p mut String>) {
+    let prefix = root_prefix(principal);
+    for path in paths {
+        *path = strip_root(&prefix, path).to_owned();
     }
 }

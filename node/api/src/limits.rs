@@ -36,10 +36,8 @@ pub const TUS_UPLOAD_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
 pub(crate) const WEBHOOK_SECRET_OVERLAP_MS: i64 = 24 * 3_600_000;
 /// Deliveries of a webhook on one page: at most 1 MiB with the replies of the receiver.
 pub(crate) const DELIVERIES_PAGE_COUNT: usize = 100;
-/// Webhooks on one page for the operator: the state of each is read from the local tree.
-pub(crate) const WEBHOOKS_PAGE_COUNT: usize = 100;
-/// Mirrors on one page for the operator, for the same reason.
-pub(crate) const MIRRORS_PAGE_COUNT: usize = 100;
+/// Webhooks or mirrors on one page for the operator: the state of each is read from the local tree.
+pub(crate) const OVERVIEW_PAGE_COUNT: usize = 100;
 /// Missing objects of a mirror on one page: some 200 KiB.
 pub(crate) const MISSING_OBJECTS_PAGE_COUNT: usize = 1000;
 /// Associations, API users or accounts on one page for the operator: 6 MiB with the longest paths.
@@ -94,5 +92,5 @@ pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
 pub(crate) const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
 /// Interrupted downloads by share links that a node remembers, some 100 bytes each.
 pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;
-/// Share links on one page of a list.
-pub(crate) const SHARES_PAGE_COUNT: usize = 1000;
+/// Resources on one page of a list. Only share links can be more.
+pub(crate) const RESOURCES_PAGE_COUNT: usize = 1000;

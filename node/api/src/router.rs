@@ -13,12 +13,15 @@ use futures::future::LocalBoxFuture;
 use crate::response::secret_urls::shown_path;
 use crate::upload::tus::method_of;
 
+/// Methods of a route that only reads.
+pub(crate) const GET: &str = "GET, HEAD";
+
 /// Content codings that compress a body, without the prefix `x-`.
 const COMPRESSIONS: [&str; 7] = ["br", "compress", "dcb", "dcz", "deflate", "gzip", "zstd"];
 
 /// Query parameters of a route, and its rule for what else a request may have.
 #[derive(Clone, Copy)]
-pub(super) enum Query {
+pub(crate) enum Query {
     /// Refuses other parameters: a misspelt one would be ignored silently.
     Only(&'static [&'static str]),
     /// Ignores all parameters: people pass such URLs on, and social networks add their own.
@@ -31,7 +34,7 @@ pub(super) enum Query {
 
 impl Query {
     /// Returns the parameters that the route reads.
-    pub(super) fn names(self) -> &'static [&'static str] {
+    pub(crate) fn names(self) -> &'static [&'static str] {
         match self {
             Self::Only(names) | Self::Compatible(names) => names,
             Self::Any => &[],
@@ -39,89 +42,170 @@ impl Query {
     }
 }
 
-/// Future of a handler.
-pub(super) type Handling<'a> = LocalBoxFuture<'a, Result<(), Error>>;
+/// Role of the home node of the association in the requests of a route.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Relay {
+    /// Each node handles them, or the handler relays them itself.
+    Never,
+    /// Only the home node handles them. Other nodes relay them.
+    Request,
+    /// The same for a response without an end, which a stopping node must end.
+    Stream,
+}
 
-/// Function that handles the requests of a route.
-pub(super) enum Handler<S: 'static> {
+/// Properties of a route, on which its service acts before it calls the handler.
+#[derive(Clone, Copy)]
+pub(crate) struct RouteRules {
+    /// Name in the access log.
+    pub(crate) operation: &'static str,
+    pub(crate) query: Query,
+    /// Scopes of which an API user needs one.
+    pub(crate) scopes: &'static [Scope],
+    pub(crate) relay: Relay,
+    /// True if the access log has the path of the URL, because the request names no file.
+    pub(crate) logs_url: bool,
+    /// True if the route manages jobs. A passive node runs none, so it accepts only `GET`.
+    pub(crate) is_job: bool,
+}
+
+impl RouteRules {
+    /// Returns the rules of a route without query parameters, which each node handles.
+    pub(crate) const fn new(operation: &'static str) -> Self {
+        Self {
+            operation,
+            query: Query::Only(&[]),
+            scopes: &[],
+            relay: Relay::Never,
+            logs_url: false,
+            is_job: false,
+        }
+    }
+
+    /// Returns the rules of a route for API users with one of the scopes, which their home node handles.
+    pub(crate) fn relayed(operation: &'static str, scopes: &'static [Scope]) -> Self {
+        Self {
+            scopes,
+            relay: Relay::Request,
+            ..Self::new(operation)
+        }
+    }
+
+    /// Returns the same for a route that manages objects other than files.
+    pub(crate) fn managing(operation: &'static str, scopes: &'static [Scope]) -> Self {
+        Self {
+            logs_url: true,
+            ..Self::relayed(operation, scopes)
+        }
+    }
+
+    /// Lets each node handle the requests.
+    pub(crate) fn local(mut self) -> Self {
+        self.relay = Relay::Never;
+        self
+    }
+
+    /// Sets [`Query::Only`].
+    pub(crate) fn only(mut self, names: &'static [&'static str]) -> Self {
+        self.query = Query::Only(names);
+        self
+    }
+
+    /// Accepts the cursor of a page, and no other parameter.
+    pub(crate) fn paged(self) -> Self {
+        self.only(&["cursor"])
+    }
+
+    /// Sets [`Query::Compatible`].
+    pub(crate) fn compatible(mut self, names: &'static [&'static str]) -> Self {
+        self.query = Query::Compatible(names);
+        self
+    }
+
+    /// Sets [`Query::Any`].
+    pub(crate) fn any_query(mut self) -> Self {
+        self.query = Query::Any;
+        self
+    }
+
+    /// Creates a route that needs no API user.
+    pub(crate) fn open<S, F>(self, methods: &'static str, path: &str, handler: F) -> Route<S>
+    where
+        F: AsyncFn(&S, &mut Exchange) -> Result<(), Error> + Send + Sync + 'static,
+    {
+        self.route(methods, path, Handler::Open(Box::new(handler)))
+    }
+
+    /// Creates a route for API users.
+    pub(crate) fn user<S, F>(self, methods: &'static str, path: &str, handler: F) -> Route<S>
+    where
+        F: AsyncFn(&S, &mut Exchange, Rc<Principal>) -> Result<(), Error> + Send + Sync + 'static,
+    {
+        self.route(methods, path, Handler::User(Box::new(handler)))
+    }
+
+    fn route<S>(self, methods: &'static str, path: &str, handler: Handler<S>) -> Route<S> {
+        Route {
+            methods,
+            path: path.to_owned(),
+            has_parameters: path.contains('{'),
+            rules: self,
+            handler,
+        }
+    }
+}
+
+/// Future of a handler.
+type Handling<'a> = LocalBoxFuture<'a, Result<(), Error>>;
+
+/// Async function that handles the requests of a route.
+pub(crate) enum Handler<S> {
     /// For all clients of the listener. The service may check them before it looks for the route.
-    Open(for<'a> fn(&'a S, &'a mut Exchange, Parameters) -> Handling<'a>),
-    /// For API users with one of the scopes.
-    Scoped(
-        &'static [Scope],
-        for<'a> fn(&'a S, &'a mut Exchange, Rc<Principal>, Parameters) -> Handling<'a>,
-    ),
+    Open(Box<dyn OpenHandler<S>>),
+    /// For API users with one of the scopes of the route.
+    User(Box<dyn UserHandler<S>>),
+}
+
+/// Handler without an API user, as a trait object: `AsyncFn` cannot be one.
+pub(crate) trait OpenHandler<S>: Send + Sync {
+    fn handle<'a>(&'a self, service: &'a S, exchange: &'a mut Exchange) -> Handling<'a>;
+}
+
+impl<S, F: AsyncFn(&S, &mut Exchange) -> Result<(), Error> + Send + Sync> OpenHandler<S> for F {
+    fn handle<'a>(&'a self, service: &'a S, exchange: &'a mut Exchange) -> Handling<'a> {
+        Box::pin(self(service, exchange))
+    }
+}
+
+/// Handler with an API user, as a trait object.
+pub(crate) trait UserHandler<S>: Send + Sync {
+    fn handle<'a>(&'a self, service: &'a S, exchange: &'a mut Exchange, user: Rc<Principal>) -> Handling<'a>;
+}
+
+impl<S, F: AsyncFn(&S, &mut Exchange, Rc<Principal>) -> Result<(), Error> + Send + Sync> UserHandler<S>
+    for F
+{
+    fn handle<'a>(&'a self, service: &'a S, exchange: &'a mut Exchange, user: Rc<Principal>) -> Handling<'a> {
+        Box::pin(self(service, exchange, user))
+    }
 }
 
 /// Path and methods of a service, with their handler.
-pub(super) struct Route<S: 'static> {
+pub(crate) struct Route<S> {
     /// Methods, as in the `Allow` header.
-    pub(super) methods: &'static str,
-    /// Path, without a slash at its end. A segment in braces is a parameter.
-    pub(super) path: &'static str,
-    /// Name in the access log.
-    pub(super) operation: &'static str,
-    pub(super) query: Query,
-    /// True if only the home node of the association can handle the request. Other nodes relay it.
-    pub(super) is_relayed: bool,
-    pub(super) handler: Handler<S>,
+    pub(crate) methods: &'static str,
+    /// Path, without a slash at its end. A segment in braces is a [parameter](Exchange::parameter).
+    pub(crate) path: String,
+    has_parameters: bool,
+    pub(crate) rules: RouteRules,
+    pub(crate) handler: Handler<S>,
 }
 
-/// Values of the parameters of a path, in their order.
-pub(super) struct Parameters(Vec<String>);
-
-impl Parameters {
-    /// Returns a value.
-    pub(super) fn get(&self, index: usize) -> &str {
-        self.0.get(index).map_or("", String::as_str)
-    }
-}
-
-impl<S: 'static> Route<S> {
-    /// Creates a route that needs no API user, has no query parameters, and does not name its operation.
-    pub(super) const fn open(
-        methods: &'static str,
-        path: &'static str,
-        handler: for<'a> fn(&'a S, &'a mut Exchange, Parameters) -> Handling<'a>,
-    ) -> Self {
-        Self {
-            methods,
-            path,
-            operation: "request",
-            query: Query::Only(&[]),
-            is_relayed: false,
-            handler: Handler::Open(handler),
-        }
-    }
-
-    /// Creates a route for API users with one of the scopes. Their home node handles the requests.
-    pub(super) const fn relayed(
-        methods: &'static str,
-        path: &'static str,
-        operation: &'static str,
-        scopes: &'static [Scope],
-        handler: for<'a> fn(&'a S, &'a mut Exchange, Rc<Principal>, Parameters) -> Handling<'a>,
-    ) -> Self {
-        Self {
-            methods,
-            path,
-            operation,
-            query: Query::Only(&[]),
-            is_relayed: true,
-            handler: Handler::Scoped(scopes, handler),
-        }
-    }
-
+impl<S> Route<S> {
     /// Calls the handler in a service without API users.
-    pub(super) async fn call_open(
-        &self,
-        service: &S,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        match self.handler {
-            Handler::Open(handle) => handle(service, exchange, parameters).await,
-            Handler::Scoped(..) => Err(Error::Internal(format!(
+    pub(crate) async fn call_open(&self, service: &S, exchange: &mut Exchange) -> Result<(), Error> {
+        match &self.handler {
+            Handler::Open(handler) => handler.handle(service, exchange).await,
+            Handler::User(_) => Err(Error::Internal(format!(
                 "cannot call {}: the route needs an API user, and its service has none",
                 self.path
             ))),
@@ -129,9 +213,9 @@ impl<S: 'static> Route<S> {
     }
 
     /// Returns the parameters of a path if the route has it.
-    fn matches(&self, path: &str) -> Option<Parameters> {
-        if !self.path.contains('{') {
-            return (self.path == path).then(|| Parameters(Vec::new()));
+    fn matches(&self, path: &str) -> Option<Vec<String>> {
+        if !self.has_parameters {
+            return (self.path == path).then(Vec::new);
         }
         let (mut segments, mut parameters) = (path.split('/'), Vec::new());
         for expected in self.path.split('/') {
@@ -142,13 +226,13 @@ impl<S: 'static> Route<S> {
                 return None;
             }
         }
-        segments.next().is_none().then_some(Parameters(parameters))
+        segments.next().is_none().then_some(parameters)
     }
 
     /// Refuses unknown query parameters and encoded bodies, as [`Query`] says.
-    pub(super) fn check(&self, head: &RequestHead) -> Result<(), Error> {
-        if matches!(self.query, Query::Only(_)) {
-            let names = self.query.names();
+    pub(crate) fn check(&self, head: &RequestHead) -> Result<(), Error> {
+        if matches!(self.rules.query, Query::Only(_)) {
+            let names = self.rules.query.names();
             let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
             if let Some((name, _)) = parameters.find(|(name, _)| !names.contains(&name.as_ref())) {
                 return Err(Error::BadRequest(format!("the parameter {name} is unknown")));
@@ -157,7 +241,7 @@ impl<S: 'static> Route<S> {
         let encoding = head.header("content-encoding").unwrap_or_default();
         let encoding = String::from_utf8_lossy(encoding);
         let encoding = encoding.trim();
-        let is_encoded = match self.query {
+        let is_encoded = match self.rules.query {
             _ if encoding.is_empty() => false,
             Query::Compatible(_) => {
                 let has_body = !matches!(head.framing(), Framing::None | Framing::Length(0));
@@ -177,17 +261,20 @@ fn is_compression(coding: &str) -> bool {
     COMPRESSIONS.contains(&coding.trim_start_matches("x-"))
 }
 
-/// Finds the route of a request.
+/// Finds the route of a request, and stores the parameters of its path in the exchange.
 ///
 /// A slash at the end of its path is ignored, except by requests that delete a whole list.
 ///
 /// # Errors
 ///
 /// [`Error::NotFound`], or [`Error::MethodNotAllowed`] with the methods of the path.
-pub(super) fn find<'r, S: 'static>(
-    routes: &'r [Route<S>],
-    head: &RequestHead,
-) -> Result<(&'r Route<S>, Parameters), Error> {
+pub(crate) fn find<'r, S>(routes: &'r [Route<S>], exchange: &mut Exchange) -> Result<&'r Route<S>, Error> {
+    let (route, parameters) = lookup(routes, exchange.head())?;
+    exchange.set_parameters(parameters);
+    Ok(route)
+}
+
+fn lookup<'r, S>(routes: &'r [Route<S>], head: &RequestHead) -> Result<(&'r Route<S>, Vec<String>), Error> {
     let path = match head.path().strip_suffix('/') {
         Some("") | None => head.path(),
         Some(path) => path,
@@ -225,7 +312,7 @@ mod tests {
     fn find_route(line: &str) -> Result<(&'static str, Vec<String>), Error> {
         let text = format!("{line} HTTP/1.1\r\nHost: a\r\n\r\n");
         let (head, _) = parse_head(text.as_bytes()).unwrap().unwrap();
-        find(ROUTES, &head).map(|(route, parameters)| (route.operation, parameters.0))
+        lookup(&ROUTES, &head).map(|(route, parameters)| (route.rules.operation, parameters))
     }
 
     #[test]
@@ -240,6 +327,28 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn the_routes_of_resources_have_the_rules_of_their_kind() {
+        let managed = [
+            "/ftpaccounts",
+            "/webhooks",
+            "/targets",
+            "/mirrors",
+            "/retention",
+            "/shares",
+        ];
+        let jobs = ["/webhooks", "/mirrors", "/retention"];
+        for route in ROUTES.iter() {
+            let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| route.path.starts_with(prefix));
+            assert_eq!(route.rules.logs_url, is_in(&managed), "{}", route.path);
+            assert_eq!(route.rules.is_job, is_in(&jobs), "{}", route.path);
+        }
+        assert_eq!(
+            find_route("POST /mirrors/7/verify").unwrap(),
+            ("mirrors", vec!["7".to_owned()])
+        );
     }
 
     #[test]
@@ -269,6 +378,8 @@ mod tests {
             ("GET /api/mkdir", "POST"),
             ("POST /ftpaccounts", "GET, HEAD, PATCH"),
             ("POST /ftpaccounts/id/7", "GET, HEAD, DELETE"),
+            ("PUT /shares", "GET, HEAD, POST"),
+            ("PUT /targets/7", "GET, HEAD, PATCH, DELETE"),
         ] {
             match find_route(line) {
                 Err(Error::MethodNotAllowed { allow }) => assert_eq!(allow, methods, "{line}"),

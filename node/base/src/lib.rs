@@ -12,6 +12,7 @@ pub mod mailbox;
 pub mod metrics;
 pub mod network;
 pub mod open_sessions;
+pub mod page;
 pub mod rate_limit;
 pub mod runtime_thread;
 pub mod ssh_packets;

@@ -170,6 +170,7 @@ impl DavService {
                 own_uploads: principal.is_write_only.then(Arc::default),
                 protocol: Protocol::WebDav,
                 origin: Some(Arc::new(origin)),
+                link: None,
                 registry: Arc::clone(self.login.registry()),
                 account: principal.account,
             },

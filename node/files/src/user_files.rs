@@ -6,7 +6,9 @@ use std::time::Duration;
 use filegrid_auth::{OwnUploads, RegistryCache};
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
-use filegrid_store::{ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, Store, StoreError};
+use filegrid_store::{
+    ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, Store, StoreError, UploadLink,
+};
 use filegrid_tree::{
     Command, DirId, Extent, FileRow, Origin, Precondition, Protocol, Row, TreeError, TreePath, lookup,
 };
@@ -38,6 +40,8 @@ pub struct UserFiles {
     pub protocol: Protocol,
     /// Origin of the changes; `None` for a session that only reads.
     pub origin: Option<Arc<Origin>>,
+    /// Link by which a visitor uploads with the rights of the user. A change counts as a use of it.
+    pub link: Option<Box<UploadLink>>,
     /// Registry with the quotas of the user, which are read at each change.
     pub registry: Arc<RegistryCache>,
     /// ID of the account; `None` for an API user.
@@ -246,6 +250,7 @@ impl UserFiles {
     pub fn source(&self) -> ChangeSource {
         let source = ChangeSource {
             origin: self.origin.clone(),
+            link: self.link.as_deref().cloned(),
             ..ChangeSource::from(self.protocol)
         };
         with_limits(source, &self.registry, &self.association, self.account)

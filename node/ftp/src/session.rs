@@ -546,6 +546,7 @@ impl Session {
             own_uploads: user.own_uploads.clone(),
             protocol: self.protocol(),
             origin: Some(self.log.origin(&user.username)),
+            link: None,
             registry: Arc::clone(self.ftp.login.registry()),
             account: Some(user.id),
         })

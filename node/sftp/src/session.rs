@@ -95,6 +95,7 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
         own_uploads: account.own_uploads.clone(),
         protocol,
         origin: Some(start.client.log.origin(&account.username)),
+        link: None,
         registry: Arc::clone(&sftp.registry),
         account: Some(account.id),
     };

@@ -86,15 +86,6 @@ impl Delivery {
     }
 }
 
-/// Page of a list of deliveries, newest first.
-#[derive(Debug, Serialize)]
-pub struct DeliveryPage {
-    /// The deliveries.
-    pub items: Vec<Delivery>,
-    /// Position of the next page; `None` on the last one.
-    pub cursor: Option<String>,
-}
-
 /// Progress of a webhook.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -46,6 +46,7 @@ use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::DRAIN_RETRY_S;
+use filegrid_base::page::Page;
 use filegrid_files::events::EventCursor;
 use filegrid_outbound::Connector;
 use filegrid_store::EventLog;
@@ -61,7 +62,7 @@ use self::requests::UserRequest;
 use self::rows::{DeliveryReader, WebhookKey, read_progress};
 
 pub use self::access::needs_new_creator;
-pub use self::delivery::{Delivery, DeliveryAttempt, DeliveryPage, DeliveryState, TestResult, WebhookStatus};
+pub use self::delivery::{Delivery, DeliveryAttempt, DeliveryState, TestResult, WebhookStatus};
 pub use self::engine::WebhookOptions;
 
 /// Threads that resolve host names: enough for several customers with dead name servers.
@@ -154,7 +155,7 @@ impl WebhookService {
         state: Option<DeliveryState>,
         cursor: Option<&str>,
         limit: usize,
-    ) -> Result<DeliveryPage, Error> {
+    ) -> Result<Page<Delivery>, Error> {
         let end = match cursor {
             Some(cursor) => cursor.parse::<u64>().map_err(|_| {
                 Error::BadRequest(format!(
@@ -168,7 +169,7 @@ impl WebhookService {
         while reader.read(view.as_ref(), key)? {
             Slice::begin(Party::Association(association)).await;
         }
-        Ok(DeliveryPage {
+        Ok(Page {
             items: reader.items,
             cursor: reader.next.map(|next| next.to_string()),
         })

@@ -12,16 +12,16 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{Access, Account, Edit, Limits, Registry, RegistryCommand};
-use filegrid_files::limits::LISTING_PIECE_BYTES;
-use filegrid_http::exchange::{BodyLength, Exchange};
+use filegrid_http::exchange::Exchange;
 use filegrid_tree::{PathError, TreePath};
 use serde::Serialize;
 use uuid::Uuid;
 
 use self::request::{AccountRequest, missing_field};
 use crate::request::body;
-use crate::router::Parameters;
-use crate::{Api, OK, root_prefix, strip_root};
+use crate::response::OK;
+use crate::response::json_array::JsonArray;
+use crate::{Api, require_all, root_prefix, sees_root, strip_root};
 
 /// Account in a response, without its password.
 #[derive(Serialize)]
@@ -85,40 +85,27 @@ impl Api {
         let association = registry.association_state(Uuid::from_bytes(principal.association));
         let accounts = association.into_iter().flat_map(|state| state.accounts());
         let prefix = root_prefix(&principal);
-        let head = self.head(exchange, 200).field("Content-Type", "application/json");
-        exchange.start(head, BodyLength::Chunked).await?;
-        let mut piece = vec![b'['];
-        let mut is_first = true;
+        let mut array = JsonArray::start(self, exchange).await?;
         let party = Party::of(&principal.association);
         let mut slice = Slice::begin(party).await;
         for account in accounts {
-            if is_below(&principal, account) {
-                if !std::mem::take(&mut is_first) {
-                    piece.push(b',');
-                }
-                // Writing to a vector does not fail.
-                let _ = serde_json::to_writer(&mut piece, &describe(&registry, &prefix, account));
+            if sees_root(&principal, &account.chroot) {
+                array.push(&describe(&registry, &prefix, account));
             }
             if slice.is_over() {
-                if piece.len() >= LISTING_PIECE_BYTES {
-                    exchange.write(&piece).await?;
-                    piece.clear();
-                }
+                array.send_full_piece(exchange).await?;
                 slice = Slice::begin(party).await;
             }
         }
-        piece.push(b']');
-        exchange.write(&piece).await?;
-        exchange.finish().await
+        array.finish(exchange).await
     }
 
     pub(super) async fn get_account(
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
-        let id = account_id(parameters.get(0))?;
+        let id = account_id(exchange.parameter(0))?;
         let account = self.visible_account(&principal, id)?;
         let prefix = root_prefix(&principal);
         let found = AccountJson {
@@ -155,20 +142,19 @@ impl Api {
             change: request.into_change(password_hash)?,
         };
         self.registrar.submit(command).await?;
-        self.json(exchange, OK.to_vec()).await
+        self.json(exchange, 200, OK.to_vec()).await
     }
 
     pub(super) async fn delete_account(
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
-        let id = account_id(parameters.get(0))?;
+        let id = account_id(exchange.parameter(0))?;
         let association = self.visible_account(&principal, id)?.association;
         let command = RegistryCommand::DeleteAccount { association, id };
         self.registrar.submit(command).await?;
-        self.json(exchange, OK.to_vec()).await
+        self.json(exchange, 200, OK.to_vec()).await
     }
 
     /// Returns an account, if the API user may see it.
@@ -176,7 +162,7 @@ impl Api {
         let registry = self.registrar.current();
         let account = registry.account(Uuid::from_bytes(principal.association), id);
         account
-            .filter(|account| is_below(principal, account))
+            .filter(|account| sees_root(principal, &account.chroot))
             .cloned()
             .ok_or_else(|| Error::NotFound(format!("the FTP account {id} does not exist")))
     }
@@ -201,8 +187,7 @@ fn parse_chroot(principal: &Principal, text: Option<String>) -> Result<Option<St
 
 /// Checks that the API user has the file scopes that an account grants.
 fn check_rights(principal: &Principal, access: Access) -> Result<(), Error> {
-    let scopes = access.file_scopes();
-    scopes.iter().try_for_each(|scope| principal.require(*scope))
+    require_all(principal, access.file_scopes())
 }
 
 /// Returns true if a change may give somebody access to files.
@@ -218,10 +203,6 @@ fn opens_files(request: &AccountRequest) -> bool {
         || sets(&request.rsa_key)
         || request.enabled == Some(true)
         || request.allowed_networks != Edit::Keep
-}
-
-fn is_below(principal: &Principal, account: &Account) -> bool {
-    TreePath::parse(&account.chroot).is_ok_and(|path| path.strip_prefix(&principal.root).is_some())
 }
 
 fn describe<'a>(registry: &Registry, prefix: &str, account: &'a Account) -> AccountJson<'a> {

@@ -7,17 +7,14 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::imported_hash;
 use filegrid_common::registry::{Access, Account, Edit, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
-use filegrid_http::urlencoded::pairs;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::associations::missing;
 use super::usage::{LimitsJson, UsageJson};
-use super::{Admin, association_key, operator_of};
+use super::{Admin, association_key, find_association, operator_of};
 use crate::accounts::request::AccountRequest;
-use crate::request::body;
 use crate::request::pages::PageRequest;
-use crate::router::Parameters;
+use crate::request::{body, query};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -54,17 +51,11 @@ struct Details<'a> {
 
 impl Admin {
     /// Lists the accounts of an association, or the one with the `username` of the query.
-    pub(super) async fn list_accounts(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let key = association_key(&parameters)?;
-        let mut query = pairs(exchange.head().query().unwrap_or_default().as_bytes())?;
-        let wanted = query.find(|(name, _)| name == "username");
-        let wanted = wanted.map(|(_, username)| username.into_owned());
+    pub(super) async fn list_accounts(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let key = association_key(exchange)?;
+        let wanted = query::values(exchange.head(), "username")?.into_iter().next();
         let registry = self.registrar.current();
-        let association = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let association = find_association(&registry, key)?;
         let request = match wanted {
             None => PageRequest::parse(exchange.head())?,
             Some(_) => PageRequest::default(),
@@ -89,21 +80,13 @@ impl Admin {
             .await
     }
 
-    pub(super) async fn get_account(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, id) = account_key(&parameters)?;
+    pub(super) async fn get_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, id) = account_key(exchange)?;
         self.reply_account(exchange, 200, association, id).await
     }
 
-    pub(super) async fn create_account(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let association = association_key(&parameters)?;
+    pub(super) async fn create_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let association = association_key(exchange)?;
         let mut request: AccountRequest = body::read(exchange).await?;
         let imported = request.password_hash.take().filter(|hash| !hash.is_empty());
         let hashed = request.hash_password(&self.registrar, association).await?;
@@ -130,12 +113,8 @@ impl Admin {
         self.reply_account(exchange, 201, association, id).await
     }
 
-    pub(super) async fn update_account(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, id) = account_key(&parameters)?;
+    pub(super) async fn update_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, id) = account_key(exchange)?;
         let mut request: AccountRequest = body::read(exchange).await?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
         let update = RegistryCommand::UpdateAccount {
@@ -147,12 +126,8 @@ impl Admin {
         self.reply_account(exchange, 200, association, id).await
     }
 
-    pub(super) async fn delete_account(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, id) = account_key(&parameters)?;
+    pub(super) async fn delete_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, id) = account_key(exchange)?;
         self.registrar
             .submit(RegistryCommand::DeleteAccount { association, id })
             .await?;
@@ -187,12 +162,12 @@ impl Admin {
 }
 
 /// Returns the key of the association and the ID of the account in the path of a request.
-fn account_key(parameters: &Parameters) -> Result<(Uuid, u64), Error> {
-    let id = parameters.get(1);
+fn account_key(exchange: &Exchange) -> Result<(Uuid, u64), Error> {
+    let id = exchange.parameter(1);
     let number = id.parse();
     let number =
         number.map_err(|_| Error::BadRequest(format!("{id} is no ID of an account: it is a number")))?;
-    Ok((association_key(parameters)?, number))
+    Ok((association_key(exchange)?, number))
 }
 
 fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {

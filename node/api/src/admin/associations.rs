@@ -11,8 +11,7 @@ use filegrid_common::registry::{
     AssociationChange, AssociationState, Edit, FIRST_OPERATOR, LimitsChange, Registry, RegistryCommand,
     stored_creator,
 };
-use filegrid_http::exchange::{Exchange, RequestHead};
-use filegrid_http::urlencoded::pairs;
+use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
 use filegrid_tree::{Command as TreeCommand, Protocol, TreePath};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -20,12 +19,11 @@ use uuid::Uuid;
 
 use super::nodes::parse_node;
 use super::usage::{LimitsJson, UsageJson, usage_json};
-use super::{Admin, ChangedJson, association_key, operator_of};
-use crate::events::feed::number;
+use super::{Admin, ChangedJson, association_key, find_association, operator_of};
 use crate::limits::EVENTS_WAIT_MAX_S;
-use crate::request::body;
 use crate::request::pages::PageRequest;
-use crate::router::Parameters;
+use crate::request::{body, query};
+use crate::response::empty;
 
 /// Interval at which a waiting request checks the progress of the home node.
 const HOME_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -153,7 +151,10 @@ impl Admin {
         self.registrar.submit(create).await?;
         if node == own {
             // If the node stops here, its next start creates the root.
-            self.commit(key, TreeCommand::CreateRoot).await?;
+            let root = TreeCommand::CreateRoot;
+            self.store
+                .commit(*key.as_bytes(), Protocol::Api, root, Vec::new(), Vec::new())
+                .await?;
         }
         self.reply_association(exchange, 201, key, None).await
     }
@@ -180,12 +181,8 @@ impl Admin {
     }
 
     /// Returns an association. With `wait`, first gives the home node time to create or delete it.
-    pub(super) async fn get_association(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let key = association_key(&parameters)?;
+    pub(super) async fn get_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let key = association_key(exchange)?;
         let is_ready = match parse_wait(exchange.head())? {
             Some(timeout) => {
                 let waited = exchange.wait_for(self.wait_for_home_node(key, timeout)).await;
@@ -204,7 +201,7 @@ impl Admin {
         is_ready: Option<bool>,
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let association = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let association = find_association(&registry, key)?;
         let association = AssociationJson {
             is_ready,
             usage: self.usage(key, None),
@@ -224,12 +221,8 @@ impl Admin {
             .await
     }
 
-    pub(super) async fn update_association(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let key = association_key(&parameters)?;
+    pub(super) async fn update_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let key = association_key(exchange)?;
         let request: UpdateRequest = body::read(exchange).await?;
         let change = AssociationChange {
             name: request.name,
@@ -259,15 +252,11 @@ impl Admin {
     ///
     /// It must be disabled first, so that a single mistaken request deletes nothing, and no client still uses it.
     /// With `force`, does not wait for another home node, which may be lost.
-    pub(super) async fn delete_association(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let key = association_key(&parameters)?;
+    pub(super) async fn delete_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let key = association_key(exchange)?;
         let is_forced = parse_force(exchange.head())?;
         let registry = self.registrar.current();
-        let state = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let state = find_association(&registry, key)?;
         let association = state.association();
         if association.enabled {
             return Err(Error::Conflict(
@@ -290,7 +279,7 @@ impl Admin {
         if is_here && self.wait_for_home_node(key, DELETION_WAIT_MAX).await {
             return self.no_content(exchange).await;
         }
-        self.empty(exchange, 202).await
+        exchange.reply(empty(ResponseHead::new(202))).await
     }
 
     /// Waits until the home node has created the root of an association, or has deleted an association.
@@ -331,13 +320,6 @@ impl Admin {
     pub(super) fn usage(&self, association: Uuid, account: Option<(u64, &str)>) -> Option<UsageJson> {
         usage_json(&self.store, self.registrar.registry(), association, account)
     }
-
-    async fn commit(&self, key: Uuid, command: TreeCommand) -> Result<(), Error> {
-        let done = self
-            .store
-            .commit(*key.as_bytes(), Protocol::Api, command, Vec::new(), Vec::new());
-        done.await.map(drop).map_err(Error::from)
-    }
 }
 
 fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> AssociationJson<'a> {
@@ -365,26 +347,16 @@ fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> Association
     }
 }
 
-pub(super) fn missing(key: Uuid) -> Error {
-    Error::NotFound(format!("the association {key} does not exist"))
-}
-
-fn last_parameter(head: &RequestHead, name: &str) -> Result<Option<String>, Error> {
-    let parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
-    let last = parameters.filter(|(key, _)| key == name).last();
-    Ok(last.map(|(_, value)| value.into_owned()))
-}
-
 /// Returns the maximum time to wait for the home node, from the parameter `wait` in seconds.
 fn parse_wait(head: &RequestHead) -> Result<Option<Duration>, Error> {
-    let wait = last_parameter(head, "wait")?;
-    wait.map(|seconds| number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
+    let wait = query::last(head, "wait")?;
+    wait.map(|seconds| query::number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
         .transpose()
 }
 
 /// Returns the value of the parameter `force`.
 fn parse_force(head: &RequestHead) -> Result<bool, Error> {
-    let force = last_parameter(head, "force")?;
+    let force = query::last(head, "force")?;
     match force.as_deref() {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),

@@ -9,9 +9,10 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Admin;
+use crate::request::pages::invalid_cursor;
 
 #[derive(Serialize)]
-struct Page<'a> {
+struct LostPage<'a> {
     items: &'a [Entry],
     /// The same as `items`, under the name of version 0.1.0.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,7 +32,12 @@ struct Entry {
 
 impl Admin {
     pub(super) async fn list_lost(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let after = parse_cursor(exchange.head().query().unwrap_or_default())?;
+        // The parameter has two names, and is the only one.
+        let cursor = pairs(exchange.head().query().unwrap_or_default().as_bytes())?.last();
+        let cursor = cursor.map(|(_, cursor)| cursor.into_owned()).unwrap_or_default();
+        let after = BASE64_URL_SAFE_NO_PAD
+            .decode(cursor)
+            .map_err(|_| invalid_cursor())?;
         let page = self.cluster.lost(after).await?;
         let entries = page.entries.into_iter().map(|entry| Entry {
             association_key: entry.mark.association,
@@ -44,21 +50,11 @@ impl Admin {
         // Released versions of filegridctl read both names as one field, and refuse a page that has both.
         let agent = exchange.head().header("user-agent").unwrap_or_default();
         let is_filegridctl = agent.starts_with(b"ureq/");
-        let page = Page {
+        let page = LostPage {
             items: &entries,
             entries: (!is_filegridctl).then_some(entries.as_slice()),
             cursor: page.next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
         };
         self.json_of(exchange, &page).await
     }
-}
-
-/// Returns the key after which the page begins: that in the parameter `cursor`, or an empty one.
-fn parse_cursor(query: &str) -> Result<Vec<u8>, Error> {
-    let cursor = pairs(query.as_bytes())?.last();
-    cursor.map_or(Ok(Vec::new()), |(_, value)| {
-        BASE64_URL_SAFE_NO_PAD
-            .decode(value.as_bytes())
-            .map_err(|_| Error::BadRequest("cursor: take it from the page before as it is".to_owned()))
-    })
 }

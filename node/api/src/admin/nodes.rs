@@ -1,6 +1,7 @@
 //! `/admin/nodes`: storage nodes.
 
 use filegrid_base::error::Error;
+use filegrid_base::page::Page;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_http::exchange::Exchange;
 use filegrid_meta::node_api::NodeStatus;
@@ -9,8 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Admin;
 use crate::request::body;
-use crate::router::Parameters;
-use crate::webhooks::ItemPage;
 
 /// New values of a node. An absent field does not change; null resets it.
 #[derive(Default, Deserialize)]
@@ -68,31 +67,20 @@ impl<'a> NodeJson<'a> {
 impl Admin {
     pub(super) async fn list_nodes(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let nodes = self.cluster.nodes().await?;
-        let page = ItemPage {
-            items: nodes.iter().map(NodeJson::new).collect(),
-            cursor: None,
-        };
+        let page = Page::whole(nodes.iter().map(NodeJson::new).collect());
         self.json_of(exchange, &page).await
     }
 
-    pub(super) async fn get_node(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let id = parse_node(parameters.get(0))?;
+    pub(super) async fn get_node(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let id = parse_node(exchange.parameter(0))?;
         let nodes = self.cluster.nodes().await?;
         let status = nodes.iter().find(|status| status.node.id == id);
         let status = status.ok_or_else(|| Error::NotFound(format!("the node {id:016x} does not exist")))?;
         self.json_of(exchange, &NodeJson::new(status)).await
     }
 
-    pub(super) async fn update_node(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let node = parse_node(parameters.get(0))?;
+    pub(super) async fn update_node(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let node = parse_node(exchange.parameter(0))?;
         let request: UpdateRequest = body::read(exchange).await?;
         if let Some(drained) = request.drained {
             let drained = drained.unwrap_or(false);
@@ -100,7 +88,7 @@ impl Admin {
                 .submit(RegistryCommand::Drain { node, drained })
                 .await?;
         }
-        self.get_node(exchange, parameters).await
+        self.get_node(exchange).await
     }
 }
 

@@ -2,14 +2,13 @@
 
 use filegrid_auth::new_named_operator;
 use filegrid_base::error::Error;
+use filegrid_base::page::Page;
 use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use serde::{Deserialize, Serialize};
 
 use super::{Admin, operator_of};
 use crate::request::body;
-use crate::router::Parameters;
-use crate::webhooks::ItemPage;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -36,20 +35,13 @@ struct OperatorJson<'a> {
 impl Admin {
     pub(super) async fn list_operators(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let page = ItemPage {
-            items: describe_all(&registry, &operator_of(exchange)).collect(),
-            cursor: None,
-        };
+        let page = Page::whole(describe_all(&registry, &operator_of(exchange)).collect());
         self.json_of(exchange, &page).await
     }
 
-    pub(super) async fn get_operator(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
+    pub(super) async fn get_operator(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let operator = describe(&registry, &operator_of(exchange), &name_in(&parameters))?;
+        let operator = describe(&registry, &operator_of(exchange), &name_in(exchange))?;
         self.json_of(exchange, &operator).await
     }
 
@@ -68,12 +60,8 @@ impl Admin {
         self.object(exchange, 201, &created).await
     }
 
-    pub(super) async fn delete_operator(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let name = name_in(&parameters);
+    pub(super) async fn delete_operator(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let name = name_in(exchange);
         self.registrar
             .submit(RegistryCommand::DeleteOperator { name })
             .await?;
@@ -82,8 +70,8 @@ impl Admin {
 }
 
 /// Returns the name in the path of a request. Clients may have encoded its `@`.
-fn name_in(parameters: &Parameters) -> String {
-    let name = percent_encoding::percent_decode_str(parameters.get(0));
+fn name_in(exchange: &Exchange) -> String {
+    let name = percent_encoding::percent_decode_str(exchange.parameter(0));
     name.decode_utf8_lossy().into_owned()
 }
 

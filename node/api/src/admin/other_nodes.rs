@@ -11,6 +11,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::Admin;
+use crate::internal;
 
 /// Page of a list to which all nodes contribute.
 #[derive(Default, Serialize, Deserialize)]
@@ -57,7 +58,7 @@ impl Admin {
     }
 
     /// Sends a request to some nodes, but not to this one.
-    pub(super) async fn send_to_nodes(
+    pub(crate) async fn send_to_nodes(
         &self,
         query: &NodeQuery,
         nodes: impl Iterator<Item = u64>,
@@ -104,7 +105,7 @@ impl Admin {
         if responses.is_empty() {
             return self.json_of(exchange, body).await;
         }
-        let mut body = serde_json::to_value(body).map_err(|error| Error::Internal(error.to_string()))?;
+        let mut body = serde_json::to_value(body).map_err(internal)?;
         let responses = responses.into_iter().filter_map(|(_, response)| response);
         for response in responses.filter(|response| response.status == 200) {
             let theirs = serde_json::from_slice(&response.body).unwrap_or_default();

@@ -1,12 +1,10 @@
 //! `/admin/sessions`: sessions and long requests of clients on all nodes.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
 use filegrid_base::open_sessions::{self, OpenSession};
-use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_http::exchange::Exchange;
 use serde::Serialize;
 use serde_json::Value;
@@ -15,7 +13,7 @@ use uuid::Uuid;
 use super::Admin;
 use super::other_nodes::ClusterPage;
 use crate::request::pages::PageRequest;
-use crate::router::Parameters;
+use crate::unavailable;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,30 +51,28 @@ impl Admin {
         self.json_of(exchange, &merge(&request, others, own)).await
     }
 
-    pub(super) async fn end_session(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let missing = || Error::NotFound(format!("there is no session {}", parameters.get(0)));
-        let id: RequestId = parameters.get(0).parse().map_err(|_| missing())?;
+    pub(super) async fn end_session(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let text = exchange.parameter(0).to_owned();
+        let missing = || Error::NotFound(format!("there is no session {text}"));
+        let id: RequestId = text.parse().map_err(|_| missing())?;
         let mut sessions = open_sessions::all();
         sessions.retain(|session| session.client.id == id);
         sessions.iter().for_each(|session| session.end());
         if !sessions.is_empty() {
             return self.no_content(exchange).await;
         }
-        let mut unavailable = None;
+        let mut silent_node = None;
         for (node, response) in self.ask_other_nodes(exchange, "DELETE").await {
             match response.map(|response| response.status) {
                 Some(204) => return self.no_content(exchange).await,
                 Some(404) => {}
-                _ => unavailable = Some(node),
+                _ => silent_node = Some(node),
             }
         }
-        Err(unavailable.map_or_else(missing, |node| Error::Unavailable {
-            detail: format!("node {node:016x} does not reply, and no other node has the session: try again"),
-            retry_after: Duration::from_secs(RELAY_RETRY_S),
+        Err(silent_node.map_or_else(missing, |node| {
+            unavailable(format!(
+                "node {node:016x} does not reply, and no other node has the session: try again"
+            ))
         }))
     }
 }

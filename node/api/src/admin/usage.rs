@@ -8,6 +8,8 @@ use filegrid_tree::TreePath;
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::internal;
+
 /// Limits in a response. Null means unlimited.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -80,7 +82,7 @@ fn association_usage(store: &Store, association: &[u8; 16]) -> Result<UsageJson,
 }
 
 fn account_usage(store: &Store, association: &[u8; 16], id: u64, root: &str) -> Result<UsageJson, Error> {
-    let root = TreePath::parse(root).map_err(|error| Error::Internal(error.to_string()))?;
+    let root = TreePath::parse(root).map_err(internal)?;
     let usage = store.usage_of(association, &root)?;
     Ok(UsageJson {
         bytes: usage.bytes,

@@ -10,11 +10,9 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::associations::missing;
-use super::{Admin, ChangedJson, association_key, operator_of};
+use super::{Admin, ChangedJson, association_key, find_association, operator_of};
 use crate::request::body;
 use crate::request::pages::PageRequest;
-use crate::router::Parameters;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -91,12 +89,8 @@ struct KeysJson<'a> {
 }
 
 impl Admin {
-    pub(super) async fn create_user(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let association = association_key(&parameters)?;
+    pub(super) async fn create_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let association = association_key(exchange)?;
         let request: CreateRequest = body::read(exchange).await?;
         let (root, description, expires_at) = (&request.root, &request.description, request.expires_at);
         if expires_at.is_some_and(|time_ms| (1..=clock::now_ms()).contains(&time_ms)) {
@@ -123,14 +117,10 @@ impl Admin {
         self.object(exchange, 201, &created).await
     }
 
-    pub(super) async fn list_users(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let key = association_key(&parameters)?;
+    pub(super) async fn list_users(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let key = association_key(exchange)?;
         let registry = self.registrar.current();
-        let association = registry.association_state(key).ok_or_else(|| missing(key))?;
+        let association = find_association(&registry, key)?;
         let request = PageRequest::parse(exchange.head())?;
         let after = request.after::<String>()?;
         let users = association.users();
@@ -141,27 +131,19 @@ impl Admin {
         self.json_of(exchange, &page).await
     }
 
-    pub(super) async fn get_user(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, access_key) = (association_key(&parameters)?, parameters.get(1));
+    pub(super) async fn get_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, access_key) = (association_key(exchange)?, exchange.parameter(1));
         let registry = self.registrar.current();
         let user = find_user(&registry, association, access_key)?;
         self.json_of(exchange, &describe(user)).await
     }
 
-    pub(super) async fn update_user(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let association = association_key(&parameters)?;
+    pub(super) async fn update_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let association = association_key(exchange)?;
         let request: UpdateRequest = body::read(exchange).await?;
         let update = RegistryCommand::UpdateUser {
             association,
-            access_key: parameters.get(1).to_owned(),
+            access_key: exchange.parameter(1).to_owned(),
             change: UserChange {
                 secret_hash: None,
                 scopes: request.scopes,
@@ -173,16 +155,12 @@ impl Admin {
         };
         self.registrar.submit(update).await?;
         let registry = self.registrar.current();
-        let user = find_user(&registry, association, parameters.get(1))?;
+        let user = find_user(&registry, association, exchange.parameter(1))?;
         self.json_of(exchange, &ChangedJson::from(describe(user))).await
     }
 
-    pub(super) async fn rotate_secret(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, access_key) = (association_key(&parameters)?, parameters.get(1));
+    pub(super) async fn rotate_secret(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, access_key) = (association_key(exchange)?, &exchange.parameter(1).to_owned());
         let secret = self.registrar.rotate_secret(association, access_key).await?;
         let keys = KeysJson {
             association_key: association,
@@ -192,14 +170,10 @@ impl Admin {
         self.json_of(exchange, &keys).await
     }
 
-    pub(super) async fn delete_user(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
+    pub(super) async fn delete_user(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let delete = RegistryCommand::DeleteUser {
-            association: association_key(&parameters)?,
-            access_key: parameters.get(1).to_owned(),
+            association: association_key(exchange)?,
+            access_key: exchange.parameter(1).to_owned(),
         };
         self.registrar.submit(delete).await?;
         self.no_content(exchange).await

@@ -1,21 +1,20 @@
 //! `/bin`: deleted files and directories, which can be restored.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_base::metrics;
-use filegrid_http::exchange::{Exchange, RequestHead, Response};
+use filegrid_base::page::Page;
+use filegrid_http::exchange::{Exchange, Response};
 use filegrid_store::{DeletedEntry, Store};
 use filegrid_tree::{BinEntry, Command, Deletion, Row, TreePath, lookup};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::request::body;
-use crate::resources::retention::cursor_of;
-use crate::router::Parameters;
-use crate::webhooks::ItemPage;
+use crate::request::pages::{PageRequest, invalid_cursor};
+use crate::response::to_json;
 use crate::{Api, path_of};
 
 /// Entries on one page, some 50 KiB. As many are removed by one change.
@@ -60,12 +59,6 @@ impl RestoreRequest {
     }
 }
 
-/// Response to such a request.
-#[derive(Serialize)]
-struct RestoredJson {
-    path: String,
-}
-
 /// Bin as a user sees it: what was deleted below the root of the user.
 pub(crate) struct VisibleBin<'a> {
     pub(crate) store: &'a Store,
@@ -100,12 +93,17 @@ impl VisibleBin<'_> {
         visible.ok_or_else(|| Error::NotFound(format!("the bin has no entry {id}")))
     }
 
-    /// Returns the page after the entry with the ID `last`, the newest entries first.
+    /// Returns a page, the newest entries first. Its cursor is the ID of the last entry that was read.
     ///
     /// # Errors
     ///
-    /// If the tree cannot be read.
-    pub(crate) async fn page(&self, mut last: Option<String>) -> Result<ItemPage<BinEntryJson>, Error> {
+    /// If the cursor is invalid or the tree cannot be read.
+    pub(crate) async fn page(&self, request: &PageRequest) -> Result<Page<BinEntryJson>, Error> {
+        let mut last = request.after::<String>()?.filter(|cursor| !cursor.is_empty());
+        let is_id = |text: &String| text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !last.as_ref().is_none_or(is_id) {
+            return Err(invalid_cursor());
+        }
         let (mut items, mut read) = (Vec::new(), 0);
         while items.len() < PAGE_COUNT && read < READ_MAX_COUNT {
             let entries = self.read(&mut last, PAGE_COUNT - items.len()).await?;
@@ -117,7 +115,7 @@ impl VisibleBin<'_> {
             items.extend(entries.into_iter().filter_map(|entry| self.describe(entry)));
         }
         let cursor = last;
-        Ok(ItemPage { items, cursor })
+        Ok(Page { items, cursor })
     }
 
     /// Returns the IDs of some entries that the user sees; `None` after the last one.
@@ -166,17 +164,6 @@ impl VisibleBin<'_> {
     }
 }
 
-/// Returns the ID of the last entry on the page before, from the query parameter `cursor`.
-pub(crate) fn parse_cursor(head: &RequestHead) -> Result<Option<String>, Error> {
-    let cursor = cursor_of(head)?.filter(|cursor| !cursor.is_empty());
-    let is_id = |text: &String| text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if cursor.as_ref().is_some_and(|cursor| !is_id(cursor)) {
-        let text = "cursor: take it from the page before as it is";
-        return Err(Error::BadRequest(text.to_owned()));
-    }
-    Ok(cursor)
-}
-
 impl Api {
     /// Returns the bin as a user sees it.
     ///
@@ -208,8 +195,8 @@ impl Api {
         exchange: &mut Exchange,
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
-        let last = parse_cursor(exchange.head())?;
-        let page = self.bin(&principal)?.page(last).await?;
+        let request = PageRequest::parse(exchange.head())?;
+        let page = self.bin(&principal)?.page(&request).await?;
         self.send_list(exchange, &principal, &page).await
     }
 
@@ -217,12 +204,11 @@ impl Api {
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
         principal.require(Scope::FileCreate)?;
         let request: RestoreRequest = body::read(exchange).await?;
         let to = request.path(|to| path_of(&principal, to))?;
-        let (entry, old_path) = self.bin(&principal)?.find(parameters.get(0))?;
+        let (entry, old_path) = self.bin(&principal)?.find(exchange.parameter(0))?;
         let files = self.changed_files(&principal, exchange);
         if let Some(to) = &to {
             files.check_not_root(to)?;
@@ -230,17 +216,9 @@ impl Api {
         let path = to.clone().unwrap_or_else(|| principal.root.join(&old_path));
         exchange.log().set_paths([&path]);
         let change = files.change(Command::Restore { id: entry.id, to }).await?;
-        metrics::mine().via(exchange.via()).changes.add(1);
+        let head = self.count_change(exchange, &change);
         let path = path.strip_prefix(&principal.root).unwrap_or_default();
-        let restored = RestoredJson {
-            path: path.to_string(),
-        };
-        let body = serde_json::to_vec(&restored).map_err(|error| Error::Internal(error.to_string()))?;
-        let head = self
-            .head(exchange, 200)
-            .field("Content-Type", "application/json")
-            .field("Filegrid-Event", &change.to_string());
-        let body = Cow::Owned(body);
+        let body = to_json(&json!({ "path": path.to_string() }))?.into();
         exchange.reply(Response { head, body }).await
     }
 
@@ -248,9 +226,8 @@ impl Api {
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
-        let (entry, path) = self.bin(&principal)?.find(parameters.get(0))?;
+        let (entry, path) = self.bin(&principal)?.find(exchange.parameter(0))?;
         exchange.log().set_paths([&principal.root.join(&path)]);
         let purge = Command::PurgeBin {
             ids: vec![entry.id],

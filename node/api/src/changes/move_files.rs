@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::request::body;
 use crate::request::path_lists::{PathMemory, check_count};
-use crate::{Api, check_length, path_of};
+use crate::{Api, check_length, parse_path, path_of};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,7 +76,7 @@ impl PathPair {
         let to = if self.to.starts_with('/') {
             path_of(principal, &self.to)?
         } else {
-            let name = TreePath::parse(&self.to).map_err(|error| Error::BadRequest(error.to_string()))?;
+            let name = parse_path(&self.to)?;
             check_length(from.parent().unwrap_or_default().join(&name))?
         };
         Ok((from, to))

@@ -1,6 +1,5 @@
 //! `/api/download/multi`.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use filegrid_auth::Principal;
@@ -8,13 +7,14 @@ use filegrid_base::error::Error;
 use filegrid_http::conditional::{Validators, Verdict};
 use filegrid_http::content_headers::{Disposition, content_disposition};
 use filegrid_http::download::reply_with_ranges;
-use filegrid_http::exchange::{Exchange, Response};
+use filegrid_http::exchange::Exchange;
 use filegrid_http::range::Ranges;
 use filegrid_http::urlencoded::parameter;
 
 use super::prepared_downloads::Download;
 use super::zip_content::Archive;
 use crate::Api;
+use crate::response::empty;
 
 impl Api {
     pub(crate) async fn download_prepared(
@@ -47,8 +47,7 @@ impl Api {
             Verdict::Failed => return Err(Error::PreconditionFailed),
             Verdict::NotModified => {
                 let head = self.head(exchange, 304).field("ETag", &etag);
-                let body = Cow::Borrowed(&[][..]);
-                return exchange.reply(Response { head, body }).await;
+                return exchange.reply(empty(head)).await;
             }
             Verdict::Proceed => {}
         }

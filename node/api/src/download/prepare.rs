@@ -12,7 +12,7 @@ use filegrid_http::exchange::Exchange;
 use filegrid_store::{PinnedFile, StoreError};
 use filegrid_tree::{FileRow, Row, TreeError, TreePath, walk};
 
-use super::prepared_downloads::DownloadBuilder;
+use super::prepared_downloads::{ActiveDownload, DownloadBuilder};
 use crate::limits::PREPARE_STEP_ENTRIES;
 use crate::request::body;
 use crate::request::path_lists::FileList;
@@ -34,12 +34,30 @@ impl Api {
         let log = exchange.log();
         (log.path, log.more) = (path_of(&principal, first)?.to_string(), more);
         let id = self.prepared.add(builder);
-        self.json(exchange, format!(r#"{{"rslt":"{id}"}}"#).into_bytes())
+        self.json(exchange, 200, format!(r#"{{"rslt":"{id}"}}"#).into_bytes())
             .await
     }
 
+    /// Returns the archive of some paths for the visitor of a link, and keeps it under an ID.
+    ///
+    /// A client that continues a download gets the archive that it has begun.
+    pub(crate) async fn archive_of(
+        &self,
+        exchange: &Exchange,
+        principal: &Principal,
+        id: String,
+        paths: &[TreePath],
+    ) -> Result<ActiveDownload, Error> {
+        let continues = exchange.head().header("range").is_some();
+        if let Some(begun) = self.prepared.get(&id, principal).filter(|_| continues) {
+            return Ok(begun);
+        }
+        let files = self.collect_files(principal, paths.iter().cloned().map(Ok));
+        Ok(self.prepared.replace(id, files.await?))
+    }
+
     /// Collects the files at and below some paths for a download.
-    pub(crate) async fn collect_files(
+    async fn collect_files(
         &self,
         principal: &Principal,
         paths: impl Iterator<Item = Result<TreePath, Error>>,

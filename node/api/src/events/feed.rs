@@ -1,6 +1,5 @@
 //! `GET /events`: the change feed of an association, as pages or as a stream.
 
-use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +9,6 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::{clock, uring};
-use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_files::events::{ClientEvent, EventCursor, EventFilter, ServerEvent, next_events, oldest};
 use filegrid_http::exchange::{BodyLength, Exchange, RequestHead};
 use filegrid_http::urlencoded::pairs;
@@ -20,8 +18,9 @@ use futures::future::select;
 use serde::Serialize;
 
 use super::streams::OpenStream;
-use crate::Api;
 use crate::limits::{EVENTS_HEARTBEAT, EVENTS_PAGE_MAX_COUNT, EVENTS_PATTERNS_FREE_BYTES, EVENTS_WAIT_MAX_S};
+use crate::request::query;
+use crate::{Api, unavailable};
 
 /// Events that are read and sent together: some 60 KiB.
 const BATCH_MAX_COUNT: usize = 100;
@@ -100,11 +99,11 @@ impl FeedRequest {
             match name.as_ref() {
                 "cursor" => cursor = value,
                 "limit" => {
-                    let number = number("limit", &value, 1..=limit as u64)?;
+                    let number = query::number("limit", &value, 1..=limit as u64)?;
                     limit = usize::try_from(number).unwrap_or(limit);
                 }
                 "wait" => {
-                    wait = Some(Duration::from_secs(number(
+                    wait = Some(Duration::from_secs(query::number(
                         "wait",
                         &value,
                         0..=EVENTS_WAIT_MAX_S,
@@ -138,17 +137,6 @@ impl FeedRequest {
     }
 }
 
-/// Parses the number in a query parameter.
-pub(crate) fn number(name: &str, value: &str, range: RangeInclusive<u64>) -> Result<u64, Error> {
-    let number = value.parse().ok().filter(|number| range.contains(number));
-    number.ok_or_else(|| {
-        let (first, last) = range.into_inner();
-        Error::BadRequest(format!(
-            "{name}: expected a number from {first} to {last}, not {value:?}"
-        ))
-    })
-}
-
 /// Line of a stream in NDJSON. One without an event only tells the position.
 #[derive(Serialize)]
 struct Line<'a, E> {
@@ -168,10 +156,9 @@ impl Api {
         let mut memory = self.memory.share(association);
         let pattern_bytes = request.filter.memory_bytes();
         if !memory.grow(pattern_bytes.saturating_sub(EVENTS_PATTERNS_FREE_BYTES)) {
-            return Err(Error::Unavailable {
-                detail: "too many requests with long patterns are open: use shorter ones".to_owned(),
-                retry_after: Duration::from_secs(RELAY_RETRY_S),
-            });
+            return Err(unavailable(
+                "too many requests with long patterns are open: use shorter ones",
+            ));
         }
         let last = self.events.enable(association).await?;
         let skips_expired = request.start == FeedStart::Oldest;
@@ -388,7 +375,7 @@ impl FeedResponse<'_> {
                 // The rights may have changed while the request was waiting.
                 self.api.check_event_rights(&self.principal)?;
                 let page = format!("{{\"items\":[],\"cursor\":\"{}\"}}", self.cursor);
-                return self.api.json(self.exchange, page.into_bytes()).await;
+                return self.api.json(self.exchange, 200, page.into_bytes()).await;
             }
             let end = format!("],\"cursor\":\"{}\"}}", self.cursor);
             self.exchange.write(end.as_bytes()).await?;

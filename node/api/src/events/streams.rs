@@ -14,7 +14,6 @@ use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::uring;
-use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
 use filegrid_http::exchange::Exchange;
 use filegrid_net::Drain;
@@ -22,7 +21,7 @@ use filegrid_store::EventInterests;
 use futures::StreamExt;
 use futures::future::{Either, select};
 
-use crate::Api;
+use crate::{Api, unavailable};
 
 /// Open requests of one association, by number.
 type Streams = HashMap<u64, Rc<StreamState>>;
@@ -226,10 +225,9 @@ impl Api {
         self.authenticator.recheck(principal, Scope::EventRead)?;
         match self.registrar.registry().remote_home(&principal.association)? {
             None => Ok(()),
-            Some(_) => Err(Error::Unavailable {
-                detail: "the files of this association were moved to another node: try again".to_owned(),
-                retry_after: Duration::from_secs(RELAY_RETRY_S),
-            }),
+            Some(_) => Err(unavailable(
+                "the files of this association were moved to another node: try again",
+            )),
         }
     }
 }

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_files::DirWalk;
-use filegrid_files::limits::LISTING_PIECE_BYTES;
-use filegrid_http::exchange::{BodyLength, Exchange};
+use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Row, TreeError};
 use serde::Serialize;
 
 use crate::Api;
 use crate::request::body;
+use crate::response::json_array::JsonArray;
 
 #[derive(Serialize)]
 struct Entry<'a> {
@@ -37,40 +37,28 @@ impl Api {
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
             None => None,
         };
-        let head = self.head(exchange, 200).field("Content-Type", "application/json");
-        exchange.start(head, BodyLength::Chunked).await?;
-        let mut piece = vec![b'['];
-        let mut is_first = true;
+        let mut array = JsonArray::start(self, exchange).await?;
         let mut walk = DirWalk::new(principal.association, directory, None);
         while !walk.is_at_end() {
             walk.step(view.as_ref(), &mut |name, row| {
                 if !row.is_dir() {
-                    if !std::mem::take(&mut is_first) {
-                        piece.push(b',');
-                    }
                     let entry = Entry {
                         name,
                         size: row.size(),
                         r#type: "file",
                         last_modified: row.mtime(),
                     };
-                    // Writing to a vector does not fail.
-                    let _ = serde_json::to_writer(&mut piece, &entry);
+                    array.push(&entry);
                 }
-                if piece.len() < LISTING_PIECE_BYTES {
-                    ControlFlow::Continue(())
-                } else {
+                if array.is_piece_full() {
                     ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
                 }
             })
             .await?;
-            if piece.len() >= LISTING_PIECE_BYTES {
-                exchange.write(&piece).await?;
-                piece.clear();
-            }
+            array.send_full_piece(exchange).await?;
         }
-        piece.push(b']');
-        exchange.write(&piece).await?;
-        exchange.finish().await
+        array.finish(exchange).await
     }
 }

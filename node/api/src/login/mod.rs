@@ -2,3 +2,15 @@
 
 pub(crate) mod session;
 mod tokens;
+
+use filegrid_base::error::Error;
+use filegrid_http::exchange::Exchange;
+
+/// Refuses a password that has arrived without encryption.
+pub(crate) fn require_tls(exchange: &Exchange) -> Result<(), Error> {
+    if exchange.accepts_passwords() {
+        return Ok(());
+    }
+    let detail = "passwords are accepted over TLS only: use https://";
+    Err(Error::Forbidden(detail.to_owned()))
+}

@@ -10,7 +10,7 @@ use filegrid_http::exchange::{Caller, Exchange};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::session;
+use super::{require_tls, session};
 use crate::Api;
 use crate::limits::LOGIN_BODY_MAX_BYTES;
 use crate::request::body;
@@ -52,11 +52,7 @@ impl Api {
             association: None,
             name: request.username.clone(),
         };
-        if !exchange.accepts_passwords() {
-            return Err(Error::Forbidden(
-                "passwords are accepted over TLS only: use https://".to_owned(),
-            ));
-        }
+        require_tls(exchange)?;
         let client = exchange.client().ip();
         let account = self
             .login
@@ -108,6 +104,6 @@ impl Api {
 
     pub(crate) async fn jwks(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let keys = self.login.jwks()?;
-        self.json(exchange, keys).await
+        self.json(exchange, 200, keys).await
     }
 }

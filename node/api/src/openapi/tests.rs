@@ -67,9 +67,16 @@ fn routed<S: 'static>(routes: &[Route<S>]) -> BTreeMap<String, Facts> {
             .filter(|method| **method != "HEAD" || !methods.contains(&"GET"));
         let scopes: Option<BTreeSet<_>> = match route.handler {
             Handler::Open(_) => None,
-            Handler::Scoped(scopes, _) => Some(scopes.iter().map(|scope| scope.name().to_owned()).collect()),
+            Handler::User(_) => Some(
+                route
+                    .rules
+                    .scopes
+                    .iter()
+                    .map(|scope| scope.name().to_owned())
+                    .collect(),
+            ),
         };
-        let named = route.query.names();
+        let named = route.rules.query.names();
         let query: BTreeSet<_> = named.iter().map(|name| (*name).to_owned()).collect();
         for method in methods {
             operations.insert(
@@ -83,12 +90,12 @@ fn routed<S: 'static>(routes: &[Route<S>]) -> BTreeMap<String, Facts> {
 
 #[test]
 fn the_document_has_the_routes_with_their_scopes_and_parameters() {
-    assert_eq!(documented(&parsed()), routed(ROUTES));
+    assert_eq!(documented(&parsed()), routed(&ROUTES));
 }
 
 #[test]
 fn the_document_for_operators_has_their_routes_and_parameters() {
-    let mut routes = routed(admin::ROUTES);
+    let mut routes = routed(&admin::OPERATOR_ROUTES);
     for (name, (scopes, query)) in &mut routes {
         // These routes need the operator's token.
         *scopes = name.contains(" /admin/").then(BTreeSet::new);

@@ -7,6 +7,8 @@ use filegrid_http::urlencoded::pairs;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
+use crate::internal;
+
 /// Lists whose entries are objects.
 const PAIR_LISTS: [&str; 2] = ["Copylist", "Movelist"];
 
@@ -49,7 +51,7 @@ pub(crate) fn to_json(body: &[u8]) -> Result<Vec<u8>, Error> {
     for pairs in &mut form.pairs {
         pairs.sort_by_key(|(entry, ..)| *entry);
     }
-    serde_json::to_vec(&form).map_err(|error| Error::Internal(error.to_string()))
+    serde_json::to_vec(&form).map_err(internal)
 }
 
 /// Splits `list[3][field]`, `list[3]`, `list[]` or `list` into its parts.

@@ -5,3 +5,4 @@ pub(crate) mod field_names;
 mod form;
 pub(crate) mod pages;
 pub(crate) mod path_lists;
+pub(crate) mod query;

@@ -6,13 +6,19 @@ use filegrid_auth::{Principal, RegistryWriter, Scope, is_inside, missing_right, 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange};
+use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_http::exchange::Exchange;
 use filegrid_tree::TreePath;
 use uuid::Uuid;
 
-use super::json::{Fields, change_settings, merge, parse_stored, read_fields, settings_of, write_fields};
-use super::{ResourceJson, ResourceRequest, ResourceSettings, SettingsContext};
-use crate::webhooks::is_below;
-use crate::{root_prefix, strip_root};
+use super::json::{
+    Fields, ResourceJson, ResourceRequest, change_settings, merge, parse_stored, read_fields, settings_of,
+    write_fields,
+};
+use super::kind::{ResourceSettings, SettingsContext};
+use crate::request::body;
+use crate::response::to_json;
+use crate::{internal, require_all, root_prefix, sees_root, strip_root};
 
 /// Resources that an API user or the operator may see and change.
 pub(crate) struct ResourceAccess<'a> {
@@ -49,9 +55,7 @@ impl<'a> ResourceAccess<'a> {
     }
 
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
-        let mut scopes = scopes.iter();
-        self.principal
-            .map_or(Ok(()), |user| scopes.try_for_each(|scope| user.require(*scope)))
+        self.principal.map_or(Ok(()), |user| require_all(user, scopes))
     }
 
     /// Returns true if a resource has the kind of the route, and the caller may see it.
@@ -61,7 +65,7 @@ impl<'a> ResourceAccess<'a> {
             Some(_) if resource.association.is_nil() => !S::SHARED_FIELDS.is_empty(),
             // Write-only accounts must not see the paths that others use.
             Some(user) if user.is_write_only && resource.account != user.account => false,
-            Some(user) => is_below(user, &resource.root),
+            Some(user) => sees_root(user, &resource.root),
         };
         is_visible && resource.kind == S::KIND
     }
@@ -92,7 +96,7 @@ impl<'a> ResourceAccess<'a> {
         resource
             .filter(|resource| self.sees::<S>(resource))
             .cloned()
-            .ok_or_else(|| Error::NotFound(format!("the {} {id} does not exist", S::KIND.name())))
+            .ok_or_else(|| missing_resource::<S>(id))
     }
 
     /// Returns a resource that the caller may see and change.
@@ -109,6 +113,17 @@ impl<'a> ResourceAccess<'a> {
         Err(Error::Forbidden(format!(
             "the {name} {id} belongs to the operator, who alone can change it"
         )))
+    }
+
+    /// Reads the body of a request that creates or changes a resource.
+    pub(crate) async fn read_request<S: ResourceSettings>(
+        &self,
+        exchange: &mut Exchange,
+    ) -> Result<ResourceRequest, Error> {
+        let object = body::read_object(exchange, REQUEST_BODY_MAX_BYTES).await?;
+        let mut request = ResourceRequest::parse::<S>(object)?;
+        S::prepare(self.registrar, self.association(), &mut request).await?;
+        Ok(request)
     }
 
     /// Creates a resource.
@@ -141,20 +156,6 @@ impl<'a> ResourceAccess<'a> {
             resource: resource.clone(),
         };
         self.registrar.submit(command).await.map(|_| resource)
-    }
-
-    /// Changes a resource.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::find_own`] and [`Self::create`]; [`Error::Conflict`] if another request changes it at the same time.
-    pub(crate) async fn update<S: ResourceSettings>(
-        &self,
-        id: &str,
-        request: ResourceRequest,
-    ) -> Result<(), Error> {
-        let (old, new) = self.prepare_update::<S>(id, request)?;
-        self.submit_update(&old, new).await
     }
 
     /// Returns a resource as it is, and as a request would change it.
@@ -222,6 +223,7 @@ impl<'a> ResourceAccess<'a> {
         let prefix = self.principal.map_or_else(String::new, root_prefix);
         let reason = Some(&resource.disabled_reason).filter(|reason| !reason.is_empty());
         Ok(ResourceJson {
+            computed: Fields::new(),
             id: resource.id,
             settings,
             enabled: resource.enabled,
@@ -249,7 +251,7 @@ impl<'a> ResourceAccess<'a> {
             self.require(&[Scope::FileRead])?;
         }
         let credentials = self.change_credentials(resource, request.credentials)?;
-        let root = TreePath::parse(&resource.root).map_err(|error| Error::Internal(error.to_string()))?;
+        let root = TreePath::parse(&resource.root).map_err(internal)?;
         settings.check(&SettingsContext {
             id: resource.id,
             association: resource.association,
@@ -260,8 +262,7 @@ impl<'a> ResourceAccess<'a> {
         let uses = settings.uses();
         self.check_uses(&registry, resource, &uses)?;
         resource.uses = uses;
-        resource.settings =
-            serde_json::to_string(&settings).map_err(|error| Error::Internal(error.to_string()))?;
+        resource.settings = serde_json::to_string(&settings).map_err(internal)?;
         resource.enabled = request.enabled.unwrap_or(resource.enabled);
         // Whoever enables a resource whose creator has lost its rights takes it over.
         let (association, created_by) = (resource.association, &resource.created_by);
@@ -301,9 +302,7 @@ impl<'a> ResourceAccess<'a> {
             resource.sealed = if credentials.is_empty() {
                 String::new()
             } else {
-                let json = serde_json::to_vec(&credentials);
-                let json = json.map_err(|error| Error::Internal(error.to_string()))?;
-                secrets.seal(&context, &json)?
+                secrets.seal(&context, &to_json(&credentials)?)?
             };
         }
         Ok(credentials)
@@ -314,7 +313,7 @@ impl<'a> ResourceAccess<'a> {
         for id in uses.iter().filter(|id| !resource.uses.contains(id)) {
             let target = registry.usable_resource(resource.association, *id);
             let target = target.filter(|target| {
-                let may_see = |user| is_below(user, &target.root);
+                let may_see = |user| sees_root(user, &target.root);
                 target.association.is_nil() || self.principal.is_none_or(may_see)
             });
             let reason = match target {
@@ -329,4 +328,9 @@ impl<'a> ResourceAccess<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the error for a resource that does not exist, or that the caller may not see.
+pub(super) fn missing_resource<S: ResourceSettings>(id: &str) -> Error {
+    Error::NotFound(format!("the {} {id} does not exist", S::KIND.name()))
 }

@@ -2,14 +2,13 @@
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
-use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
-use filegrid_http::exchange::Exchange;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::ResourceSettings;
+use super::kind::ResourceSettings;
+use crate::internal;
 use crate::request::body;
 use crate::request::field_names::{field_names, normalize};
 
@@ -46,6 +45,9 @@ struct CommonFields {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ResourceJson {
+    /// Fields that the kind adds.
+    #[serde(flatten)]
+    pub(super) computed: Fields,
     pub(super) id: Uuid,
     #[serde(flatten)]
     pub(super) settings: Fields,
@@ -60,11 +62,6 @@ pub(crate) struct ResourceJson {
 }
 
 impl ResourceRequest {
-    /// Reads the body of a request.
-    pub(crate) async fn read<S: ResourceSettings>(exchange: &mut Exchange) -> Result<Self, Error> {
-        Self::parse::<S>(body::read_object(exchange, REQUEST_BODY_MAX_BYTES).await?)
-    }
-
     pub(super) fn parse<S: ResourceSettings>(mut object: Vec<u8>) -> Result<Self, Error> {
         normalize::<CommonFields>(&mut object);
         normalize::<S::Credentials>(&mut object);
@@ -105,7 +102,7 @@ pub(super) fn parse_stored<T: DeserializeOwned>(resource: &Resource, json: &[u8]
 /// Returns the settings after a request. `stored` is their JSON before it.
 pub(super) fn change_settings<S: ResourceSettings>(stored: &str, request: Fields) -> Result<S, Error> {
     let stored = serde_json::from_str(stored);
-    let mut fields: Fields = stored.map_err(|error| Error::Internal(error.to_string()))?;
+    let mut fields: Fields = stored.map_err(internal)?;
     // A former field may be in the request, because the client sends a response back with another kind of target.
     let is_new = |name: &&String| !fields.contains_key(*name);
     let new: Vec<_> = request.keys().filter(is_new).cloned().collect();
@@ -142,7 +139,7 @@ pub(super) fn read_fields<T: DeserializeOwned>(fields: Fields) -> Result<T, Erro
         .map_err(|error| Error::BadRequest(format!("the body: {error}")))
 }
 
-pub(super) fn write_fields(settings: &impl Serialize) -> Result<Fields, Error> {
+pub(crate) fn write_fields(settings: &impl Serialize) -> Result<Fields, Error> {
     match serde_json::to_value(settings) {
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(_) => Err(Error::Internal("the settings are no JSON object".to_owned())),

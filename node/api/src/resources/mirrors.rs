@@ -1,7 +1,6 @@
 //! `/mirrors`: directories that are copied to a storage target.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
@@ -10,19 +9,43 @@ use filegrid_http::exchange::Exchange;
 use filegrid_lifecycle::mirrors::{
     MIRROR_SCOPES, MirrorRequest, MirrorSettings, MirroredFiles, find_overlap,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::retention::cursor_of;
-use super::{NoCredentials, ResourceSettings, SettingsContext};
+use super::json::{Fields, write_fields};
+use super::kind::{NoCredentials, OperatorRole, ResourceSettings, SettingsContext};
 use crate::limits::MISSING_OBJECTS_PAGE_COUNT;
-use crate::router::Parameters;
-use crate::{Api, root_prefix, strip_root};
+use crate::request::pages::PageRequest;
+use crate::router::{GET, Route, RouteRules};
+use crate::{Api, Engines, internal, strip_roots};
+
+/// Missing objects that the operator sees.
+const DETAILS_MAX_COUNT: usize = 100;
 
 impl ResourceSettings for MirrorSettings {
     type Credentials = NoCredentials;
 
     const KIND: ResourceKind = ResourceKind::Mirror;
+    const PATH: &'static str = "/mirrors";
+    const SCOPE: Scope = Scope::MirrorManage;
+    const IS_JOB: bool = true;
+    const OPERATOR: OperatorRole = OperatorRole::Observer;
+
+    fn actions(rules: RouteRules) -> Vec<Route<Api>> {
+        let passes = |path, request| {
+            rules.user("POST", path, async move |api, exchange, principal| {
+                pass_request(api, exchange, &principal, request).await
+            })
+        };
+        vec![
+            rules.paged().user(GET, "/mirrors/{id}/missing", list_missing),
+            rules.paged().user(GET, "/mirrors/{id}/conflicts", list_conflicts),
+            passes("/mirrors/{id}/verify", MirrorRequest::Verify),
+            passes("/mirrors/{id}/confirm", MirrorRequest::ConfirmDeletes),
+            passes("/mirrors/{id}/recover", MirrorRequest::Recover),
+            passes("/mirrors/{id}/overwrite", MirrorRequest::Overwrite),
+        ]
+    }
 
     fn scopes(&self) -> &'static [Scope] {
         MIRROR_SCOPES
@@ -42,77 +65,53 @@ impl ResourceSettings for MirrorSettings {
         }
     }
 
-    fn status(api: &Api, resource: &Resource) -> Result<Option<Value>, Error> {
-        let status = api.storage.mirrors.status(resource.association, resource.id)?;
-        let status = serde_json::to_value(status);
-        status
-            .map(Some)
-            .map_err(|error| Error::Internal(error.to_string()))
+    fn status(engines: &Engines, mirror: &Resource) -> Result<Option<Value>, Error> {
+        let status = engines.storage.mirrors.status(mirror.association, mirror.id)?;
+        serde_json::to_value(status).map(Some).map_err(internal)
+    }
+
+    fn details(engines: &Engines, mirror: &Resource, is_home_node: bool) -> Result<Fields, Error> {
+        let missing = is_home_node.then(|| engines.storage.mirrors.missing(mirror, None, DETAILS_MAX_COUNT));
+        let missing = missing.transpose()?.map_or_else(Vec::new, |page| page.items);
+        write_fields(&json!({ "missingObjects": missing }))
     }
 }
 
-impl Api {
-    /// Lists the files whose objects are missing or outdated, with the reasons.
-    pub(crate) async fn list_missing_objects(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        principal.require(Scope::FileList)?;
-        let mirror = self.find_mirror(&principal, &parameters)?;
-        let cursor = cursor_of(exchange.head())?;
-        let mirrors = &self.storage.mirrors;
-        let mut page = mirrors.missing(&mirror, cursor.as_deref(), MISSING_OBJECTS_PAGE_COUNT)?;
-        let prefix = root_prefix(&principal);
-        for item in &mut page.items {
-            item.path = strip_root(&prefix, &item.path).to_owned();
-        }
-        self.send_list(exchange, &principal, &page).await
-    }
+/// Lists the files whose objects are missing or outdated, with the reasons.
+async fn list_missing(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    principal.require(Scope::FileList)?;
+    let mirror = api.own_resource::<MirrorSettings>(exchange, &principal)?;
+    let (mirrors, request) = (&api.engines.storage.mirrors, PageRequest::parse(exchange.head())?);
+    let mut page = mirrors.missing(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
+    strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
+    api.send_list(exchange, &principal, &page).await
+}
 
-    /// Lists the objects that stay as they are until a user decides.
-    pub(crate) async fn list_conflicts(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        principal.require(Scope::FileList)?;
-        let mirror = self.find_mirror(&principal, &parameters)?;
-        let cursor = cursor_of(exchange.head())?;
-        let mirrors = &self.storage.mirrors;
-        let mut page = mirrors.conflicts(&mirror, cursor.as_deref(), MISSING_OBJECTS_PAGE_COUNT)?;
-        let prefix = root_prefix(&principal);
-        for item in &mut page.items {
-            item.path = strip_root(&prefix, &item.path).to_owned();
-        }
-        self.send_list(exchange, &principal, &page).await
-    }
+/// Lists the objects that stay as they are until a user decides.
+async fn list_conflicts(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    principal.require(Scope::FileList)?;
+    let mirror = api.own_resource::<MirrorSettings>(exchange, &principal)?;
+    let (mirrors, request) = (&api.engines.storage.mirrors, PageRequest::parse(exchange.head())?);
+    let mut page = mirrors.conflicts(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
+    strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
+    api.send_list(exchange, &principal, &page).await
+}
 
-    /// Passes a request to a mirror. The response does not wait for the work.
-    pub(crate) async fn request_of_mirror(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-        request: MirrorRequest,
-    ) -> Result<(), Error> {
-        match request {
-            MirrorRequest::Verify | MirrorRequest::ConfirmDeletes => {}
-            MirrorRequest::Recover => principal.require(Scope::FileCreate)?,
-            // The objects may be the only copies of files.
-            MirrorRequest::Overwrite => principal.require(Scope::FileDelete)?,
-        }
-        let mirror = self.find_mirror(&principal, &parameters)?;
-        self.storage
-            .mirrors
-            .request(mirror.association, mirror.id, request)?;
-        self.no_content(exchange).await
+/// Passes a request to a mirror. The response does not wait for the work.
+async fn pass_request(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: &Principal,
+    request: MirrorRequest,
+) -> Result<(), Error> {
+    match request {
+        MirrorRequest::Verify | MirrorRequest::ConfirmDeletes => {}
+        MirrorRequest::Recover => principal.require(Scope::FileCreate)?,
+        // The objects may be the only copies of files.
+        MirrorRequest::Overwrite => principal.require(Scope::FileDelete)?,
     }
-
-    fn find_mirror(&self, principal: &Principal, parameters: &Parameters) -> Result<Arc<Resource>, Error> {
-        self.resources(principal)
-            .find_own::<MirrorSettings>(parameters.get(0))
-    }
+    let mirror = api.own_resource::<MirrorSettings>(exchange, principal)?;
+    let mirrors = &api.engines.storage.mirrors;
+    mirrors.request(mirror.association, mirror.id, request)?;
+    api.no_content(exchange).await
 }

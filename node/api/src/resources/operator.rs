@@ -1,62 +1,138 @@
-//! Resources of the operator, such as storage targets that all associations may use.
+//! Routes of resources for the operator, by its [role](OperatorRole).
 
 use filegrid_base::error::Error;
-use filegrid_common::registry::FIRST_OPERATOR;
+use filegrid_base::page::Page;
+use filegrid_common::registry::{FIRST_OPERATOR, Resource};
 use filegrid_http::exchange::Exchange;
+use serde::Serialize;
+use serde_json::Value;
+use uuid::Uuid;
 
-use super::{ResourceAccess, ResourceRequest, ResourceSettings};
+use super::access::{ResourceAccess, missing_resource};
+use super::json::{Fields, ResourceJson};
+use super::kind::{OperatorRole, ResourceSettings};
+use crate::admin::overview::OverviewJson;
 use crate::admin::{Admin, operator_of};
-use crate::router::Parameters;
-use crate::webhooks::ItemPage;
+use crate::request::pages::describe_existing;
+use crate::router::{GET, Route, RouteRules};
+
+/// Resource of an association with all that the operator sees of it.
+#[derive(Serialize)]
+struct DetailsJson<'a> {
+    #[serde(flatten)]
+    resource: ObservedJson,
+    #[serde(flatten)]
+    details: &'a Fields,
+}
+
+type ObservedJson = OverviewJson<ResourceJson, Option<Value>>;
+
+/// Returns the routes of a kind.
+pub(super) fn routes<S: ResourceSettings>(rules: RouteRules) -> Vec<Route<Admin>> {
+    let all = &format!("/admin{}", S::PATH);
+    let one = &format!("{all}/{{id}}");
+    let mut routes = match S::OPERATOR {
+        OperatorRole::None => Vec::new(),
+        OperatorRole::Owner => vec![
+            rules.open(GET, all, list::<S>),
+            rules.open("POST", all, create::<S>),
+            rules.open(GET, one, get::<S>),
+            rules.open("PATCH", one, update::<S>),
+            rules.open("DELETE", one, delete::<S>),
+        ],
+        OperatorRole::Observer => vec![
+            rules.paged().open(GET, all, list_observed::<S>),
+            rules.open(GET, one, get_observed::<S>),
+        ],
+    };
+    routes.extend(S::operator_actions(rules));
+    routes
+}
 
 impl Admin {
     /// Returns the resources of the operators, for requests that store no name.
-    pub(crate) fn resources(&self) -> ResourceAccess<'_> {
+    pub(super) fn resources(&self) -> ResourceAccess<'_> {
         ResourceAccess::of_operator(&self.registrar, FIRST_OPERATOR)
     }
+}
 
-    pub(crate) async fn create_resource<S: ResourceSettings>(
-        &self,
-        exchange: &mut Exchange,
-    ) -> Result<(), Error> {
-        let request = ResourceRequest::read::<S>(exchange).await?;
-        let operator = operator_of(exchange);
-        let resources = ResourceAccess::of_operator(&self.registrar, &operator);
-        let created = resources.create::<S>(request).await?;
-        let created = resources.describe::<S>(&created)?;
-        self.object(exchange, 201, &created).await
-    }
+async fn list<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let resources = admin.resources();
+    let page = Page::whole(resources.list::<S>());
+    let page = describe_existing(page, |resource| resources.describe::<S>(&resource))?;
+    admin.json_of(exchange, &page).await
+}
 
-    pub(crate) async fn list_resources<S: ResourceSettings>(
-        &self,
-        exchange: &mut Exchange,
-    ) -> Result<(), Error> {
-        let resources = self.resources();
-        let items = resources.list::<S>();
-        let items = items.iter().map(|resource| resources.describe::<S>(resource));
-        let page = ItemPage {
-            items: items.collect::<Result<Vec<_>, _>>()?,
-            cursor: None,
-        };
-        self.json_of(exchange, &page).await
-    }
+async fn create<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let operator = operator_of(exchange);
+    let resources = ResourceAccess::of_operator(&admin.registrar, &operator);
+    let request = resources.read_request::<S>(exchange).await?;
+    let created = resources.describe::<S>(&resources.create::<S>(request).await?)?;
+    admin.object(exchange, 201, &created).await
+}
 
-    pub(crate) async fn get_resource<S: ResourceSettings>(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let resource = self.resources().find::<S>(parameters.get(0))?;
-        let found = self.resources().describe::<S>(&resource)?;
-        self.json_of(exchange, &found).await
-    }
+async fn get<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let resource = admin.resources().find::<S>(exchange.parameter(0))?;
+    let found = admin.resources().describe::<S>(&resource)?;
+    admin.json_of(exchange, &found).await
+}
 
-    pub(crate) async fn delete_resource<S: ResourceSettings>(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        self.resources().delete::<S>(parameters.get(0)).await?;
-        self.no_content(exchange).await
+async fn update<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let operator = operator_of(exchange);
+    let resources = ResourceAccess::of_operator(&admin.registrar, &operator);
+    let request = resources.read_request::<S>(exchange).await?;
+    let (old, new) = resources.prepare_update::<S>(exchange.parameter(0), request)?;
+    S::check_operator_change(admin, exchange, &old, Some(&new)).await?;
+    resources.submit_update(&old, new).await?;
+    get::<S>(admin, exchange).await
+}
+
+async fn delete<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let resource = admin.resources().find_own::<S>(exchange.parameter(0))?;
+    S::check_operator_change(admin, exchange, &resource, None).await?;
+    // The request of another node only asks if this one agrees.
+    if !exchange.is_relayed() {
+        admin.resources().delete::<S>(exchange.parameter(0)).await?;
     }
+    admin.no_content(exchange).await
+}
+
+async fn list_observed<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let registry = admin.registrar.current();
+    let reply = admin.reply_with_overview(
+        exchange,
+        &registry,
+        |association| {
+            association
+                .resources()
+                .filter(|resource| resource.kind == S::KIND)
+        },
+        |resource| (resource.association, resource.id),
+        |resource| observe::<S>(admin, resource),
+    );
+    reply.await
+}
+
+async fn get_observed<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let (text, registry) = (exchange.parameter(0), admin.registrar.current());
+    let id = Uuid::try_parse(text).ok();
+    let found = registry
+        .resources()
+        .find(|resource| resource.kind == S::KIND && Some(resource.id) == id);
+    let found = found.ok_or_else(|| missing_resource::<S>(text))?;
+    let resource = observe::<S>(admin, found)?;
+    let details = &S::details(&admin.engines, found, resource.status.is_some())?;
+    let mut fields = vec!["status"];
+    fields.extend(details.keys().map(String::as_str));
+    let described = DetailsJson { resource, details };
+    admin
+        .reply_with_home_fields(exchange, &described, [found.association], &fields)
+        .await
+}
+
+fn observe<S: ResourceSettings>(admin: &Admin, resource: &Resource) -> Result<ObservedJson, Error> {
+    let described = admin.resources().describe::<S>(resource)?;
+    admin.overview_of(resource.association, described, || {
+        S::status(&admin.engines, resource)
+    })
 }

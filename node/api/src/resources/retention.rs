@@ -5,20 +5,33 @@ use std::rc::Rc;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Resource, ResourceKind};
-use filegrid_http::exchange::{Exchange, RequestHead};
-use filegrid_http::urlencoded::pairs;
-use filegrid_lifecycle::retention::{RetentionEntry, RetentionSettings};
+use filegrid_http::exchange::Exchange;
+use filegrid_lifecycle::retention::RetentionSettings;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{NoCredentials, ResourceSettings, SettingsContext, settings_of};
-use crate::router::Parameters;
-use crate::{Api, root_prefix, strip_root};
+use super::json::settings_of;
+use super::kind::{NoCredentials, ResourceSettings, SettingsContext};
+use crate::request::pages::PageRequest;
+use crate::router::{GET, Route, RouteRules};
+use crate::{Api, Engines, internal, require_all, strip_roots};
 
 impl ResourceSettings for RetentionSettings {
     type Credentials = NoCredentials;
 
     const KIND: ResourceKind = ResourceKind::Retention;
+    const PATH: &'static str = "/retention";
+    const SCOPE: Scope = Scope::RetentionManage;
+    const IS_JOB: bool = true;
+
+    fn actions(rules: RouteRules) -> Vec<Route<Api>> {
+        vec![
+            rules.paged().user("POST", "/retention/{id}/preview", preview),
+            rules.user("POST", "/retention/{id}/run", start_run),
+            rules.paged().user(GET, "/retention/{id}/runs", list_runs),
+            rules.paged().user(GET, "/retention/{id}/runs/{run}", get_run),
+        ]
+    }
 
     fn scopes(&self) -> &'static [Scope] {
         self.needed_scopes()
@@ -35,94 +48,53 @@ impl ResourceSettings for RetentionSettings {
         self.check_new_paths(old.as_ref())
     }
 
-    fn status(api: &Api, resource: &Resource) -> Result<Option<Value>, Error> {
-        let status = serde_json::to_value(api.storage.retention.status(resource)?);
-        status
-            .map(Some)
-            .map_err(|error| Error::Internal(error.to_string()))
+    fn status(engines: &Engines, rule: &Resource) -> Result<Option<Value>, Error> {
+        let status = engines.storage.retention.status(rule)?;
+        serde_json::to_value(status).map(Some).map_err(internal)
     }
 }
 
-impl Api {
-    /// Lists the files on which the next run of a rule would act.
-    pub(crate) async fn preview_retention(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        principal.require(Scope::FileList)?;
-        let rule = self
-            .resources(&principal)
-            .find_own::<RetentionSettings>(parameters.get(0))?;
-        let cursor = cursor_of(exchange.head())?;
-        let mut preview = self.storage.retention.preview(&rule, cursor.as_deref()).await?;
-        strip_roots(&principal, &mut preview.items);
-        self.send_list(exchange, &principal, &preview).await
-    }
-
-    /// Runs a rule now. The response does not wait for its end.
-    pub(crate) async fn run_retention(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let rule = self
-            .resources(&principal)
-            .find_own::<RetentionSettings>(parameters.get(0))?;
-        let settings: RetentionSettings = settings_of(&rule)?;
-        let mut scopes = settings.needed_scopes().iter();
-        scopes.try_for_each(|scope| principal.require(*scope))?;
-        let started = self.storage.retention.start_run(&rule, &principal.access_key);
-        self.created(exchange, &started.await?).await
-    }
-
-    pub(crate) async fn list_retention_runs(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let rule = self
-            .resources(&principal)
-            .find_own::<RetentionSettings>(parameters.get(0))?;
-        let cursor = cursor_of(exchange.head())?;
-        let runs = self.storage.retention.runs(&rule, cursor.as_deref())?;
-        self.send_list(exchange, &principal, &runs).await
-    }
-
-    /// Returns a run with the files on which it has acted.
-    pub(crate) async fn get_retention_run(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        principal.require(Scope::FileList)?;
-        let rule = self
-            .resources(&principal)
-            .find_own::<RetentionSettings>(parameters.get(0))?;
-        let (run, cursor) = (parameters.get(1), cursor_of(exchange.head())?);
-        let mut run = self
-            .storage
-            .retention
-            .run_entries(&rule, run, cursor.as_deref())?;
-        strip_roots(&principal, &mut run.items);
-        self.send_list(exchange, &principal, &run).await
-    }
+/// Lists the files on which the next run of a rule would act.
+async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    principal.require(Scope::FileList)?;
+    let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
+    let (engine, request) = (
+        &api.engines.storage.retention,
+        PageRequest::parse(exchange.head())?,
+    );
+    let mut preview = engine.preview(&rule, request.cursor()).await?;
+    strip_roots(&principal, preview.items.iter_mut().map(|item| &mut item.path));
+    api.send_list(exchange, &principal, &preview).await
 }
 
-/// Returns the query parameter `cursor`, the only one of these routes.
-pub(crate) fn cursor_of(head: &RequestHead) -> Result<Option<String>, Error> {
-    let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
-    Ok(parameters.next().map(|(_, value)| value.into_owned()))
+/// Runs a rule at once. The response does not wait for its end.
+async fn start_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
+    require_all(&principal, settings_of::<RetentionSettings>(&rule)?.scopes())?;
+    let engine = &api.engines.storage.retention;
+    let run = engine.start_run(&rule, &principal.access_key).await?;
+    api.created(exchange, &run).await
 }
 
-/// Shows paths as the API user sees them.
-fn strip_roots(principal: &Principal, entries: &mut [RetentionEntry]) {
-    let prefix = root_prefix(principal);
-    for entry in entries {
-        entry.path = strip_root(&prefix, &entry.path).to_owned();
-    }
+async fn list_runs(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
+    let (engine, request) = (
+        &api.engines.storage.retention,
+        PageRequest::parse(exchange.head())?,
+    );
+    let runs = engine.runs(&rule, request.cursor())?;
+    api.send_list(exchange, &principal, &runs).await
+}
+
+/// Returns a run with the files on which it has acted.
+async fn get_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    principal.require(Scope::FileList)?;
+    let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
+    let (engine, request) = (
+        &api.engines.storage.retention,
+        PageRequest::parse(exchange.head())?,
+    );
+    let mut run = engine.run_entries(&rule, exchange.parameter(1), request.cursor())?;
+    strip_roots(&principal, run.items.iter_mut().map(|item| &mut item.path));
+    api.send_list(exchange, &principal, &run).await
 }

@@ -3,29 +3,46 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
-use filegrid_common::registry::ResourceKind;
+use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
+use filegrid_http::relay::{NodeQuery, NodeResponse};
 use filegrid_lifecycle::mirrors::check_target_change;
-use filegrid_targets::{TargetCredentials, TargetSettings};
+use filegrid_targets::{ObjectPlace, TargetCredentials, TargetSettings};
+use serde_json::Value;
 use uuid::Uuid;
 
-use super::{ResourceRequest, ResourceSettings, SettingsContext};
-use crate::Api;
-use crate::router::Parameters;
+use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
+use crate::admin::Admin;
+use crate::response::to_json;
+use crate::router::{Route, RouteRules};
+use crate::{Api, Engines, unavailable};
 
 /// Time for which a request waits for the check of a change, which then goes on by itself.
-pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// Header field with the changed target in a request of another node: Base64url of its JSON.
+const CHANGED_TARGET: &str = "filegrid-changed-target";
+/// Time for which the request of another node waits for the check. That node waits five seconds.
+const RELAYED_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl ResourceSettings for TargetSettings {
     type Credentials = TargetCredentials;
 
     const KIND: ResourceKind = ResourceKind::Target;
+    const PATH: &'static str = "/targets";
+    const SCOPE: Scope = Scope::TargetManage;
+    const OPERATOR: OperatorRole = OperatorRole::Owner;
     const SHARED_FIELDS: &'static [&'static str] = &["name", "kind", "storageClass"];
 
-    fn scopes(&self) -> &'static [Scope] {
-        &[Scope::TargetManage]
+    fn actions(rules: RouteRules) -> Vec<Route<Api>> {
+        vec![rules.user("POST", "/targets/{id}/test", test)]
+    }
+
+    fn operator_actions(rules: RouteRules) -> Vec<Route<Admin>> {
+        vec![rules.open("POST", "/admin/targets/{id}/test", test_for_operator)]
     }
 
     fn may_keep_credentials(&self, old: &Self) -> bool {
@@ -37,55 +54,83 @@ impl ResourceSettings for TargetSettings {
         self.check_fields(context.credentials, is_operators)
             .map_err(Error::BadRequest)
     }
+
+    /// Refuses a deletion, or a new address, by which archived files would be lost.
+    async fn check_change(engines: &Engines, old: &Resource, new: Option<&Resource>) -> Result<(), Error> {
+        check_target_change(&engines.storage.context, old, new, CHECK_TIMEOUT).await
+    }
+
+    /// Lets each node check the change for the files that it stores.
+    ///
+    /// The request of another node is a `DELETE` that may name a change instead. Nodes of version 0.2.0 take both for
+    /// the deletion, and so agree only if they have no files there.
+    async fn check_operator_change(
+        admin: &Admin,
+        exchange: &mut Exchange,
+        old: &Resource,
+        new: Option<&Resource>,
+    ) -> Result<(), Error> {
+        if exchange.is_relayed() && new.is_none() {
+            let changed = exchange.head().header(CHANGED_TARGET).map(decode_target);
+            let (context, changed) = (&admin.engines.storage.context, changed.transpose()?);
+            return check_target_change(context, old, changed.as_ref(), RELAYED_CHECK_TIMEOUT).await;
+        }
+        let place = |target| ObjectPlace::of_target(target, Uuid::nil());
+        if new.is_some_and(|new| place(old) == place(new)) {
+            return Ok(());
+        }
+        Self::check_change(&admin.engines, old, new).await?;
+        let mut query = NodeQuery::new(exchange, "DELETE", &format!("/admin/targets/{}", old.id));
+        if let Some(new) = new {
+            query = query.with_header(CHANGED_TARGET, &BASE64_URL_SAFE_NO_PAD.encode(to_json(new)?));
+        }
+        let registry = admin.registrar.current();
+        let nodes = registry.nodes().map(|node| node.id);
+        let mut responses = admin.send_to_nodes(&query, nodes).await.into_iter();
+        responses.try_for_each(|(node, response)| agreement_of(node, response))
+    }
 }
 
-impl Api {
-    pub(crate) async fn update_target(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let request = ResourceRequest::read::<TargetSettings>(exchange).await?;
-        let resources = self.resources(&principal);
-        let (old, new) = resources.prepare_update::<TargetSettings>(parameters.get(0), request)?;
-        check_target_change(&self.storage.context, &old, Some(&new), CHECK_TIMEOUT).await?;
-        resources.submit_update(&old, new).await?;
-        self.get_resource::<TargetSettings>(exchange, principal, parameters)
-            .await
+/// Tests a target, which may be one of the operator.
+async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let resources = api.resources(&principal);
+    let target = resources.find::<TargetSettings>(exchange.parameter(0))?;
+    let is_shared = target.association.is_nil();
+    let association = Uuid::from_bytes(principal.association);
+    let mut result = api.engines.targets.test(association, target).await?;
+    if is_shared {
+        // It would identify the operator's server.
+        result.host_key = None;
     }
+    api.json_of(exchange, &result).await
+}
 
-    pub(crate) async fn delete_target(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let target = self
-            .resources(&principal)
-            .find_own::<TargetSettings>(parameters.get(0))?;
-        check_target_change(&self.storage.context, &target, None, CHECK_TIMEOUT).await?;
-        self.delete_resource::<TargetSettings>(exchange, principal, parameters)
-            .await
-    }
+/// Tests a target as the operator sees it, without the directory of an association.
+async fn test_for_operator(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
+    let target = admin.resources().find::<TargetSettings>(exchange.parameter(0))?;
+    let result = admin.engines.targets.test(Uuid::nil(), target).await?;
+    admin.json_of(exchange, &result).await
+}
 
-    /// Tests a target, which may be one of the operator.
-    pub(crate) async fn test_target(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let target = self
-            .resources(&principal)
-            .find::<TargetSettings>(parameters.get(0))?;
-        let is_shared = target.association.is_nil();
-        let test = self.targets.test(Uuid::from_bytes(principal.association), target);
-        let mut result = test.await?;
-        if is_shared {
-            // It would identify the operator's server.
-            result.host_key = None;
-        }
-        self.json_of(exchange, &result).await
+fn decode_target(header: &[u8]) -> Result<Resource, Error> {
+    let json = BASE64_URL_SAFE_NO_PAD.decode(header).ok();
+    let target = json.and_then(|json| serde_json::from_slice(&json).ok());
+    target.ok_or_else(|| Error::BadRequest(format!("{CHANGED_TARGET}: expected a target")))
+}
+
+/// Fails unless another node has agreed to the change of a target.
+fn agreement_of(node: u64, response: Option<NodeResponse>) -> Result<(), Error> {
+    let problem = response
+        .as_ref()
+        .and_then(|response| serde_json::from_slice::<Value>(&response.body).ok());
+    let detail = problem
+        .as_ref()
+        .and_then(|problem| problem.get("detail")?.as_str());
+    let detail = detail.unwrap_or("it does not reply, and may have archived files there: try again");
+    let detail = format!("node {node:016x}: {detail}");
+    match response.map(|response| response.status) {
+        Some(204 | 404) => Ok(()),
+        Some(409) => Err(Error::Conflict(detail)),
+        _ => Err(unavailable(detail)),
     }
 }

@@ -1,16 +1,22 @@
 //! Tests of resources with a registry on disk.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_auth::{
-    Authenticator, Credentials, Login, RegistryBackend, RegistryCache, RegistryWriter, SecretBox,
-    open_registry, resource_context,
+    Authenticator, Credentials, Login, Principal, RegistryBackend, RegistryCache, RegistryWriter, Scope,
+    SecretBox, open_registry, resource_context,
 };
-use filegrid_common::registry::{FIRST_OPERATOR, Outcome, RegistryCommand, Scopes, UserChange};
+use filegrid_base::error::Error;
+use filegrid_common::registry::{FIRST_OPERATOR, Outcome, RegistryCommand, ResourceKind, Scopes, UserChange};
 use futures::executor::block_on;
 use futures::future::BoxFuture;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use uuid::Uuid;
 
+use super::access::ResourceAccess;
+use super::kind::NoCredentials;
 use super::*;
 
 const ALL: &str = "target.manage mirror.manage file.read";
@@ -35,6 +41,8 @@ impl ResourceSettings for Server {
     type Credentials = ServerCredentials;
 
     const KIND: ResourceKind = ResourceKind::Target;
+    const PATH: &'static str = "/servers";
+    const SCOPE: Scope = Scope::TargetManage;
     const SHARED_FIELDS: &'static [&'static str] = &["host"];
 
     fn scopes(&self) -> &'static [Scope] {
@@ -63,6 +71,8 @@ impl ResourceSettings for Copied {
     type Credentials = NoCredentials;
 
     const KIND: ResourceKind = ResourceKind::Mirror;
+    const PATH: &'static str = "/copies";
+    const SCOPE: Scope = Scope::MirrorManage;
 
     fn scopes(&self) -> &'static [Scope] {
         &[Scope::MirrorManage, Scope::FileRead]
@@ -142,7 +152,8 @@ fn create<S: ResourceSettings>(resources: &ResourceAccess<'_>, body: &Value) -> 
 
 fn update<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str, body: &Value) -> Result<(), Error> {
     let request = ResourceRequest::parse::<S>(body.to_string().into_bytes())?;
-    block_on(resources.update::<S>(id, request))
+    let (old, new) = resources.prepare_update::<S>(id, request)?;
+    block_on(resources.submit_update(&old, new))
 }
 
 fn get<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str) -> Value {

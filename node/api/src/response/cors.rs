@@ -1,11 +1,10 @@
 //! CORS: fields and preflight responses for pages of other origins (WHATWG Fetch).
 
-use std::borrow::Cow;
-
 use filegrid_base::error::Error;
-use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead};
+use filegrid_http::exchange::{Caller, Exchange, ResponseHead};
 use uuid::Uuid;
 
+use super::empty;
 use super::secret_urls::is_secret_url;
 use crate::Api;
 
@@ -68,12 +67,8 @@ impl Api {
                 .field("Access-Control-Allow-Headers", &requested_headers(exchange))
                 .field("Access-Control-Max-Age", "600");
         }
-        exchange
-            .reply(Response {
-                head: head.field("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS"),
-                body: Cow::Borrowed(b""),
-            })
-            .await
+        let head = head.field("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
+        exchange.reply(empty(head)).await
     }
 }
 

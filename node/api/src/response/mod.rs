@@ -1,4 +1,105 @@
-//! Parts that all responses share.
+//! Responses to clients, with the fields that all of them have.
 
 mod cors;
+pub(crate) mod json_array;
 pub(crate) mod secret_urls;
+
+use std::borrow::Cow;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_base::metrics;
+use filegrid_http::exchange::{Exchange, Response, ResponseHead};
+use filegrid_store::ChangeId;
+use serde::Serialize;
+
+use self::secret_urls::with_secrecy_fields;
+use crate::upload::tus;
+use crate::{Api, internal, unavailable};
+
+/// Response body of a request that succeeded and returns no data.
+pub(crate) const OK: &[u8] = br#"{"rslt":"OK"}"#;
+
+impl Api {
+    /// Returns a response head with the fields that all responses of the route have.
+    pub(crate) fn head(&self, exchange: &Exchange, status: u16) -> ResponseHead {
+        self.with_common_fields(exchange, ResponseHead::new(status))
+    }
+
+    pub(crate) fn with_common_fields(&self, exchange: &Exchange, head: ResponseHead) -> ResponseHead {
+        let (request, head) = (exchange.head(), self.with_cors(exchange, head));
+        with_secrecy_fields(request, tus::with_tus_fields(request, head))
+    }
+
+    pub(crate) async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
+        self.json(exchange, 200, to_json(value)?).await
+    }
+
+    /// Replies with a new object.
+    pub(crate) async fn created(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {
+        self.json(exchange, 201, to_json(value)?).await
+    }
+
+    /// Replies that the request is done and returns nothing.
+    pub(crate) async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        exchange.reply(empty(self.head(exchange, 204))).await
+    }
+
+    /// Replies with JSON, which may contain secrets and private data: no cache may store it.
+    pub(crate) async fn json(
+        &self,
+        exchange: &mut Exchange,
+        status: u16,
+        body: Vec<u8>,
+    ) -> Result<(), Error> {
+        let head = self
+            .head(exchange, status)
+            .field("Content-Type", "application/json")
+            .field("Cache-Control", "no-store");
+        let body = Cow::Owned(body);
+        exchange.reply(Response { head, body }).await
+    }
+
+    /// Replies with a list, which counts against the memory of the association until the client has it.
+    ///
+    /// Patterns and replies of receivers can make it many megabytes long.
+    pub(crate) async fn send_list(
+        &self,
+        exchange: &mut Exchange,
+        principal: &Principal,
+        list: &impl Serialize,
+    ) -> Result<(), Error> {
+        let body = to_json(list)?;
+        let mut memory = self.memory.share(principal.association);
+        if !memory.grow(body.len()) {
+            return Err(unavailable(
+                "too many requests of this association are open: wait until some are complete",
+            ));
+        }
+        self.json(exchange, 200, body).await
+    }
+
+    /// Counts a change of files, and replies with its ID.
+    pub(crate) async fn done(&self, exchange: &mut Exchange, change: &ChangeId) -> Result<(), Error> {
+        let (head, body) = (self.count_change(exchange, change), Cow::Borrowed(OK));
+        exchange.reply(Response { head, body }).await
+    }
+
+    /// Counts a change of files, and returns the head of the response with its ID.
+    pub(crate) fn count_change(&self, exchange: &Exchange, change: &ChangeId) -> ResponseHead {
+        metrics::mine().via(exchange.via()).changes.add(1);
+        self.head(exchange, 200)
+            .field("Content-Type", "application/json")
+            .field("Filegrid-Event", &change.to_string())
+    }
+}
+
+/// Returns a response without a body.
+pub(crate) fn empty(head: ResponseHead) -> Response {
+    let body = Cow::Borrowed(&[][..]);
+    Response { head, body }
+}
+
+pub(crate) fn to_json(value: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(value).map_err(internal)
+}

@@ -4,6 +4,7 @@
 //! `Referer` of other requests may contain it.
 
 use filegrid_auth::{LINK_PATH, SHARE_PATH};
+use filegrid_base::error::Error;
 use filegrid_http::exchange::{RequestHead, ResponseHead};
 
 use crate::upload::tus::is_tus;
@@ -38,6 +39,14 @@ pub(crate) fn with_secrecy_fields(request: &RequestHead, head: ResponseHead) -> 
     head.field("Cache-Control", "no-store")
         .field("Referrer-Policy", "no-referrer")
         .field("Cross-Origin-Resource-Policy", "cross-origin")
+}
+
+/// Replaces the error for the token of a URL's creator by that of `missing`: the client has only the URL.
+pub(crate) fn without_token(error: Error, missing: fn() -> Error) -> Error {
+    match error {
+        Error::InvalidToken(_) => missing(),
+        other => other,
+    }
 }
 
 #[cfg(test)]

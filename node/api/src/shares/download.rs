@@ -45,8 +45,6 @@ impl Api {
             self.end_shared(exchange, share, download).await;
             return sent;
         }
-        // A visitor who continues a download needs the archive that it has begun.
-        let continues = exchange.head().header("range").is_some();
         let names: Vec<_> = paths.iter().map(ToString::to_string).collect();
         let id = format!(
             "{}/{}{}",
@@ -54,16 +52,7 @@ impl Api {
             network(exchange.client().ip()),
             names.join("\n")
         );
-        let begun = self.prepared.get(&id, principal).filter(|_| continues);
-        let archive = match begun {
-            Some(begun) => begun,
-            None => {
-                let files = self
-                    .collect_files(principal, paths.iter().cloned().map(Ok))
-                    .await?;
-                self.prepared.replace(id, files)
-            }
-        };
+        let archive = self.archive_of(exchange, principal, id, &paths).await?;
         let (etag, length) = (archive.layout.etag(), archive.layout.length());
         let name = match paths.as_slice() {
             [path] => path.name().map(|name| format!("{name}.zip")),

@@ -19,9 +19,11 @@ use uuid::Uuid;
 
 use super::settings::{ShareCredentials, ShareSettings};
 use crate::limits::{SHARE_VISIT_MS, TUS_UPLOAD_LIFETIME_MS};
+use crate::login::require_tls;
 use crate::login::session::cookie_value;
 use crate::resources::{ResourceSettings, settings_of};
-use crate::{Api, check_length};
+use crate::response::secret_urls::without_token;
+use crate::{Api, check_length, internal, parse_path};
 
 /// Kind of the IDs that URLs have in encrypted form.
 const PURPOSE: &str = "share link";
@@ -43,7 +45,7 @@ pub(super) struct OpenShare {
 impl OpenShare {
     /// Returns the path in the tree for a path of the visitor; `None` for the list of shared entries.
     pub(super) fn resolve(&self, text: &str) -> Result<Option<TreePath>, Error> {
-        let below = TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))?;
+        let below = parse_path(text)?;
         if let Some(directory) = &self.directory {
             return check_length(directory.join(&below)).map(Some);
         }
@@ -90,10 +92,10 @@ impl Api {
         Ok(format!("{base}{SHARE_PATH}{token}"))
     }
 
-    /// Returns the share link with a secret part of a URL.
-    pub(super) fn find_share(&self, token: &str) -> Result<Arc<Resource>, Error> {
+    /// Returns the share link whose secret is in the path of a request.
+    pub(super) fn find_share(&self, exchange: &Exchange) -> Result<Arc<Resource>, Error> {
         let registry = self.registrar.current();
-        let mut ids = self.secrets.decrypt_id(PURPOSE, token);
+        let mut ids = self.secrets.decrypt_id(PURPOSE, exchange.parameter(0));
         let found = ids.find_map(|id| registry.share(id).cloned());
         found.ok_or_else(missing_share)
     }
@@ -156,10 +158,9 @@ impl Api {
     pub(super) async fn open_share(
         &self,
         exchange: &mut Exchange,
-        token: &str,
         operation: &'static str,
     ) -> Result<Option<OpenShare>, Error> {
-        let Some((share, resource)) = self.open_locked_share(exchange, token, operation).await? else {
+        let Some((share, resource)) = self.open_locked_share(exchange, operation).await? else {
             return Ok(None);
         };
         self.check_visitor(exchange, &resource).await?;
@@ -170,10 +171,9 @@ impl Api {
     pub(super) async fn open_locked_share(
         &self,
         exchange: &mut Exchange,
-        token: &str,
         operation: &'static str,
     ) -> Result<Option<(OpenShare, Arc<Resource>)>, Error> {
-        let resource = self.find_share(token)?;
+        let resource = self.find_share(exchange)?;
         let association = *resource.association.as_bytes();
         exchange.log().operation = operation;
         exchange.log().caller = Caller::Named {
@@ -199,11 +199,9 @@ impl Api {
         };
         let direction = Direction::of_request(operation, exchange.head().method());
         let limited = exchange.apply_limits(&self.limits, (&association, rights.account), direction);
-        limited.await.map_err(|error| match error {
-            // A link has no token, which the error would name.
-            Error::InvalidToken(_) => missing_share(),
-            other => other,
-        })?;
+        limited
+            .await
+            .map_err(|error| without_token(error, missing_share))?;
         exchange.charge(|| self.memory.share(association));
         let share = OpenShare {
             id: resource.id,
@@ -245,11 +243,7 @@ impl Api {
         password: String,
         hash: String,
     ) -> Result<(), Error> {
-        if !exchange.accepts_passwords() {
-            return Err(Error::Forbidden(
-                "passwords are accepted over TLS only: use https://".to_owned(),
-            ));
-        }
+        require_tls(exchange)?;
         let client = exchange.client().ip();
         self.login.share_password(share, password, hash, client).await
     }
@@ -261,7 +255,7 @@ impl Api {
         }
         let json = self.secrets.unseal(&resource_context(share.id), &share.sealed)?;
         let credentials: Result<ShareCredentials, _> = serde_json::from_slice(&json);
-        let credentials = credentials.map_err(|error| Error::Internal(error.to_string()))?;
+        let credentials = credentials.map_err(internal)?;
         Ok(credentials.password)
     }
 
@@ -269,12 +263,13 @@ impl Api {
     pub(super) fn set_share_cookie(
         &self,
         exchange: &mut Exchange,
-        (share, token): (Uuid, &str),
+        share: Uuid,
         hash: &str,
     ) -> Result<(), Error> {
         let until_ms = clock::now_ms() + SHARE_VISIT_MS;
         let facts = [&until_ms.to_le_bytes()[..], hash.as_bytes()].concat();
         let value = self.secrets.seal(&cookie_context(share), &facts)?;
+        let token = exchange.parameter(0);
         let secure = if exchange.is_encrypted() { "; Secure" } else { "" };
         exchange.set_cookie(format!(
             "{COOKIE}={value}; Path={SHARE_PATH}{token}; Max-Age={}; HttpOnly; SameSite=Strict{secure}",

@@ -2,27 +2,34 @@
 
 use std::collections::HashSet;
 
-use filegrid_auth::Scope;
+use filegrid_auth::limits::PASSWORD_MAX_BYTES;
+use filegrid_auth::{Principal, RegistryWriter, Scope};
 use filegrid_base::error::Error;
 use filegrid_common::limits::DESCRIPTION_MAX_BYTES;
 use filegrid_common::registry::{Resource, ResourceKind};
-use filegrid_store::ShareUsage;
+use filegrid_http::exchange::Exchange;
+use filegrid_store::{ShareUsage, forgotten_share_row, share_usage};
 use filegrid_tree::TreePath;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+use uuid::Uuid;
 
 use crate::limits::{SHARE_LIFETIME_MS, SHARE_MAX_BYTES, SHARE_PATHS_MAX_COUNT};
 use crate::request::body;
-use crate::resources::{ResourceSettings, SettingsContext};
+use crate::resources::{
+    Fields, ResourceRequest, ResourceSettings, SettingsContext, settings_of, write_fields,
+};
 use crate::{Api, check_length};
 
 /// Lowest time that can be meant: 1973 in milliseconds. Clients that send seconds are far below it.
 const TIME_MIN_MS: i64 = 100_000_000_000;
+/// Fields of responses that requests may have, and that are ignored there.
+const COMPUTED_FIELDS: [&str; 2] = ["url", "hasPassword"];
 
 /// Settings of a share link, as the registry stores them and clients see them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ShareSettings {
+pub(crate) struct ShareSettings {
     /// Shared files and directories. They begin at the root of the link's creator.
     pub(super) paths: Vec<String>,
     #[serde(default)]
@@ -70,9 +77,29 @@ impl ShareAccess {
 /// Password of a share link. The registry gets its hash.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct ShareCredentials {
+pub(crate) struct ShareCredentials {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) password: Option<String>,
+}
+
+/// Fields of a share link in a response, besides those of all resources.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShareJson {
+    /// Null if the caller lacks a right that the link gives.
+    url: Option<String>,
+    has_password: bool,
+    status: ShareStatus,
+}
+
+/// Uses of a share link, and its state.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShareStatus {
+    #[serde(flatten)]
+    usage: ShareUsage,
+    /// Null while the link works.
+    ended_reason: Option<String>,
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
@@ -129,7 +156,32 @@ impl ResourceSettings for ShareSettings {
     type Credentials = ShareCredentials;
 
     const KIND: ResourceKind = ResourceKind::Share;
+    const PATH: &'static str = "/shares";
+    const SCOPE: Scope = Scope::ShareManage;
     const HAS_SUCCESSORS: bool = false;
+
+    /// Hashes the password.
+    async fn prepare(
+        registrar: &RegistryWriter,
+        association: Uuid,
+        request: &mut ResourceRequest,
+    ) -> Result<(), Error> {
+        request
+            .settings
+            .retain(|name, _| !COMPUTED_FIELDS.contains(&name.as_str()));
+        let password = match request.credentials.get("password").cloned() {
+            None | Some(Value::Null) => return Ok(()),
+            Some(Value::String(text)) if (1..=PASSWORD_MAX_BYTES).contains(&text.len()) => text,
+            Some(_) => {
+                return Err(Error::BadRequest(format!(
+                    "password: expected a text of 1 to {PASSWORD_MAX_BYTES} bytes, or null for none"
+                )));
+            }
+        };
+        let hash = registrar.hash(association, password).await?;
+        request.credentials.insert("password".to_owned(), hash.into());
+        Ok(())
+    }
 
     fn complete(&mut self, now_ms: i64) {
         if self.access.can_upload() {
@@ -166,11 +218,39 @@ impl ResourceSettings for ShareSettings {
         Ok(())
     }
 
-    fn status(api: &Api, resource: &Resource) -> Result<Option<Value>, Error> {
-        let status = serde_json::to_value(api.share_status(resource)?);
-        status
-            .map(Some)
-            .map_err(|error| Error::Internal(error.to_string()))
+    async fn forget(api: &Api, share: &Resource) {
+        let association = share.association.as_bytes();
+        let row = forgotten_share_row(association, &share.id.to_string());
+        if let Err(error) = api.events.write(association, vec![row]).await {
+            // The link is deleted all the same, and only its numbers stay.
+            tracing::debug!(share = %share.id, error = error.to_string(), "cannot forget the uses of a link");
+        }
+    }
+
+    /// Returns the status too: it needs no engine, so a new link has one.
+    fn computed_fields(
+        api: &Api,
+        exchange: &Exchange,
+        principal: &Principal,
+        share: &Resource,
+    ) -> Result<Fields, Error> {
+        let settings: Self = settings_of(share)?;
+        // Whoever sees the URL can use it.
+        let may_use = settings.scopes().iter().all(|scope| principal.scopes.has(*scope));
+        let url = may_use.then(|| api.share_url(&api.base_url(exchange)?, share.id));
+        let url = url.transpose()?;
+        let (association, id) = (share.association.as_bytes(), share.id.to_string());
+        let usage = share_usage(api.store.view().as_ref(), association, &id)?;
+        let ended_reason = match api.check_share(share) {
+            Ok(_) => settings.used_up_reason(&usage).map(str::to_owned),
+            Err(Error::Gone(reason)) => Some(reason),
+            Err(other) => return Err(other),
+        };
+        write_fields(&ShareJson {
+            url,
+            has_password: !share.sealed.is_empty(),
+            status: ShareStatus { usage, ended_reason },
+        })
     }
 }
 

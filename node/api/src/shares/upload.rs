@@ -10,19 +10,19 @@ use filegrid_tree::{NewFile, Precondition, TreePath};
 use percent_encoding::percent_decode_str;
 
 use super::open_share::OpenShare;
-use crate::signed_links::LinkedFiles;
+use crate::upload::publish::ReceivedFiles;
 use crate::upload::tus::is_tus;
 use crate::{Api, check_length};
 
 impl Api {
     /// Stores the files of a request in the directory of a link.
     ///
-    /// `name` is the last segment of the URL of a `PUT`.
+    /// `has_name` is true for a `PUT`, whose URL ends with the name of the file.
     pub(super) async fn upload_by_share(
         &self,
         exchange: &mut Exchange,
         share: &OpenShare,
-        name: Option<&str>,
+        has_name: bool,
     ) -> Result<(), Error> {
         if !share.settings.access.can_upload() {
             return Err(Error::Forbidden("the link takes no files".to_owned()));
@@ -31,7 +31,7 @@ impl Api {
         let directory = directory.ok_or_else(|| Error::Conflict("the directory is a file".to_owned()))?;
         let (principal, link) = (&*share.principal, share.upload_link());
         self.check_uses_left(share)?;
-        if is_tus(exchange.head()) && name.is_none() {
+        if is_tus(exchange.head()) && !has_name {
             return self.create_linked_upload(exchange, principal, link, None).await;
         }
         let limit = BodyLimit {
@@ -49,15 +49,15 @@ impl Api {
                 mtime: None,
             })
         };
-        if let Some(name) = name {
-            let path = parse_name(name)?;
+        if has_name {
+            let path = parse_name(exchange.parameter(1))?;
             if exchange.head().framing() == Framing::None {
                 return Err(Error::LengthRequired);
             }
             check_space(exchange, &self.store).await?;
             // The rest of `stored` pins the received blob until the file is published.
             let stored = receive_body(exchange, &self.store, &association, limit).await?;
-            let linked = LinkedFiles {
+            let linked = ReceivedFiles {
                 files: vec![new_file(&path, stored.content)?],
                 inline_blobs: stored.inline_blobs,
                 staged: Vec::new(),
@@ -65,22 +65,9 @@ impl Api {
             return self.publish_by_link(exchange, principal, &link, linked).await;
         }
         let mut form = self.receive_form(exchange, &association, limit).await?;
-        if form.meta.is_some() {
-            let detail = "leave out the field meta: the link names the directory";
-            return Err(Error::BadRequest(detail.to_owned()));
-        }
-        if form.files.is_empty() {
-            return Err(Error::BadRequest("the form has no file".to_owned()));
-        }
-        let files = form
-            .files
-            .drain(..)
-            .map(|file| new_file(&file.path, file.content));
-        let linked = LinkedFiles {
-            files: files.collect::<Result<_, _>>()?,
-            inline_blobs: std::mem::take(&mut form.inline_blobs),
-            staged: std::mem::take(&mut form.staged),
-        };
+        let files = form.take_linked_files()?.into_iter();
+        let files = files.map(|file| new_file(&file.path, file.content));
+        let linked = form.take_blobs_for(files.collect::<Result<_, _>>()?);
         self.publish_by_link(exchange, principal, &link, linked).await
     }
 

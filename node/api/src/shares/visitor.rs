@@ -2,13 +2,10 @@
 //!
 //! Browsers get a page, which uses the other routes. Programs get the files at once.
 
-use std::borrow::Cow;
-
 use filegrid_auth::SHARE_PATH;
 use filegrid_base::error::Error;
-use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead};
+use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
 use filegrid_http::problem;
-use filegrid_http::urlencoded::pairs;
 use filegrid_store::share_usage;
 use filegrid_tree::RowRef;
 use serde::{Deserialize, Serialize};
@@ -18,8 +15,9 @@ use super::settings::ShareAccess;
 use crate::Api;
 use crate::limits::LOGIN_BODY_MAX_BYTES;
 use crate::list::entries::{EntriesRequest, EntryJson, PageJson};
-use crate::request::body;
-use crate::router::Parameters;
+use crate::request::pages::PageRequest;
+use crate::request::{body, query};
+use crate::response::empty;
 
 /// Facts that the page needs.
 #[derive(Default, Serialize)]
@@ -44,39 +42,30 @@ struct PasswordRequest {
 
 impl Api {
     /// Serves a request to the URL of a share link.
-    pub(crate) async fn serve_share(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let token = parameters.get(0);
+    pub(crate) async fn serve_share(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let is_read = matches!(exchange.head().method(), "GET" | "HEAD");
         if is_read && filegrid_web::accepts_page(exchange.head()) {
-            let checked = self.find_share(token).and_then(|share| self.check_share(&share));
+            let checked = self
+                .find_share(exchange)
+                .and_then(|share| self.check_share(&share));
             let status = checked.map_or_else(|error| problem::status(&error), |_| Some(200));
             return filegrid_web::send_share_page(exchange, status.unwrap_or(500)).await;
         }
         let operation = if is_read { "download" } else { "upload" };
-        let Some(share) = self.open_share(exchange, token, operation).await? else {
+        let Some(share) = self.open_share(exchange, operation).await? else {
             return Ok(());
         };
         let served = if is_read {
             self.send_shared(exchange, &share, share.paths.clone()).await
         } else {
-            self.upload_by_share(exchange, &share, None).await
+            self.upload_by_share(exchange, &share, false).await
         };
         served.map_err(without_paths)
     }
 
     /// Returns the facts that the page needs, also to visitors who have not sent the password.
-    pub(crate) async fn describe_to_visitor(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let opened = self
-            .open_locked_share(exchange, parameters.get(0), "share")
-            .await?;
+    pub(crate) async fn describe_to_visitor(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let opened = self.open_locked_share(exchange, "share").await?;
         let Some((share, resource)) = opened else {
             return Ok(());
         };
@@ -111,36 +100,27 @@ impl Api {
     }
 
     /// Checks the password that a visitor has entered on the page, and remembers it in a cookie.
-    pub(crate) async fn unlock_share(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let token = parameters.get(0);
-        let Some((share, resource)) = self.open_locked_share(exchange, token, "login").await? else {
+    pub(crate) async fn unlock_share(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let Some((share, resource)) = self.open_locked_share(exchange, "login").await? else {
             return Ok(());
         };
         let request: PasswordRequest = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
         if let Some(hash) = self.password_hash_of(&resource)? {
             self.check_share_password(exchange, share.id, request.password, hash.clone())
                 .await?;
-            self.set_share_cookie(exchange, (share.id, token), &hash)?;
+            self.set_share_cookie(exchange, share.id, &hash)?;
         }
         self.no_content(exchange).await
     }
 
     /// Lists the shared files, or those of a directory below.
-    pub(crate) async fn list_shared(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let Some(share) = self.open_share(exchange, parameters.get(0), "list").await? else {
+    pub(crate) async fn list_shared(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let Some(share) = self.open_share(exchange, "list").await? else {
             return Ok(());
         };
         check_readable(&share)?;
-        let path = query_values(exchange.head(), "path")?.pop().unwrap_or_default();
-        let cursor = query_values(exchange.head(), "cursor")?.pop();
+        let path = query::last(exchange.head(), "path")?.unwrap_or_default();
+        let cursor = PageRequest::parse(exchange.head())?.after()?;
         let page = match share.resolve(&path)? {
             Some(path) => {
                 let page = self.read_page(&share.principal, &path, EntriesRequest::by_name(cursor));
@@ -173,26 +153,20 @@ impl Api {
     }
 
     /// Sends shared files: all of them, or those with the paths in the query.
-    pub(crate) async fn download_shared(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let token = parameters.get(0);
-        let opened = self.open_share(exchange, token, "download").await;
+    pub(crate) async fn download_shared(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let opened = self.open_share(exchange, "download").await;
         if matches!(opened, Err(Error::Unauthorized(_))) && filegrid_web::accepts_page(exchange.head()) {
             // The cookie of the page has expired, and the page asks for the password again.
             let head = self
                 .head(exchange, 307)
-                .field("Location", &format!("{SHARE_PATH}{token}"));
-            let body = Cow::Borrowed(&[][..]);
-            return exchange.reply(Response { head, body }).await;
+                .field("Location", &format!("{SHARE_PATH}{}", exchange.parameter(0)));
+            return exchange.reply(empty(head)).await;
         }
         let Some(share) = opened? else {
             return Ok(());
         };
         let mut paths = Vec::new();
-        for path in query_values(exchange.head(), "path")? {
+        for path in query::values(exchange.head(), "path")? {
             match share.resolve(&path)? {
                 Some(path) => paths.push(path),
                 None => paths.extend_from_slice(&share.paths),
@@ -207,16 +181,11 @@ impl Api {
     }
 
     /// Stores the body of a `PUT` under a name.
-    pub(crate) async fn put_shared(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let Some(share) = self.open_share(exchange, parameters.get(0), "upload").await? else {
+    pub(crate) async fn put_shared(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let Some(share) = self.open_share(exchange, "upload").await? else {
             return Ok(());
         };
-        let name = parameters.get(1);
-        let uploaded = self.upload_by_share(exchange, &share, Some(name));
+        let uploaded = self.upload_by_share(exchange, &share, true);
         uploaded.await.map_err(without_paths)
     }
 }
@@ -238,13 +207,6 @@ fn without_paths(error: Error) -> Error {
         Error::Conflict(_) => Error::Conflict("the link does not allow this at the moment".to_owned()),
         other => other,
     }
-}
-
-/// Returns the values of a query parameter.
-fn query_values(head: &RequestHead, name: &str) -> Result<Vec<String>, Error> {
-    let pairs = pairs(head.query().unwrap_or_default().as_bytes())?;
-    let values = pairs.filter(|(key, _)| key == name);
-    Ok(values.map(|(_, value)| value.into_owned()).collect())
 }
 
 /// Asks programs for the password of a share link.

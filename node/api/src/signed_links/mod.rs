@@ -20,10 +20,10 @@ use uuid::Uuid;
 
 use crate::limits::{LINK_LIFETIME_MAX_S, LINK_REFERENCE_MAX_BYTES, TUS_UPLOAD_LIFETIME_MS};
 use crate::request::body;
-use crate::router::Parameters;
+use crate::response::secret_urls::without_token;
 use crate::{Api, path_of};
 
-pub(super) use self::upload::{LinkedFiles, source_of_link};
+pub(super) use self::upload::origin_of_link;
 
 /// Lifetime of a link whose creator names none.
 const LIFETIME_S: i64 = 3600;
@@ -80,9 +80,8 @@ impl Api {
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
-        let (id, association) = (parameters.get(0), principal.association);
+        let (id, association) = (exchange.parameter(0), principal.association);
         let facts = LinkId::unseal(&self.secrets, Uuid::from_bytes(association), id)?;
         if facts.root.strip_prefix(&principal.root).is_none() {
             return Err(missing_link());
@@ -96,12 +95,8 @@ impl Api {
     }
 
     /// Serves a request to the URL of a link.
-    pub(super) async fn serve_link(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let link = SignedLink::open(&self.secrets, parameters.get(0))?;
+    pub(super) async fn serve_link(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let link = SignedLink::open(&self.secrets, exchange.parameter(0))?;
         let association = link.association.into_bytes();
         exchange.log().operation = match link.method {
             LinkMethod::Upload => "upload",
@@ -120,11 +115,9 @@ impl Api {
         exchange.log().caller = Caller::User(Rc::clone(&principal));
         let direction = Direction::of_request(exchange.log().operation, exchange.head().method());
         let limited = exchange.apply_limits(&self.limits, (&association, principal.account), direction);
-        limited.await.map_err(|error| match error {
-            // A link has no token, which the error would name.
-            Error::InvalidToken(_) => missing_link(),
-            other => other,
-        })?;
+        limited
+            .await
+            .map_err(|error| without_token(error, missing_link))?;
         exchange.charge(|| self.memory.share(association));
         let is_read = matches!(exchange.head().method(), "GET" | "HEAD");
         match link.method {
@@ -186,18 +179,9 @@ impl Api {
         link: &SignedLink,
         paths: &[TreePath],
     ) -> Result<(), Error> {
-        // A client that continues a download needs the archive that it has begun.
-        let continues = exchange.head().header("range").is_some();
-        let begun = self.prepared.get(&link.id, principal).filter(|_| continues);
-        let download = match begun {
-            Some(begun) => begun,
-            None => {
-                let files = self
-                    .collect_files(principal, paths.iter().cloned().map(Ok))
-                    .await?;
-                self.prepared.replace(link.id.clone(), files)
-            }
-        };
+        let download = self
+            .archive_of(exchange, principal, link.id.clone(), paths)
+            .await?;
         let name = link.file_name.as_deref().unwrap_or("files.zip");
         self.send_prepared(exchange, &download, Some(name)).await
     }

@@ -9,7 +9,7 @@ use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::multipart::boundary_of;
 use filegrid_http::upload_body::{BodyLimit, check_space};
-use filegrid_tree::{Command, NewFile, Precondition, TreePath};
+use filegrid_tree::{NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
 use super::multipart::{MultipartUpload, UploadedFile};
@@ -68,20 +68,8 @@ impl Api {
         // The upload may have taken hours.
         self.authenticator.recheck(&principal, Scope::FileCreate)?;
         let files = new_files(&principal, &mut upload)?;
-        exchange.log().set_paths(files.iter().map(|file| &file.path));
-        exchange.log().bytes = files.iter().map(|file| file.content.size).sum();
-        let publish = Command::Publish {
-            files,
-            make_parents: true,
-        };
-        let inline_blobs = std::mem::take(&mut upload.inline_blobs);
-        let staged = std::mem::take(&mut upload.staged);
-        let files = self.changed_files(&principal, exchange);
-        let change = files.commit(publish, inline_blobs, staged).await?;
-        if let Some(shard) = self.store.shard_of(&association) {
-            exchange.prefer_shard(shard);
-        }
-        self.done(exchange, &change).await
+        let user = self.changed_files(&principal, exchange);
+        self.publish(exchange, &user, upload.take_blobs_for(files)).await
     }
 
     /// Receives a form. `limit` applies to all its files together.

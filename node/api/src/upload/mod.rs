@@ -2,4 +2,5 @@
 
 mod form;
 pub(crate) mod multipart;
+pub(crate) mod publish;
 pub(crate) mod tus;

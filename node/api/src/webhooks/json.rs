@@ -1,15 +1,12 @@
-//! JSON of webhooks: bodies and queries of requests, and the objects in responses.
+//! JSON of webhooks: bodies of requests, and the objects in responses.
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Webhook, WebhookChange, WebhookFormat};
-use filegrid_http::exchange::RequestHead;
-use filegrid_http::urlencoded::pairs;
-use filegrid_webhooks::{DeliveryPage, DeliveryState, WebhookService, WebhookStatus};
+use filegrid_webhooks::WebhookStatus;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::limits::DELIVERIES_PAGE_COUNT;
 use crate::request::body;
 use crate::strip_root;
 
@@ -17,7 +14,7 @@ use crate::strip_root;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 #[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
-pub(crate) struct WebhookRequest {
+pub(super) struct WebhookRequest {
     #[serde(deserialize_with = "body::nullable")]
     url: Option<Option<String>>,
     #[serde(deserialize_with = "body::nullable")]
@@ -51,7 +48,7 @@ pub(crate) struct WebhookRequest {
 
 impl WebhookRequest {
     /// Returns the new values. `base_url` returns the URL at which the client reaches the cluster.
-    pub(crate) fn into_change(
+    pub(super) fn into_change(
         self,
         base_url: impl FnOnce() -> Result<String, Error>,
     ) -> Result<WebhookChange, Error> {
@@ -78,30 +75,23 @@ impl WebhookRequest {
     }
 }
 
-pub(crate) fn missing_url() -> Error {
+pub(super) fn missing_url() -> Error {
     Error::BadRequest("url: a webhook needs the URL that receives the events".to_owned())
 }
 
 /// Position from which events are delivered again. A request has one of the fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ReplayRequest {
-    pub(crate) cursor: Option<String>,
+pub(super) struct ReplayRequest {
+    pub(super) cursor: Option<String>,
     /// Time in Unix milliseconds.
-    pub(crate) since: Option<i64>,
-}
-
-/// Page of a list. `cursor` is null on the last one.
-#[derive(Serialize)]
-pub(crate) struct ItemPage<T> {
-    pub(crate) items: Vec<T>,
-    pub(crate) cursor: Option<String>,
+    pub(super) since: Option<i64>,
 }
 
 /// Webhook in a response, without its secrets.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct WebhookJson<'a> {
+pub(super) struct WebhookJson<'a> {
     id: Uuid,
     url: &'a str,
     types: &'a [String],
@@ -123,7 +113,7 @@ pub(crate) struct WebhookJson<'a> {
 
 impl<'a> WebhookJson<'a> {
     /// Describes a webhook for a user whose root has this [prefix](crate::root_prefix).
-    pub(crate) fn new(webhook: &'a Webhook, prefix: &str) -> Self {
+    pub(super) fn new(webhook: &'a Webhook, prefix: &str) -> Self {
         Self {
             id: webhook.id,
             url: &webhook.url,
@@ -146,66 +136,25 @@ impl<'a> WebhookJson<'a> {
 
 /// Webhook with the state of its deliveries.
 #[derive(Serialize)]
-pub(crate) struct WebhookWithStatus<'a> {
+pub(super) struct WebhookWithStatus<'a> {
     #[serde(flatten)]
-    pub(crate) webhook: WebhookJson<'a>,
-    pub(crate) status: WebhookStatus,
+    pub(super) webhook: WebhookJson<'a>,
+    pub(super) status: WebhookStatus,
 }
 
 /// New webhook. No other response has the secret.
 #[derive(Serialize)]
-pub(crate) struct NewWebhookJson<'a> {
+pub(super) struct NewWebhookJson<'a> {
     #[serde(flatten)]
-    pub(crate) webhook: WebhookJson<'a>,
-    pub(crate) secret: &'a str,
+    pub(super) webhook: WebhookJson<'a>,
+    pub(super) secret: &'a str,
     /// Position in the change feed from which delivery begins.
-    pub(crate) cursor: String,
+    pub(super) cursor: String,
 }
 
 #[derive(Serialize)]
-pub(crate) struct SecretJson<'a> {
-    pub(crate) secret: &'a str,
-}
-
-/// Query parameters of a list of deliveries.
-pub(crate) struct DeliveryQuery {
-    state: Option<DeliveryState>,
-    cursor: Option<String>,
-}
-
-impl DeliveryQuery {
-    /// Names of the parameters.
-    pub(crate) const NAMES: &[&str] = &["state", "cursor"];
-
-    /// Parses the parameters of a request.
-    pub(crate) fn parse(head: &RequestHead) -> Result<Self, Error> {
-        let (mut state, mut cursor) = (None, None);
-        for (name, value) in pairs(head.query().unwrap_or_default().as_bytes())? {
-            match &*name {
-                "state" => state = Some(value.parse::<DeliveryState>()?),
-                _ => cursor = Some(value.into_owned()),
-            }
-        }
-        Ok(Self { state, cursor })
-    }
-
-    /// Returns the page of a webhook's deliveries that these parameters select.
-    pub(crate) async fn page(
-        &self,
-        service: &WebhookService,
-        webhook: &Webhook,
-    ) -> Result<DeliveryPage, Error> {
-        let (association, id) = (webhook.association, webhook.id);
-        service
-            .deliveries(
-                association,
-                id,
-                self.state,
-                self.cursor.as_deref(),
-                DELIVERIES_PAGE_COUNT,
-            )
-            .await
-    }
+pub(super) struct SecretJson<'a> {
+    pub(super) secret: &'a str,
 }
 
 #[cfg(test)]

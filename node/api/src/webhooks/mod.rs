@@ -8,7 +8,6 @@ pub(crate) mod operator;
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use aws_lc_rs::rand;
 use base64::Engine as _;
@@ -16,33 +15,54 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_cluster::limits::RELAY_RETRY_S;
+use filegrid_base::page::Page;
 use filegrid_common::limits::WEBHOOK_SECRETS_MAX_COUNT;
 use filegrid_common::registry::{RegistryCommand, Webhook, WebhookChange, WebhookSecret};
 use filegrid_files::events::{EventCursor, EventFilter};
-use filegrid_http::exchange::Exchange;
+use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_tree::TreePath;
-use filegrid_webhooks::{ReplayFrom, needs_new_creator};
-use serde::Serialize;
+use filegrid_webhooks::{Delivery, ReplayFrom, needs_new_creator};
 use uuid::Uuid;
 
-use self::json::{NewWebhookJson, ReplayRequest, SecretJson, WebhookRequest, WebhookWithStatus, missing_url};
-use crate::limits::WEBHOOK_SECRET_OVERLAP_MS;
-use crate::request::body;
-use crate::router::Parameters;
-use crate::{Api, root_prefix};
-
-pub(super) use self::json::{DeliveryQuery, ItemPage, WebhookJson};
+use self::json::{
+    NewWebhookJson, ReplayRequest, SecretJson, WebhookJson, WebhookRequest, WebhookWithStatus, missing_url,
+};
+use crate::limits::{DELIVERIES_PAGE_COUNT, WEBHOOK_SECRET_OVERLAP_MS};
+use crate::request::pages::{PageRequest, describe_existing};
+use crate::request::{body, query};
+use crate::router::{GET, Route, RouteRules};
+use crate::{Api, Engines, internal, root_prefix, sees_root};
 
 /// Length of a signing secret in bytes. Standard Webhooks requires 24 to 64.
 const SECRET_BYTES: usize = 32;
 
+/// Query parameters of a list of deliveries.
+const DELIVERY_QUERY: &[&str] = &["state", "cursor"];
+
+/// Returns the routes for API users.
+pub(crate) fn routes() -> Vec<Route<Api>> {
+    let rules = RouteRules {
+        is_job: true,
+        ..RouteRules::managing("webhooks", &[Scope::WebhookManage])
+    };
+    let deliveries = rules.only(DELIVERY_QUERY);
+    let retry = "/webhooks/{id}/deliveries/{delivery}/retry";
+    vec![
+        rules.user(GET, "/webhooks", Api::list_webhooks),
+        rules.user("POST", "/webhooks", Api::create_webhook),
+        rules.user(GET, "/webhooks/{id}", Api::get_webhook),
+        rules.user("PATCH", "/webhooks/{id}", Api::update_webhook),
+        rules.user("DELETE", "/webhooks/{id}", Api::delete_webhook),
+        rules.user("POST", "/webhooks/{id}/secret", Api::rotate_webhook_secret),
+        rules.user("POST", "/webhooks/{id}/test", Api::test_webhook),
+        rules.user("POST", "/webhooks/{id}/replay", Api::replay_webhook),
+        deliveries.user(GET, "/webhooks/{id}/deliveries", Api::list_deliveries),
+        rules.user("POST", retry, Api::retry_delivery),
+    ]
+}
+
 impl Api {
-    pub(super) async fn create_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    async fn create_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         principal.require(Scope::FileList)?;
         let request: WebhookRequest = body::read(exchange).await?;
         let values = request.into_change(|| self.base_url(exchange))?;
@@ -85,50 +105,32 @@ impl Api {
         self.created(exchange, &created).await
     }
 
-    pub(super) async fn list_webhooks(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    async fn list_webhooks(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let registry = self.registrar.current();
         let association = registry.association_state(Uuid::from_bytes(principal.association));
         let webhooks = association.into_iter().flat_map(|state| state.webhooks());
         let mut webhooks: Vec<_> = webhooks
-            .filter(|webhook| is_below(&principal, &webhook.root))
+            .filter(|webhook| sees_root(&principal, &webhook.root))
             .collect();
         webhooks.sort_by_key(|webhook| (webhook.created_at, webhook.id));
         let prefix = root_prefix(&principal);
-        let items = webhooks
-            .into_iter()
-            .map(|webhook| self.with_status(webhook, &prefix));
-        let page = ItemPage {
-            items: items.filter(is_not_missing).collect::<Result<Vec<_>, _>>()?,
-            cursor: None,
-        };
+        let page = describe_existing(Page::whole(webhooks), |webhook| {
+            self.with_status(webhook, &prefix)
+        })?;
         self.send_list(exchange, &principal, &page).await
     }
 
-    pub(super) async fn get_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let webhook = self.visible_webhook(&principal, &parameters)?;
+    async fn get_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+        let webhook = self.visible_webhook(exchange, &principal)?;
         let found = self.with_status(&webhook, &root_prefix(&principal))?;
         self.json_of(exchange, &found).await
     }
 
-    pub(super) async fn update_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
+    async fn update_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         principal.require(Scope::FileList)?;
         let request: WebhookRequest = body::read(exchange).await?;
         let mut change = request.into_change(|| self.base_url(exchange))?;
-        let mut changed = Arc::unwrap_or_clone(self.visible_webhook(&principal, &parameters)?);
+        let mut changed = Arc::unwrap_or_clone(self.visible_webhook(exchange, &principal)?);
         changed.link_url = change.link_url.clone().unwrap_or(changed.link_url);
         require_files(&principal, &changed)?;
         // Whoever enables a webhook whose creator has lost its rights takes it over.
@@ -140,16 +142,11 @@ impl Api {
         changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
         check_patterns(&changed)?;
         self.submit_change(&changed, change).await?;
-        self.get_webhook(exchange, principal, parameters).await
+        self.get_webhook(exchange, principal).await
     }
 
-    pub(super) async fn delete_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let webhook = self.visible_webhook(&principal, &parameters)?;
+    async fn delete_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+        let webhook = self.visible_webhook(exchange, &principal)?;
         let command = RegistryCommand::DeleteWebhook {
             association: webhook.association,
             id: webhook.id,
@@ -159,14 +156,13 @@ impl Api {
     }
 
     /// Replaces the signing secret. The former one also signs for a day, so that receivers can change over.
-    pub(super) async fn rotate_webhook_secret(
+    async fn rotate_webhook_secret(
         &self,
         exchange: &mut Exchange,
         principal: Rc<Principal>,
-        parameters: Parameters,
     ) -> Result<(), Error> {
         principal.require(Scope::FileList)?;
-        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let webhook = self.visible_webhook(exchange, &principal)?;
         let (secret, sealed) = self.new_secret(webhook.id)?;
         // Without the secrets key of an earlier secret, that one would keep the webhook from being used.
         let context = secret_context(webhook.id);
@@ -181,51 +177,28 @@ impl Api {
         self.json_of(exchange, &SecretJson { secret: &secret }).await
     }
 
-    pub(super) async fn test_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let webhook = self.visible_webhook(&principal, &parameters)?;
-        let result = self.webhooks.test(webhook.association, webhook.id).await?;
+    async fn test_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+        let webhook = self.visible_webhook(exchange, &principal)?;
+        let webhooks = &self.engines.webhooks;
+        let result = webhooks.test(webhook.association, webhook.id).await?;
         self.json_of(exchange, &result).await
     }
 
-    pub(super) async fn list_deliveries(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let webhook = self.visible_webhook(&principal, &parameters)?;
-        let query = DeliveryQuery::parse(exchange.head())?;
-        let page = query.page(&self.webhooks, &webhook).await?;
+    async fn list_deliveries(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+        let webhook = self.visible_webhook(exchange, &principal)?;
+        let page = read_deliveries(&self.engines, exchange.head(), &webhook).await?;
         self.send_list(exchange, &principal, &page).await
     }
 
-    pub(super) async fn retry_delivery(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let webhook = self.visible_webhook(&principal, &parameters)?;
-        let delivery = parameters.get(1);
-        self.webhooks
-            .retry(webhook.association, webhook.id, delivery)
-            .await?;
+    async fn retry_delivery(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+        let webhook = self.visible_webhook(exchange, &principal)?;
+        retry_delivery(&self.engines, exchange, &webhook).await?;
         self.no_content(exchange).await
     }
 
-    pub(super) async fn replay_webhook(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
+    async fn replay_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let request: ReplayRequest = body::read(exchange).await?;
-        let webhook = self.visible_webhook(&principal, &parameters)?;
+        let webhook = self.visible_webhook(exchange, &principal)?;
         let from = match (request.cursor, request.since) {
             (Some(cursor), None) => ReplayFrom::Cursor(cursor.parse()?),
             (None, Some(since_ms)) => ReplayFrom::Since(since_ms),
@@ -235,43 +208,21 @@ impl Api {
                 ));
             }
         };
-        self.webhooks
-            .replay(webhook.association, webhook.id, from)
-            .await?;
+        let webhooks = &self.engines.webhooks;
+        webhooks.replay(webhook.association, webhook.id, from).await?;
         self.no_content(exchange).await
     }
 
-    /// Replies with a list, which counts against the memory of the association until the client has it.
-    ///
-    /// Patterns and replies of receivers can make it many megabytes long.
-    pub(super) async fn send_list(
-        &self,
-        exchange: &mut Exchange,
-        principal: &Principal,
-        list: &impl Serialize,
-    ) -> Result<(), Error> {
-        let body = serde_json::to_vec(list).map_err(|error| Error::Internal(error.to_string()))?;
-        let mut memory = self.memory.share(principal.association);
-        if !memory.grow(body.len()) {
-            return Err(Error::Unavailable {
-                detail: "too many requests of this association are open: wait until some are complete"
-                    .to_owned(),
-                retry_after: Duration::from_secs(RELAY_RETRY_S),
-            });
-        }
-        self.json(exchange, body).await
-    }
-
     /// Returns the webhook of a request, if the API user may see it.
-    fn visible_webhook(&self, principal: &Principal, parameters: &Parameters) -> Result<Arc<Webhook>, Error> {
-        let id = parameters.get(0);
+    fn visible_webhook(&self, exchange: &Exchange, principal: &Principal) -> Result<Arc<Webhook>, Error> {
+        let id = exchange.parameter(0);
         let registry = self.registrar.current();
         let association = Uuid::from_bytes(principal.association);
         let webhook = Uuid::try_parse(id)
             .ok()
             .and_then(|id| registry.webhook(association, id));
         webhook
-            .filter(|webhook| is_below(principal, &webhook.root))
+            .filter(|webhook| sees_root(principal, &webhook.root))
             .cloned()
             .ok_or_else(|| missing_webhook(id))
     }
@@ -279,7 +230,7 @@ impl Api {
     fn with_status<'a>(&self, webhook: &'a Webhook, prefix: &str) -> Result<WebhookWithStatus<'a>, Error> {
         Ok(WebhookWithStatus {
             webhook: WebhookJson::new(webhook, prefix),
-            status: self.webhooks.status(webhook.association, webhook.id)?,
+            status: self.engines.webhooks.status(webhook.association, webhook.id)?,
         })
     }
 
@@ -306,24 +257,35 @@ impl Api {
     }
 }
 
+/// Returns the page of a webhook's deliveries that a request selects.
+async fn read_deliveries(
+    engines: &Engines,
+    head: &RequestHead,
+    webhook: &Webhook,
+) -> Result<Page<Delivery>, Error> {
+    let state = query::last(head, "state")?
+        .map(|state| state.parse())
+        .transpose()?;
+    let (webhooks, request) = (&engines.webhooks, PageRequest::parse(head)?);
+    let (association, id) = (webhook.association, webhook.id);
+    let page = webhooks.deliveries(association, id, state, request.cursor(), DELIVERIES_PAGE_COUNT);
+    page.await
+}
+
+/// Sends the delivery in the path of a request again.
+async fn retry_delivery(engines: &Engines, exchange: &Exchange, webhook: &Webhook) -> Result<(), Error> {
+    let (webhooks, delivery) = (&engines.webhooks, exchange.parameter(1));
+    webhooks.retry(webhook.association, webhook.id, delivery).await
+}
+
 /// Returns the context in which the secrets of a webhook are encrypted.
 fn secret_context(id: Uuid) -> String {
     format!("webhook/{id}")
 }
 
 /// Returns the error for a webhook that does not exist, or that the caller may not see.
-pub(super) fn missing_webhook(id: &str) -> Error {
+fn missing_webhook(id: &str) -> Error {
     Error::NotFound(format!("the webhook {id} does not exist"))
-}
-
-/// Returns false for a webhook that was deleted while a list is made.
-pub(super) fn is_not_missing<T>(webhook: &Result<T, Error>) -> bool {
-    !matches!(webhook, Err(Error::NotFound(_)))
-}
-
-/// Returns true if the root of a webhook or resource is that of the API user or below it.
-pub(super) fn is_below(principal: &Principal, root: &str) -> bool {
-    TreePath::parse(root).is_ok_and(|root| root.strip_prefix(&principal.root).is_some())
 }
 
 /// Checks that the API user may read the files that the events of a webhook link to.
@@ -336,7 +298,7 @@ fn require_files(principal: &Principal, webhook: &Webhook) -> Result<(), Error> 
 
 /// Refuses event types and patterns that the delivery could not use.
 fn check_patterns(webhook: &Webhook) -> Result<(), Error> {
-    let root = TreePath::parse(&webhook.root).map_err(|error| Error::Internal(error.to_string()))?;
+    let root = TreePath::parse(&webhook.root).map_err(internal)?;
     EventFilter::new(&root, &webhook.types, &webhook.paths, webhook.exclude.as_deref()).map(drop)
 }
 

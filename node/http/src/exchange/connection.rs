@@ -463,6 +463,7 @@ fn exchange(
         inbound,
         outbound,
         head,
+        parameters: Vec::new(),
         body,
         state: ResponseState::Unstarted,
         keep,

@@ -78,6 +78,8 @@ pub struct Exchange {
     inbound: StreamReader,
     outbound: StreamWriter,
     head: RequestHead,
+    /// Values of the variable segments of the path, which the router of the service has found.
+    parameters: Vec<String>,
     body: Body,
     state: ResponseState,
     keep: bool,
@@ -106,6 +108,17 @@ impl Exchange {
     #[must_use]
     pub fn head(&self) -> &RequestHead {
         &self.head
+    }
+
+    /// Stores the values of the variable segments of the path, in their order.
+    pub fn set_parameters(&mut self, parameters: Vec<String>) {
+        self.parameters = parameters;
+    }
+
+    /// Returns the value of a variable segment of the path; empty if the route has none with this index.
+    #[must_use]
+    pub fn parameter(&self, index: usize) -> &str {
+        self.parameters.get(index).map_or("", String::as_str)
     }
 
     /// Returns the address of the client.

@@ -51,6 +51,7 @@ use std::sync::atomic::Ordering;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::page::Page;
 use filegrid_common::registry::Resource;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
@@ -68,9 +69,7 @@ pub use self::metadata::{ObjectInfo, ObjectOwner};
 pub use self::object_key::{KeyError, archive_key, parse_archive_key};
 pub use self::rows::{ConflictKind, KnownObject, known_object};
 pub use self::settings::{MIRROR_SCOPES, MirrorMode, MirrorSettings, MirroredFiles, find_overlap};
-pub use self::status::{
-    ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject, ObjectPage,
-};
+pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};
 pub use self::target_change::check_target_change;
 pub use self::target_jobs::{JobGuard, TargetJobs};
 pub use self::upload::{FileToUpload, Refusals, TransferError, UploadedObject, has_content_of, upload};
@@ -140,7 +139,7 @@ impl Mirrors {
         mirror: &Resource,
         cursor: Option<&str>,
         max: usize,
-    ) -> Result<ObjectPage<MissingObject>, Error> {
+    ) -> Result<Page<MissingObject>, Error> {
         let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
         let files = read_missing(view.as_ref(), MirrorKey::of(mirror), cursor, max)?;
         page_of(files, max, |path, file| {
@@ -163,7 +162,7 @@ impl Mirrors {
         mirror: &Resource,
         cursor: Option<&str>,
         max: usize,
-    ) -> Result<ObjectPage<ConflictingObject>, Error> {
+    ) -> Result<Page<ConflictingObject>, Error> {
         let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
         let key = MirrorKey::of(mirror);
         page_of(
@@ -239,13 +238,13 @@ fn page_of<R, T>(
     rows: Vec<(String, R)>,
     max: usize,
     describe: impl Fn(&str, R) -> Result<T, Error>,
-) -> Result<ObjectPage<T>, Error> {
+) -> Result<Page<T>, Error> {
     let cursor = rows
         .last()
         .filter(|_| rows.len() == max)
         .map(|(path, _)| path.clone());
     let items = rows.into_iter().map(|(path, row)| describe(&path, row));
-    Ok(ObjectPage {
+    Ok(Page {
         items: items.collect::<Result<_, _>>()?,
         cursor,
     })

@@ -87,15 +87,6 @@ pub struct ConflictingObject {
     pub size: u64,
 }
 
-/// Page of a list of objects, sorted by path.
-#[derive(Debug, Serialize)]
-pub struct ObjectPage<T> {
-    /// The objects.
-    pub items: Vec<T>,
-    /// Position of the next page; `None` on the last one.
-    pub cursor: Option<String>,
-}
-
 /// State of a mirror at a moment.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Snapshot {

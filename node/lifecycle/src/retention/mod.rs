@@ -30,6 +30,6 @@ pub use self::engine::RetentionEngine;
 pub use self::preview::RetentionPreview;
 pub use self::recent_reads::{expired_reads, recent_read};
 pub use self::records::RetentionRun;
-pub use self::requests::{RetentionRunEntries, RetentionRunPage, RetentionStatus};
+pub use self::requests::{RetentionRunEntries, RetentionStatus};
 pub use self::settings::{AgeBasis, RetentionAction, RetentionSettings};
 pub use self::walk::RetentionEntry;

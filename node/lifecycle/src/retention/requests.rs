@@ -5,6 +5,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
+use filegrid_base::page::Page;
 use filegrid_common::registry::Resource;
 use futures::channel::oneshot;
 use serde::Serialize;
@@ -30,15 +31,6 @@ pub struct RetentionStatus {
     pub next_run_at: Option<i64>,
     /// The last run, which may be in progress.
     pub last_run: Option<RetentionRun>,
-}
-
-/// Page of the runs of a rule, the newest first.
-#[derive(Debug, Serialize)]
-pub struct RetentionRunPage {
-    /// The runs.
-    pub items: Vec<RetentionRun>,
-    /// Position of the next page; `None` on the last one.
-    pub cursor: Option<String>,
 }
 
 /// A run with some of the entries on which it has acted.
@@ -96,7 +88,7 @@ impl RetentionEngine {
     /// # Errors
     ///
     /// If the cursor is invalid or a record cannot be read.
-    pub fn runs(&self, resource: &Resource, cursor: Option<&str>) -> Result<RetentionRunPage, Error> {
+    pub fn runs(&self, resource: &Resource, cursor: Option<&str>) -> Result<Page<RetentionRun>, Error> {
         let before = parse_cursor(cursor)?.unwrap_or(u64::MAX);
         let runs = read_runs(self.context.client.view().as_ref(), RuleKey::of(resource))?;
         let mut older = runs
@@ -110,7 +102,7 @@ impl RetentionEngine {
             .map(|stored| stored.run)
             .collect();
         let cursor = older.peek().map(|next| (next.number + 1).to_string());
-        Ok(RetentionRunPage { items, cursor })
+        Ok(Page { items, cursor })
     }
 
     /// Returns a run with a page of the entries on which it has acted. `cursor` is that of the page before.

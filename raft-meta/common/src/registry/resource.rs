@@ -5,7 +5,10 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::limits::{MIRRORS_MAX_COUNT, RETENTION_RULES_MAX_COUNT, SHARES_MAX_COUNT, TARGETS_MAX_COUNT};
+use crate::limits::{
+    MIRRORS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT, SHARES_MAX_COUNT,
+    TARGETS_MAX_COUNT,
+};
 
 /// Kind of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,25 +25,36 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// Returns the name for messages. An `s` makes it plural.
-    #[must_use]
-    pub fn name(self) -> &'static str {
+    /// Returns the name, the maximum number in an association, and the maximum number of used targets.
+    fn rules(self) -> (&'static str, usize, usize) {
         match self {
-            Self::Target => "target",
-            Self::Mirror => "mirror",
-            Self::Retention => "retention rule",
-            Self::Share => "share link",
+            // Targets that need each other could never be deleted.
+            Self::Target => ("target", TARGETS_MAX_COUNT, 0),
+            Self::Mirror => ("mirror", MIRRORS_MAX_COUNT, RESOURCE_USES_MAX_COUNT),
+            Self::Retention => (
+                "retention rule",
+                RETENTION_RULES_MAX_COUNT,
+                RESOURCE_USES_MAX_COUNT,
+            ),
+            Self::Share => ("share link", SHARES_MAX_COUNT, 0),
         }
     }
 
+    /// Returns the name for messages. An `s` makes it plural.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.rules().0
+    }
+
     /// Returns the number of such resources that an association may have.
-    pub(super) fn max_count(self) -> usize {
-        match self {
-            Self::Target => TARGETS_MAX_COUNT,
-            Self::Mirror => MIRRORS_MAX_COUNT,
-            Self::Retention => RETENTION_RULES_MAX_COUNT,
-            Self::Share => SHARES_MAX_COUNT,
-        }
+    #[must_use]
+    pub fn max_count(self) -> usize {
+        self.rules().1
+    }
+
+    /// Returns the number of targets that such a resource may use.
+    pub(super) fn uses_max_count(self) -> usize {
+        self.rules().2
     }
 }
 

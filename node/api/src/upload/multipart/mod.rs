@@ -14,10 +14,11 @@ use filegrid_http::exchange::Exchange;
 use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
 use filegrid_http::upload_body::BodyLimit;
 use filegrid_store::{InlineBlob, PinSet, StagedBlob, Store, content_of};
-use filegrid_tree::{FileContent, TreePath};
+use filegrid_tree::{FileContent, NewFile, TreePath};
 
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
+use super::publish::ReceivedFiles;
 use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT, UPLOAD_INLINE_BLOBS_MAX_BYTES};
 
 /// Uploaded file that is stored but not published.
@@ -37,9 +38,9 @@ pub(crate) struct MultipartUpload {
     /// Content of the field `meta`.
     pub(crate) meta: Option<Vec<u8>>,
     /// Small blobs that will be written to the log together with the change.
-    pub(crate) inline_blobs: Vec<InlineBlob>,
+    inline_blobs: Vec<InlineBlob>,
     /// Small blobs that are already in the log.
-    pub(crate) staged: Vec<StagedBlob>,
+    staged: Vec<StagedBlob>,
     /// Pins that keep the large blobs.
     large: Vec<PinSet>,
     /// Length of all `inline_blobs`.
@@ -51,6 +52,27 @@ pub(crate) struct MultipartUpload {
 }
 
 impl MultipartUpload {
+    /// Returns files of this upload with their small blobs. The upload still pins the large ones.
+    pub(crate) fn take_blobs_for(&mut self, files: Vec<NewFile>) -> ReceivedFiles {
+        ReceivedFiles {
+            files,
+            inline_blobs: std::mem::take(&mut self.inline_blobs),
+            staged: std::mem::take(&mut self.staged),
+        }
+    }
+
+    /// Returns the files of an upload by a link, which names their directory.
+    pub(crate) fn take_linked_files(&mut self) -> Result<Vec<UploadedFile>, Error> {
+        if self.meta.is_some() {
+            let detail = "leave out the field meta: the link names the directory";
+            return Err(Error::BadRequest(detail.to_owned()));
+        }
+        if self.files.is_empty() {
+            return Err(Error::BadRequest("the form has no file".to_owned()));
+        }
+        Ok(std::mem::take(&mut self.files))
+    }
+
     /// Receives the body of an upload. `limit` applies to all its files together.
     ///
     /// # Errors

@@ -13,7 +13,6 @@ mod body;
 mod create;
 mod headers;
 
-use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +23,7 @@ use filegrid_base::error::Error;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
 use filegrid_files::{ActiveUpload, AppendedContent, end_upload, with_limits};
-use filegrid_http::exchange::{Caller, Exchange, RequestHead, Response, ResponseHead};
+use filegrid_http::exchange::{Caller, Exchange, RequestHead, ResponseHead};
 use filegrid_http::relay;
 use filegrid_http::upload_body::{check_file_length, check_space};
 use filegrid_store::{
@@ -36,8 +35,9 @@ use futures::future::{Either, select};
 use self::body::TusBody;
 use self::headers::{check_content_type, check_version, number};
 use crate::limits::{TUS_UPLOAD_LIFETIME_MS, UPLOAD_WAIT_MAX};
-use crate::router::Parameters;
-use crate::signed_links::source_of_link;
+use crate::response::empty;
+use crate::response::secret_urls::without_token;
+use crate::signed_links::origin_of_link;
 use crate::{Api, origin_of};
 
 pub(crate) use self::headers::{is_tus, method_of, with_tus_fields};
@@ -49,12 +49,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Api {
     /// Serves a request to the URL of an upload.
-    pub(crate) async fn serve_upload(
-        &self,
-        exchange: &mut Exchange,
-        parameters: Parameters,
-    ) -> Result<(), Error> {
-        let (association, id) = self.unseal_url(parameters.get(0))?;
+    pub(crate) async fn serve_upload(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let (association, id) = self.unseal_url(exchange.parameter(0))?;
         exchange.log().caller = Caller::Named {
             association: Some(association),
             name: String::new(),
@@ -110,11 +106,9 @@ impl Api {
         };
         let direction = Direction::of_request("upload", method_of(exchange.head()));
         let limited = exchange.apply_limits(&self.limits, (association, account), direction);
-        limited.await.map_err(|error| match error {
-            // The URL is all that the client needs, so there is no token to name.
-            Error::InvalidToken(_) => unknown_upload(),
-            other => other,
-        })
+        limited
+            .await
+            .map_err(|error| without_token(error, unknown_upload))
     }
 
     /// Returns the association and the ID in the URL of an upload.
@@ -280,8 +274,7 @@ impl Api {
         if let Some(shard) = self.store.shard_of(association) {
             exchange.prefer_shard(shard);
         }
-        let body = Cow::Borrowed(&[][..]);
-        exchange.reply(Response { head, body }).await
+        exchange.reply(empty(head)).await
     }
 }
 
@@ -330,16 +323,14 @@ fn log_upload(exchange: &mut Exchange, upload: &UploadResource) {
 
 /// Returns the creator of an upload, or its link, as the source of a change by this request.
 fn source_of(exchange: &mut Exchange, protocol: Protocol, info: &UploadInfo) -> ChangeSource {
-    if let Some(link) = &info.link {
-        return source_of_link(exchange, protocol, link);
-    }
-    let name = info.creator.clone();
-    let actor = match info.account {
-        None => Actor::User(name),
-        Some(_) => Actor::Account(name),
+    let origin = match (&info.link, info.account) {
+        (Some(link), _) => origin_of_link(exchange, link),
+        (None, None) => Arc::new(origin_of(exchange, Actor::User(info.creator.clone()))),
+        (None, Some(_)) => Arc::new(origin_of(exchange, Actor::Account(info.creator.clone()))),
     };
     ChangeSource {
-        origin: Some(Arc::new(origin_of(exchange, actor))),
+        origin: Some(origin),
+        link: info.link.clone(),
         ..ChangeSource::from(protocol)
     }
 }

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::{ResolvedCommand, check_text, done, parse_root, replaced, set};
-use crate::limits::{
-    DESCRIPTION_MAX_BYTES, RESOURCE_SEALED_MAX_BYTES, RESOURCE_SETTINGS_MAX_BYTES, RESOURCE_USES_MAX_COUNT,
-};
+use crate::limits::{DESCRIPTION_MAX_BYTES, RESOURCE_SEALED_MAX_BYTES, RESOURCE_SETTINGS_MAX_BYTES};
 use crate::registry::{
     Registry, RegistryError, Resource, ResourceChange, ResourceKind, Row, RowChange, RowKey,
 };
@@ -143,11 +141,7 @@ fn checked(mut resource: Resource) -> Result<Resource, RegistryError> {
             ));
         }
     }
-    // Targets that need each other could never be deleted.
-    let max_count = match resource.kind {
-        ResourceKind::Target | ResourceKind::Share => 0,
-        ResourceKind::Mirror | ResourceKind::Retention => RESOURCE_USES_MAX_COUNT,
-    };
+    let max_count = resource.kind.uses_max_count();
     if resource.uses.len() > max_count {
         return Err(RegistryError::invalid(
             "target",

@@ -1,0 +1,93 @@
+//! Table of the routes for the operator. Webhooks and each kind of resource add their own.
+
+use std::sync::LazyLock;
+
+use super::Admin;
+use crate::request::pages::PageRequest;
+use crate::router::{GET, Relay, Route, RouteRules};
+use crate::routes::send_web_file;
+use crate::{resources, webhooks};
+
+/// Routes for the operator.
+pub(crate) static OPERATOR_ROUTES: LazyLock<Vec<Route<Admin>>> = LazyLock::new(|| {
+    let subjects = [
+        pages(),
+        associations(),
+        cluster(),
+        webhooks::operator::routes(RULES),
+        resources::operator_routes(RULES),
+    ];
+    subjects.into_iter().flatten().collect()
+});
+
+const RULES: RouteRules = RouteRules::new("admin");
+
+const DOCUMENT: &str = "/openapi.json";
+const DOCUMENT_PAGE: &str = "/docs";
+
+/// Returns true for the paths of pages and documents, which need no token.
+pub(super) fn is_public(path: &str) -> bool {
+    matches!(path, "/" | DOCUMENT | DOCUMENT_PAGE) || path.starts_with("/web/")
+}
+
+fn pages() -> Vec<Route<Admin>> {
+    vec![
+        RULES.open(GET, "/", async |_, exchange| {
+            filegrid_web::send_start_page(exchange, "console.html").await
+        }),
+        RULES.open(GET, "/web/{file}", send_web_file),
+        RULES.open(GET, DOCUMENT, Admin::openapi),
+        RULES.open(GET, DOCUMENT_PAGE, Admin::docs),
+    ]
+}
+
+fn associations() -> Vec<Route<Admin>> {
+    let below = |path: &str| format!("/admin/associations/{{key}}{path}");
+    let (association, user) = (&below(""), &below("/users/{access_key}"));
+    let account = &below("/accounts/{id}");
+    let reads = |names| RULES.compatible(names);
+    let accounts = RULES.only(&["cursor", "limit", "username"]);
+    let bin = RouteRules {
+        relay: Relay::Request,
+        ..RULES
+    };
+    vec![
+        reads(PageRequest::NAMES).open(GET, "/admin/associations", Admin::list_associations),
+        reads(&[]).open("POST", "/admin/associations", Admin::create_association),
+        reads(&["wait"]).open(GET, association, Admin::get_association),
+        reads(&[]).open("PATCH", association, Admin::update_association),
+        reads(&["force"]).open("DELETE", association, Admin::delete_association),
+        reads(PageRequest::NAMES).open(GET, &below("/users"), Admin::list_users),
+        reads(&[]).open("POST", &below("/users"), Admin::create_user),
+        reads(&[]).open(GET, user, Admin::get_user),
+        reads(&[]).open("PATCH", user, Admin::update_user),
+        reads(&[]).open("DELETE", user, Admin::delete_user),
+        reads(&[]).open("POST", &format!("{user}/rotate"), Admin::rotate_secret),
+        bin.paged().open(GET, &below("/bin"), Admin::list_bin),
+        bin.open("DELETE", &below("/bin"), Admin::empty_bin),
+        bin.open("DELETE", &below("/bin/{id}"), Admin::delete_from_bin),
+        bin.open("POST", &below("/bin/{id}/restore"), Admin::restore_from_bin),
+        accounts.open(GET, &below("/accounts"), Admin::list_accounts),
+        RULES.open("POST", &below("/accounts"), Admin::create_account),
+        RULES.open(GET, account, Admin::get_account),
+        RULES.open("PATCH", account, Admin::update_account),
+        RULES.open("DELETE", account, Admin::delete_account),
+    ]
+}
+
+fn cluster() -> Vec<Route<Admin>> {
+    let (lost, sessions) = (RULES.only(&["cursor", "Cursor"]), RULES.only(PageRequest::NAMES));
+    vec![
+        RULES.open(GET, "/admin/nodes", Admin::list_nodes),
+        RULES.open(GET, "/admin/nodes/{id}", Admin::get_node),
+        RULES.open("PATCH", "/admin/nodes/{id}", Admin::update_node),
+        lost.open(GET, "/admin/lost", Admin::list_lost),
+        sessions.open(GET, "/admin/sessions", Admin::list_sessions),
+        RULES.open("DELETE", "/admin/sessions/{id}", Admin::end_session),
+        RULES.open(GET, "/admin/failures", Admin::list_failures),
+        RULES.open(GET, "/admin/operators", Admin::list_operators),
+        RULES.open("POST", "/admin/operators", Admin::create_operator),
+        RULES.open(GET, "/admin/operators/{name}", Admin::get_operator),
+        RULES.open("DELETE", "/admin/operators/{name}", Admin::delete_operator),
+    ]
+}

@@ -1,0 +1,137 @@
+//! Routes for API users that all kinds of resources have.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::Principal;
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use filegrid_http::exchange::Exchange;
+
+use super::access::ResourceAccess;
+use super::json::ResourceJson;
+use super::kind::ResourceSettings;
+use crate::Api;
+use crate::limits::RESOURCES_PAGE_COUNT;
+use crate::request::pages::{PageRequest, describe_existing, pair_cursor};
+use crate::router::{GET, Route, RouteRules};
+
+/// Returns the routes of a kind.
+pub(super) fn routes<S: ResourceSettings>() -> Vec<Route<Api>> {
+    let rules = RouteRules {
+        is_job: S::IS_JOB,
+        ..RouteRules::managing(S::PATH.trim_start_matches('/'), &[S::SCOPE])
+    };
+    let has_pages = S::KIND.max_count() > RESOURCES_PAGE_COUNT;
+    let list_rules = if has_pages { rules.paged() } else { rules };
+    let one = &format!("{}/{{id}}", S::PATH);
+    let mut routes = vec![
+        list_rules.user(GET, S::PATH, list::<S>),
+        rules.user("POST", S::PATH, create::<S>),
+        rules.user(GET, one, get::<S>),
+        rules.user("PATCH", one, update::<S>),
+        rules.user("DELETE", one, delete::<S>),
+    ];
+    routes.extend(S::actions(rules));
+    routes
+}
+
+impl Api {
+    /// Returns the resources that an API user may see and change.
+    pub(super) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
+        ResourceAccess::of_user(&self.registrar, principal)
+    }
+
+    /// Returns the resource in the path of a request, if the API user may change it.
+    pub(super) fn own_resource<S: ResourceSettings>(
+        &self,
+        exchange: &Exchange,
+        principal: &Principal,
+    ) -> Result<Arc<Resource>, Error> {
+        self.resources(principal).find_own::<S>(exchange.parameter(0))
+    }
+}
+
+async fn list<S: ResourceSettings>(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: Rc<Principal>,
+) -> Result<(), Error> {
+    let request = PageRequest::parse(exchange.head())?.with_limit(RESOURCES_PAGE_COUNT);
+    let after = request.after_pair()?;
+    let key_of = |resource: &Resource| (resource.created_at, resource.id);
+    let all = api.resources(&principal).list::<S>().into_iter();
+    let rest = all.filter(|resource| after.is_none_or(|after| key_of(resource) > after));
+    let page = request.page(rest, |resource| pair_cursor(key_of(resource)));
+    let page = describe_existing(page, |resource| {
+        describe::<S>(api, exchange, &principal, &resource)
+    })?;
+    api.send_list(exchange, &principal, &page).await
+}
+
+async fn create<S: ResourceSettings>(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: Rc<Principal>,
+) -> Result<(), Error> {
+    let resources = api.resources(&principal);
+    let request = resources.read_request::<S>(exchange).await?;
+    let resource = resources.create::<S>(request).await?;
+    // The engine has no status yet.
+    let mut created = resources.describe::<S>(&resource)?;
+    created.computed = S::computed_fields(api, exchange, &principal, &resource)?;
+    api.created(exchange, &created).await
+}
+
+async fn get<S: ResourceSettings>(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: Rc<Principal>,
+) -> Result<(), Error> {
+    let resource = api.resources(&principal).find::<S>(exchange.parameter(0))?;
+    let found = describe::<S>(api, exchange, &principal, &resource)?;
+    api.json_of(exchange, &found).await
+}
+
+async fn update<S: ResourceSettings>(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: Rc<Principal>,
+) -> Result<(), Error> {
+    let resources = api.resources(&principal);
+    let request = resources.read_request::<S>(exchange).await?;
+    let (old, new) = resources.prepare_update::<S>(exchange.parameter(0), request)?;
+    S::check_change(&api.engines, &old, Some(&new)).await?;
+    resources.submit_update(&old, new).await?;
+    get::<S>(api, exchange, principal).await
+}
+
+async fn delete<S: ResourceSettings>(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: Rc<Principal>,
+) -> Result<(), Error> {
+    let resource = api.own_resource::<S>(exchange, &principal)?;
+    S::check_change(&api.engines, &resource, None).await?;
+    api.resources(&principal)
+        .delete::<S>(exchange.parameter(0))
+        .await?;
+    S::forget(api, &resource).await;
+    api.no_content(exchange).await
+}
+
+/// Returns a resource with its status, as an API user sees it.
+fn describe<S: ResourceSettings>(
+    api: &Api,
+    exchange: &Exchange,
+    principal: &Principal,
+    resource: &Resource,
+) -> Result<ResourceJson, Error> {
+    let mut described = api.resources(principal).describe::<S>(resource)?;
+    described.computed = S::computed_fields(api, exchange, principal, resource)?;
+    // The status of the operator's resources could reveal facts about other associations.
+    if !resource.association.is_nil() {
+        described.status = S::status(&api.engines, resource)?;
+    }
+    Ok(described)
+}

@@ -1,0 +1,156 @@
+//! Declaration of a kind of resource.
+
+use filegrid_auth::{Principal, RegistryWriter, Scope};
+use filegrid_base::error::Error;
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_http::exchange::Exchange;
+use filegrid_tree::TreePath;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::json::{Fields, ResourceRequest};
+use crate::admin::Admin;
+use crate::router::{Route, RouteRules};
+use crate::{Api, Engines};
+
+/// Declares a kind of resource on the type of its settings, as the registry stores them and clients see them.
+///
+/// A request with a field that the settings do not serialize is refused, so they must serialize all of them. Fields
+/// without a default are required.
+pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
+    /// Secrets, such as a password. Requests may have them as further fields, and responses never do.
+    type Credentials: Default + Serialize + DeserializeOwned;
+
+    /// Kind in the registry.
+    const KIND: ResourceKind;
+
+    /// Path of the list, such as `/mirrors`. The operator has it below `/admin`.
+    const PATH: &'static str;
+
+    /// Scope that all routes for API users need.
+    const SCOPE: Scope;
+
+    /// True if the home node runs such a resource. A passive node refuses to change it.
+    const IS_JOB: bool = false;
+
+    /// Routes that the operator has.
+    const OPERATOR: OperatorRole = OperatorRole::None;
+
+    /// Fields of the operator's resources that API users see. Without any, they do not see these resources.
+    const SHARED_FIELDS: &'static [&'static str] = &[];
+
+    /// False if a resource ends with the rights of its creator, and nobody can take it over.
+    const HAS_SUCCESSORS: bool = true;
+
+    /// Returns the routes for API users besides those that list, create, read, change and delete.
+    fn actions(_rules: RouteRules) -> Vec<Route<Api>> {
+        Vec::new()
+    }
+
+    /// Returns the routes for the operator besides those of its role.
+    fn operator_actions(_rules: RouteRules) -> Vec<Route<Admin>> {
+        Vec::new()
+    }
+
+    /// Adapts a request before it is applied to a resource of an association.
+    async fn prepare(_: &RegistryWriter, _association: Uuid, _: &mut ResourceRequest) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Sets the fields that the server chooses if the client does not.
+    ///
+    /// `now_ms` is the time in Unix milliseconds.
+    fn complete(&mut self, _now_ms: i64) {}
+
+    /// Returns the scopes that the creator needs, and everyone who changes the resource.
+    fn scopes(&self) -> &'static [Scope] {
+        &[Self::SCOPE]
+    }
+
+    /// Returns the targets that the resource needs.
+    fn uses(&self) -> Vec<Uuid> {
+        Vec::new()
+    }
+
+    /// Returns true if the credentials for `old` settings may be used for these.
+    ///
+    /// They must not be after a change of the address, which is all that decides where files go, such as host and
+    /// bucket: they would be sent to another server.
+    fn may_keep_credentials(&self, _old: &Self) -> bool {
+        true
+    }
+
+    /// Refuses settings that cannot work.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`], which names the field.
+    fn check(&self, context: &SettingsContext<'_, Self::Credentials>) -> Result<(), Error>;
+
+    /// Refuses a change by an API user that would lose data. `new` is `None` for a deletion.
+    async fn check_change(_: &Engines, _old: &Resource, _new: Option<&Resource>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Does the same for a change by the operator, which concerns all nodes.
+    async fn check_operator_change(
+        _: &Admin,
+        _: &mut Exchange,
+        _old: &Resource,
+        _new: Option<&Resource>,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Removes the rows of a resource that an API user has deleted.
+    async fn forget(_: &Api, _: &Resource) {}
+
+    /// Returns the field `status` of a resource, as its engine reports it; `None` if it has no engine.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`] if the resource was deleted meanwhile.
+    fn status(_: &Engines, _: &Resource) -> Result<Option<Value>, Error> {
+        Ok(None)
+    }
+
+    /// Returns further fields of each response to an API user.
+    fn computed_fields(_: &Api, _: &Exchange, _: &Principal, _: &Resource) -> Result<Fields, Error> {
+        Ok(Fields::new())
+    }
+
+    /// Returns further fields for the operator's view of one resource. Only the home node knows their values.
+    fn details(_: &Engines, _: &Resource, _is_home_node: bool) -> Result<Fields, Error> {
+        Ok(Fields::new())
+    }
+}
+
+/// Relation of the operator to a kind of resource.
+pub(crate) enum OperatorRole {
+    /// The operator has no routes for it.
+    None,
+    /// The operator manages resources of its own, which all associations may use.
+    Owner,
+    /// The operator reads the resources of all associations, with their status.
+    Observer,
+}
+
+/// Circumstances in which settings are checked.
+pub(crate) struct SettingsContext<'a, C> {
+    /// ID of the resource.
+    pub(crate) id: Uuid,
+    /// AssociationKey; nil for a resource of the operator.
+    pub(crate) association: Uuid,
+    /// Root directory of the resource.
+    pub(crate) root: &'a TreePath,
+    /// Credentials after the change.
+    pub(crate) credentials: &'a C,
+    /// The registry before the change.
+    pub(crate) registry: &'a Registry,
+}
+
+/// Credentials of resources that have none.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct NoCredentials {}
