@@ -7,11 +7,11 @@ use filegrid_api::write_entry;
 use filegrid_files::limits::LISTING_PIECE_BYTES;
 use filegrid_store::kv::{FjallStore, KvBatch, KvStore};
 use filegrid_tree::{
-    BinPolicy, BlobId, Command, DirId, Extent, FileContent, IdGenerator, NewFile, Origin, Precondition,
-    Protocol, Sink, Stamp, TreePath, apply, resolve, walk,
+    AssociationId, BinPolicy, BlobId, Command, DirId, Extent, FileContent, IdGenerator, NewFile, Origin,
+    Precondition, Protocol, Sink, Stamp, TreePath, apply, resolve, walk,
 };
 
-const ASSOCIATION: [u8; 16] = [9; 16];
+const ASSOCIATION: AssociationId = AssociationId::from_bytes([9; 16]);
 const DIRECTORIES: u64 = 1000;
 const FILES: u64 = 100;
 

@@ -33,7 +33,6 @@ use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
 use futures::channel::{mpsc, oneshot};
 use tokio::sync::mpsc::UnboundedSender;
-use uuid::Uuid;
 
 use crate::background::{
     self, AssociationSync, BinExpiry, ChecksumJob, Committers, EventExpiry, GarbageCollector, Heartbeat,
@@ -209,12 +208,15 @@ async fn serve_logs(
 
 /// Creates the missing roots of the associations whose home node is this node.
 async fn create_roots(committers: &Committers, cluster: &MetadataClient) -> Result<(), String> {
-    for key in cluster.associations() {
-        for (_, committer) in committers.iter().filter(|(_, committer)| committer.owns(&key)) {
-            committer.ensure_root(key).await.map_err(|error| {
-                let association = Uuid::from_bytes(key);
-                format!("cannot create the root of association {association}: {error}")
-            })?;
+    for association in cluster.associations() {
+        for (_, committer) in committers
+            .iter()
+            .filter(|(_, committer)| committer.owns(association))
+        {
+            committer
+                .ensure_root(association)
+                .await
+                .map_err(|error| format!("cannot create the root of association {association}: {error}"))?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::path::Path;
 use filegrid_harness::{Server, poll};
 use filegrid_meta::node_api::ChangeId;
 use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
-use filegrid_tree::{Change, DirRow, Fields, FileRow, Id, Op, Protocol, Row, lookup};
+use filegrid_tree::{AssociationId, Change, DirRow, Fields, FileRow, Id, Op, Protocol, Row, lookup};
 use serde_json::{Value, json};
 
 use crate::cluster::member::{Member, event_of, store_events, tree_with};
@@ -17,7 +17,7 @@ const EVERY_SECOND: &[(&str, &str)] = &[("metadata_compare_s", "1")];
 struct TreeWriter<'m> {
     member: &'m Member,
     event: ChangeId,
-    association: [u8; 16],
+    association: AssociationId,
 }
 
 impl TreeWriter<'_> {
@@ -53,7 +53,7 @@ impl TreeWriter<'_> {
 }
 
 /// Returns the ID of a directory in the cluster's tree.
-fn directory_at(member: &Member, association: [u8; 16], path: &str) -> Id {
+fn directory_at(member: &Member, association: AssociationId, path: &str) -> Id {
     let path = filegrid_tree::TreePath::parse(path).unwrap();
     match lookup(&member.store().view(), association, &path) {
         Ok(Some(Row::Dir(row))) => row.id,
@@ -61,9 +61,8 @@ fn directory_at(member: &Member, association: [u8; 16], path: &str) -> Id {
     }
 }
 
-fn association(server: &Server) -> [u8; 16] {
-    let key: uuid::Uuid = server.association().parse().unwrap();
-    *key.as_bytes()
+fn association(server: &Server) -> AssociationId {
+    server.association().parse().unwrap()
 }
 
 fn file(size: u64) -> Row {

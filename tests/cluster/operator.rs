@@ -2,6 +2,7 @@
 
 use filegrid_common::registry::AssociationChange;
 use filegrid_harness::{Server, poll, until};
+use filegrid_tree::AssociationId;
 use filegridctl::client::OperatorClient;
 use filegridctl::settings;
 use serde_json::{Value, json};
@@ -50,7 +51,7 @@ fn an_association_of_the_command_line_is_used_and_deleted_with_its_files() {
         .json;
     assert_ne!(made["home"], format!("{home:016x}"));
     assert_eq!(made["ready"], true);
-    let key: uuid::Uuid = made["associationKey"].as_str().unwrap().parse().unwrap();
+    let key: AssociationId = made["associationKey"].as_str().unwrap().parse().unwrap();
     let scopes = filegrid_common::registry::Scopes::all();
     let keys = operator.create_user(key, scopes, "/", "").unwrap().json;
     let user = token(&second, &keys);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use filegrid_harness::ftp::{self, Ftp};
 use filegrid_harness::{Server, poll, random_bytes};
 use filegrid_meta::backup;
+use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
 
 use crate::cluster::member::{Member, event_of, tree_with};
@@ -41,7 +42,7 @@ fn nodes_tell_a_restored_cluster_what_it_lacks() {
     let made = commands
         .create_association("Acme", None, Some(&other), WAIT_S)
         .unwrap();
-    let key: uuid::Uuid = made.json["associationKey"].as_str().unwrap().parse().unwrap();
+    let key: AssociationId = made.json["associationKey"].as_str().unwrap().parse().unwrap();
     let user = user(&second, key);
     tree_with(
         &first,
@@ -110,7 +111,7 @@ fn nodes_tell_a_restored_cluster_what_it_lacks() {
 }
 
 /// Creates an API user, waits until a node knows it, and returns a token.
-fn user(server: &Server, key: uuid::Uuid) -> String {
+fn user(server: &Server, key: AssociationId) -> String {
     let scopes = filegrid_common::registry::Scopes::all();
     let operator = server.operator_client();
     let made = operator.create_user(key, scopes, "/", "").unwrap().json;
@@ -141,7 +142,7 @@ fn an_association_that_was_made_behind_the_backup_comes_back_with_its_files() {
 
     let commands = server.operator_client();
     let made = commands.create_association("Acme", None, None, WAIT_S).unwrap();
-    let key: uuid::Uuid = made.json["associationKey"].as_str().unwrap().parse().unwrap();
+    let key: AssociationId = made.json["associationKey"].as_str().unwrap().parse().unwrap();
     let token = user(&server, key);
     let bytes = random_bytes(3_000_000, 1);
     let uploaded = server.upload_as(&token, &[("f", "large", &bytes), ("g", "small", b"2")], None);

@@ -2,8 +2,8 @@
 
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::{Response, Server, blobs, poll, random_bytes};
+use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::rest::trees::fill;
 
@@ -297,7 +297,7 @@ fn operators_restore_and_remove_too() {
         delete(&server, &[name]);
     }
     let operator = server.operator_client();
-    let association = Uuid::parse_str(server.association()).unwrap();
+    let association = server.association().parse::<AssociationId>().unwrap();
     let listed = operator.list_bin(association).unwrap().text;
     let lines: Vec<_> = listed.lines().collect();
     assert!(lines.len() == 3 && lines[0].contains(" file /c, "), "{listed}");

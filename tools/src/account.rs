@@ -4,9 +4,9 @@ use std::path::Path;
 
 use filegrid_common::registry::{Access, LimitsChange};
 use filegrid_common::{credentials, public_keys, text_file};
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, Page, list_output, read};
 use crate::limits::{LimitsInfo, serialize_limits};
@@ -73,7 +73,7 @@ impl AdminClient {
     /// Message with the cause.
     pub fn create_account(
         &self,
-        association: Uuid,
+        association: AssociationId,
         mut account: AccountValues,
     ) -> Result<CommandOutput, String> {
         let has_login = account.password.is_some() || account.rsa_key.is_some();
@@ -90,7 +90,7 @@ impl AdminClient {
     /// Message with the cause.
     pub fn update_account(
         &self,
-        association: Uuid,
+        association: AssociationId,
         name: &str,
         mut change: AccountValues,
         has_new_password: bool,
@@ -106,7 +106,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause.
-    pub fn show_account(&self, association: Uuid, name: &str) -> Result<CommandOutput, String> {
+    pub fn show_account(&self, association: AssociationId, name: &str) -> Result<CommandOutput, String> {
         account_output(self.get(&self.account_path(association, name)?)?, None)
     }
 
@@ -115,7 +115,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause.
-    pub fn delete_account(&self, association: Uuid, name: &str) -> Result<CommandOutput, String> {
+    pub fn delete_account(&self, association: AssociationId, name: &str) -> Result<CommandOutput, String> {
         self.delete(&self.account_path(association, name)?)?;
         Ok(CommandOutput::new(
             format!("account {name} is deleted, its files are kept\n"),
@@ -128,12 +128,12 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the association does not exist or the node does not reply.
-    pub fn list_accounts(&self, association: Uuid) -> Result<CommandOutput, String> {
+    pub fn list_accounts(&self, association: AssociationId) -> Result<CommandOutput, String> {
         list_output(self.list(&accounts_of(association))?, account_line)
     }
 
     /// Returns the path of the account with a name.
-    fn account_path(&self, association: Uuid, name: &str) -> Result<String, String> {
+    fn account_path(&self, association: AssociationId, name: &str) -> Result<String, String> {
         let accounts = accounts_of(association);
         let query: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
         let found: Page = read(&self.get(&format!("{accounts}?username={query}"))?)?;
@@ -183,7 +183,7 @@ pub fn read_keys(file: &Path) -> Result<String, String> {
 }
 
 /// Returns the path of the accounts of an association.
-pub(crate) fn accounts_of(association: Uuid) -> String {
+pub(crate) fn accounts_of(association: AssociationId) -> String {
     format!("/admin/associations/{association}/accounts")
 }
 

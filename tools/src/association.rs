@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use filegrid_common::clock::now_ms;
 use filegrid_common::registry::{AssociationChange, RegistryCommand};
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, PAGES, changed_fields, read};
 use crate::limits::{LimitsInfo, edited, limit_fields};
@@ -20,7 +20,7 @@ const WAIT_MAX_S: u64 = 10;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AssociationInfo {
-    association_key: Uuid,
+    association_key: AssociationId,
     name: String,
     enabled: bool,
     handle: Option<String>,
@@ -49,7 +49,7 @@ impl AdminClient {
     pub fn create_association(
         &self,
         name: &str,
-        key: Option<Uuid>,
+        key: Option<AssociationId>,
         home: Option<&str>,
         wait_s: u64,
     ) -> Result<CommandOutput, String> {
@@ -66,7 +66,7 @@ impl AdminClient {
         }
         let home = self.choose_home(home)?;
         let created = if let Some(members) = self.members() {
-            let key = key.unwrap_or_else(Uuid::new_v4);
+            let key = key.unwrap_or_else(AssociationId::random);
             members.change(&RegistryCommand::CreateAssociation {
                 key,
                 name: name.to_owned(),
@@ -94,7 +94,7 @@ impl AdminClient {
     /// Waits until the home node has created or deleted an association.
     ///
     /// Returns the state of the association after that or the timeout; `None` if it does not exist.
-    fn wait_for_home_node(&self, key: Uuid, wait_s: u64) -> Result<Option<AssociationInfo>, String> {
+    fn wait_for_home_node(&self, key: AssociationId, wait_s: u64) -> Result<Option<AssociationInfo>, String> {
         let mut left_s = wait_s;
         loop {
             let next_s = left_s.min(WAIT_MAX_S);
@@ -126,8 +126,8 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, unless exactly one association matches.
-    pub fn association_key(&self, named: Option<&str>) -> Result<Uuid, String> {
-        if let Some(key) = named.and_then(|named| Uuid::try_parse(named).ok()) {
+    pub fn association_key(&self, named: Option<&str>) -> Result<AssociationId, String> {
+        if let Some(key) = named.and_then(|named| named.parse::<AssociationId>().ok()) {
             return Ok(key);
         }
         let all = self.list(&format!("/admin/associations?{PAGES}"))?;
@@ -136,7 +136,7 @@ impl AdminClient {
     }
 
     /// Returns the text that follows `Username` in logins; empty if the name alone works.
-    pub(crate) fn login_suffix(&self, key: Uuid) -> Result<String, String> {
+    pub(crate) fn login_suffix(&self, key: AssociationId) -> Result<String, String> {
         let association: AssociationInfo = read(&self.get(&path_of(key))?)?;
         Ok(match association.handle {
             _ if association.bare_names => String::new(),
@@ -150,7 +150,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the association does not exist.
-    pub fn show_association(&self, key: Uuid) -> Result<CommandOutput, String> {
+    pub fn show_association(&self, key: AssociationId) -> Result<CommandOutput, String> {
         let association: AssociationInfo = read(&self.get(&path_of(key))?)?;
         let mut output = association_output(&association, &[]);
         output.text += &association.limits.lines();
@@ -162,7 +162,11 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if nothing was changed.
-    pub fn update_association(&self, key: Uuid, change: AssociationChange) -> Result<CommandOutput, String> {
+    pub fn update_association(
+        &self,
+        key: AssociationId,
+        change: AssociationChange,
+    ) -> Result<CommandOutput, String> {
         if let Some(members) = self.members() {
             members.change(&RegistryCommand::ChangeAssociation { key, change })?;
             return self.show_association(key);
@@ -193,7 +197,12 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause.
-    pub fn delete_association(&self, key: Uuid, force: bool, wait_s: u64) -> Result<CommandOutput, String> {
+    pub fn delete_association(
+        &self,
+        key: AssociationId,
+        force: bool,
+        wait_s: u64,
+    ) -> Result<CommandOutput, String> {
         match self.members() {
             Some(members) => members.delete_association(key, force)?,
             None => self.delete(&format!("{}?force={force}", path_of(key)))?,
@@ -215,7 +224,7 @@ impl AdminClient {
 }
 
 /// Returns the association with a handle or name, or the only one.
-fn choose(all: &[AssociationInfo], named: Option<&str>) -> Result<Uuid, String> {
+fn choose(all: &[AssociationInfo], named: Option<&str>) -> Result<AssociationId, String> {
     let Some(named) = named else {
         return match all {
             [only] => Ok(only.association_key),
@@ -245,7 +254,7 @@ fn choose(all: &[AssociationInfo], named: Option<&str>) -> Result<Uuid, String> 
     }
 }
 
-fn path_of(key: Uuid) -> String {
+fn path_of(key: AssociationId) -> String {
     format!("/admin/associations/{key}")
 }
 
@@ -293,7 +302,7 @@ mod tests {
     #[test]
     fn associations_are_chosen_by_handle_or_name() {
         let association = |key: u128, name: &str, handle: Option<&str>| AssociationInfo {
-            association_key: Uuid::from_u128(key),
+            association_key: AssociationId::from_u128(key),
             name: name.to_owned(),
             enabled: true,
             handle: handle.map(str::to_owned),
@@ -311,7 +320,7 @@ mod tests {
             association(3, "Twin", None),
             association(4, "Twin", None),
         ];
-        let key = |number| Ok(Uuid::from_u128(number));
+        let key = |number| Ok(AssociationId::from_u128(number));
         assert_eq!(choose(&all, Some("Other")), key(2));
         assert_eq!(choose(&all, Some("ACME")), key(2));
         assert_eq!(choose(&all, Some("Acme")), key(2), "a handle precedes a name");
@@ -329,7 +338,7 @@ mod tests {
     #[test]
     fn the_output_keeps_its_names() {
         let response = json!({
-            "associationKey": Uuid::from_u128(1), "name": "Acme", "enabled": false, "isBeingDeleted": true,
+            "associationKey": AssociationId::from_u128(1), "name": "Acme", "enabled": false, "isBeingDeleted": true,
             "handle": "acme", "bareNames": true, "home": "00c0ffee00c0ffee", "apiUsers": 1, "ftpAccounts": 2,
             "isReady": false,
         });
@@ -337,7 +346,7 @@ mod tests {
         assert_eq!(
             output.json,
             json!({
-                "associationKey": Uuid::from_u128(1), "name": "Acme", "enabled": false, "ends": true,
+                "associationKey": AssociationId::from_u128(1), "name": "Acme", "enabled": false, "ends": true,
                 "handle": "acme", "bareNames": true, "home": "00c0ffee00c0ffee", "apiUsers": 1, "ftpAccounts": 2,
                 "created": true,
             })

@@ -1,9 +1,9 @@
 //! Commands for the bins of associations.
 
 use filegrid_common::clock::now_ms;
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, list_output, read};
 use crate::output::{CommandOutput, size};
@@ -30,7 +30,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the node does not reply or refuses the token.
-    pub fn list_bin(&self, association: Uuid) -> Result<CommandOutput, String> {
+    pub fn list_bin(&self, association: AssociationId) -> Result<CommandOutput, String> {
         let now_ms = now_ms();
         list_output(self.list(&path_of(association))?, |entry: &EntryInfo| {
             line(entry, now_ms)
@@ -44,7 +44,7 @@ impl AdminClient {
     /// The same as of [`Self::list_bin`], and if the path is taken.
     pub fn restore_from_bin(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: &str,
         to: Option<&str>,
     ) -> Result<CommandOutput, String> {
@@ -60,7 +60,11 @@ impl AdminClient {
     /// # Errors
     ///
     /// The same as of [`Self::list_bin`], and if the entry does not exist.
-    pub fn delete_from_bin(&self, association: Uuid, id: Option<&str>) -> Result<CommandOutput, String> {
+    pub fn delete_from_bin(
+        &self,
+        association: AssociationId,
+        id: Option<&str>,
+    ) -> Result<CommandOutput, String> {
         let (path, text) = match id {
             Some(id) => (
                 format!("{}/{id}", path_of(association)),
@@ -73,7 +77,7 @@ impl AdminClient {
     }
 }
 
-fn path_of(association: Uuid) -> String {
+fn path_of(association: AssociationId) -> String {
     format!("/admin/associations/{association}/bin")
 }
 

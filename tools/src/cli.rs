@@ -16,6 +16,7 @@ use filegrid_common::config_loader::variables;
 use filegrid_common::credentials;
 use filegrid_common::registry::{AssociationChange, Edit, Scopes, UserChange};
 use filegrid_common::threads::new_runtime;
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use self::account::Account;
@@ -132,7 +133,7 @@ enum Association {
         /// AssociationKey, which makes the command repeatable [default: random].
         /// An existing association of this name is kept.
         #[arg(long)]
-        key: Option<Uuid>,
+        key: Option<AssociationId>,
         /// Home node, 16 hexadecimal digits [default: the running node with the fewest associations].
         #[arg(long, value_name = "NODE", value_parser = node_id)]
         home: Option<String>,

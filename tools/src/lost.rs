@@ -1,7 +1,7 @@
 //! List of lost entries, which the cluster has and their home node has not.
 
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, list_output};
 use crate::output::CommandOutput;
@@ -9,7 +9,7 @@ use crate::output::CommandOutput;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct LostInfo {
-    association_key: Uuid,
+    association_key: AssociationId,
     node: String,
     path: String,
     is_dir: bool,

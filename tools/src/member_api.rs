@@ -16,11 +16,11 @@ use filegrid_meta::node_api::{
     TreePage, write_position,
 };
 use filegrid_meta::store::LostPage;
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, timeout};
-use uuid::Uuid;
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, unreadable};
 use crate::settings::Settings;
@@ -66,7 +66,7 @@ impl MemberApi {
     }
 
     /// Deletes a disabled association, or has its home node delete it.
-    pub(crate) fn delete_association(&self, key: Uuid, force: bool) -> Result<(), String> {
+    pub(crate) fn delete_association(&self, key: AssociationId, force: bool) -> Result<(), String> {
         let registry = self.registry()?;
         let state = registry.association_state(key).map(AssociationState::association);
         // The registry refuses to retire an association that is missing or enabled.
@@ -148,7 +148,7 @@ impl MemberApi {
     }
 
     /// Waits until the home node has created or deleted an association. Returns false after the timeout.
-    fn wait_for_home_node(&self, key: Uuid, wait_s: u64) -> Result<bool, String> {
+    fn wait_for_home_node(&self, key: AssociationId, wait_s: u64) -> Result<bool, String> {
         let deadline = Instant::now() + Duration::from_secs(wait_s);
         loop {
             let is_settled = match self.registry()?.association_state(key) {
@@ -163,7 +163,7 @@ impl MemberApi {
     }
 
     /// Returns true if the cluster has received the root of an association from its home node.
-    fn has_root(&self, association: Uuid) -> bool {
+    fn has_root(&self, association: AssociationId) -> bool {
         let request = ListRequest {
             association,
             path: "/".to_owned(),

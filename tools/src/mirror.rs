@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -13,7 +14,7 @@ use crate::output::CommandOutput;
 #[serde(rename_all = "camelCase")]
 struct MirrorInfo {
     id: Uuid,
-    association_key: Uuid,
+    association_key: AssociationId,
     root: String,
     path: String,
     target: Uuid,

@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use filegrid_common::clock::now_ms;
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, Page, read};
 use crate::output::CommandOutput;
@@ -17,7 +17,7 @@ struct SessionInfo {
     id: String,
     node: String,
     protocol: String,
-    association_key: Option<Uuid>,
+    association_key: Option<AssociationId>,
     user: String,
     client_address: String,
     started_at: i64,

@@ -2,9 +2,9 @@
 
 use filegrid_common::credentials;
 use filegrid_common::registry::{RegistryCommand, Scopes, UserChange};
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, PAGES, changed_fields, list_output, read};
 use crate::output::CommandOutput;
@@ -26,7 +26,7 @@ struct UserInfo {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct UserKeys {
-    association_key: Uuid,
+    association_key: AssociationId,
     access_key: String,
     secret_key: String,
 }
@@ -49,7 +49,7 @@ impl AdminClient {
     /// Message with the cause.
     pub fn create_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         scopes: Scopes,
         root: &str,
         description: &str,
@@ -67,7 +67,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause.
-    pub fn rotate_user(&self, association: Uuid, access_key: &str) -> Result<CommandOutput, String> {
+    pub fn rotate_user(&self, association: AssociationId, access_key: &str) -> Result<CommandOutput, String> {
         if let Some(members) = self.members() {
             let (command, keys) = credentials::rotate(association, access_key)?;
             return members.change(&command).map(|()| keys_output(&keys.into()));
@@ -83,7 +83,7 @@ impl AdminClient {
     /// Message with the cause.
     pub fn update_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         access_key: &str,
         change: UserChange,
     ) -> Result<CommandOutput, String> {
@@ -113,7 +113,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause.
-    pub fn delete_user(&self, association: Uuid, access_key: &str) -> Result<CommandOutput, String> {
+    pub fn delete_user(&self, association: AssociationId, access_key: &str) -> Result<CommandOutput, String> {
         match self.members() {
             Some(members) => members.change(&RegistryCommand::DeleteUser {
                 association,
@@ -132,7 +132,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the association does not exist or the node does not reply.
-    pub fn list_users(&self, association: Uuid) -> Result<CommandOutput, String> {
+    pub fn list_users(&self, association: AssociationId) -> Result<CommandOutput, String> {
         let users = self.list(&format!("{}?{PAGES}", users_of(association)))?;
         list_output(users, user_line)
     }
@@ -150,12 +150,12 @@ pub fn scopes(text: &str) -> Result<Scopes, String> {
     Scopes::parse(text).map_err(|name| format!("unknown scope {name}"))
 }
 
-fn users_of(association: Uuid) -> String {
+fn users_of(association: AssociationId) -> String {
     format!("/admin/associations/{association}/users")
 }
 
 /// Returns the path of an API user. No AccessKey has a character that would change the URL.
-fn path_of(association: Uuid, access_key: &str) -> Result<String, String> {
+fn path_of(association: AssociationId, access_key: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
     if access_key.is_empty() || !access_key.bytes().all(is_plain) {
         return Err(format!("the API user {access_key:?} does not exist"));
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn access_keys_cannot_change_the_url() {
-        let path = |access_key| path_of(Uuid::nil(), access_key);
+        let path = |access_key| path_of(AssociationId::NIL, access_key);
         assert!(path("AK_a-B_7").unwrap().ends_with("/users/AK_a-B_7"));
         for wrong in ["", "AK_a/rotate", "AK_a?b", "AK_a#b", ".."] {
             assert!(path(wrong).unwrap_err().contains("does not exist"), "{wrong}");

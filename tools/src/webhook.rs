@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -14,7 +15,7 @@ use crate::output::CommandOutput;
 #[serde(rename_all = "camelCase")]
 struct WebhookInfo {
     id: Uuid,
-    association_key: Uuid,
+    association_key: AssociationId,
     url: String,
     enabled: bool,
     node: Option<String>,

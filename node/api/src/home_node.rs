@@ -29,7 +29,7 @@ impl Api {
         exchange: &Exchange,
         principal: &Principal,
     ) -> Result<Option<u64>, Error> {
-        relay::remote_home(self.registrar.registry(), exchange, &principal.association)
+        relay::remote_home(self.registrar.registry(), exchange, principal.association)
     }
 
     /// Relays a request to another node, or redirects the client to it if the configuration says so.

@@ -134,7 +134,7 @@ impl Service for Api {
         }
         let principal = self.authenticate(exchange);
         let party = match &principal {
-            Ok(principal) => Party::of(&principal.association),
+            Ok(principal) => Party::Association(principal.association),
             Err(_) => Party::Network(network(exchange.client().ip())),
         };
         fair_queue::turn(party).await;
@@ -190,7 +190,7 @@ impl Api {
             return self.relay(exchange, node).await;
         }
         let direction = Direction::of_request(rules.operation, exchange.head().method());
-        let user = (&principal.association, principal.account);
+        let user = (principal.association, principal.account);
         exchange.apply_limits(&self.limits, user, direction).await?;
         // One of the scopes is enough. Without any, the error names the first one.
         if !rules.scopes.iter().any(|scope| principal.scopes.has(*scope)) {

@@ -9,8 +9,7 @@ use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_base::network::network;
 use filegrid_common::credentials;
 use filegrid_common::registry::{Access, FoundAccount, Registry};
-use filegrid_tree::{PathError, TreePath};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, PathError, TreePath};
 
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
@@ -20,7 +19,7 @@ use crate::limits::PASSWORD_MAX_BYTES;
 #[derive(Debug, Clone)]
 pub struct AccountPrincipal {
     /// Key of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// `Id` of the account.
     pub id: u64,
     /// `Username` of the account.
@@ -46,7 +45,7 @@ impl AccountPrincipal {
         let root = TreePath::parse_chroot(&account.chroot)
             .map_err(|error| Error::Internal(format!("the registry has an invalid Chroot: {error}")))?;
         Ok(Self {
-            association: *account.association.as_bytes(),
+            association: account.association,
             id: account.id,
             username: account.username.clone(),
             root,
@@ -86,7 +85,7 @@ impl AccountPrincipal {
     /// [`RegistryCache::version`](super::RegistryCache::version) has changed.
     #[must_use]
     pub fn is_current(&self, registry: &Registry) -> bool {
-        let association = Uuid::from_bytes(self.association);
+        let association = self.association;
         let (state, account) = (
             registry.association_state(association),
             registry.account(association, self.id),
@@ -214,7 +213,12 @@ impl Login {
     ///
     /// - [`Error::Unauthorized`] unless the account exists, is enabled, and may connect from this network.
     /// - [`Error::Unavailable`] if the node is cut off from the cluster.
-    pub fn account_by_id(&self, association: Uuid, id: u64, peer: IpAddr) -> Result<AccountPrincipal, Error> {
+    pub fn account_by_id(
+        &self,
+        association: AssociationId,
+        id: u64,
+        peer: IpAddr,
+    ) -> Result<AccountPrincipal, Error> {
         self.registry.check_contact()?;
         let registry = self.registry.current();
         let found = registry
@@ -250,7 +254,7 @@ fn check_network(found: &FoundAccount, client: IpAddr) -> bool {
 }
 
 /// Logs the reason of a refused login. The client gets the same error as for a wrong password or key.
-pub(super) fn log_forbidden(association: Uuid, name: &str, client: IpAddr) {
+pub(super) fn log_forbidden(association: AssociationId, name: &str, client: IpAddr) {
     tracing::info!(
         user = name,
         %association,

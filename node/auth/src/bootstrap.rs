@@ -2,7 +2,7 @@
 
 use filegrid_common::credentials::{UserKeys, new_user};
 use filegrid_common::registry::{Registry, RegistryCommand, Scopes};
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::secret_box::SecretBox;
 use super::{operator_token, signing_keys};
@@ -25,7 +25,7 @@ pub struct BootstrapCredentials {
 /// If the system provides no random bytes.
 pub fn first_registry(secrets: &SecretBox, now_s: u64) -> Result<(Registry, BootstrapCredentials), String> {
     let mut registry = Registry::default();
-    let key = Uuid::new_v4();
+    let key = AssociationId::random();
     let name = "first".to_owned();
     let (user, keys) = new_user(key, Scopes::all(), "/", "made at the first start", None)?;
     let publish = signing_keys::publish(&registry, secrets, now_s)?;

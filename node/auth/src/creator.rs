@@ -2,8 +2,7 @@
 
 use filegrid_base::clock;
 use filegrid_common::registry::{Registry, Resource, Scope};
-use filegrid_tree::TreePath;
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, TreePath};
 
 /// Object that acts for the API user that has created it.
 #[derive(Debug, Clone, Copy)]
@@ -11,7 +10,7 @@ pub struct CreatedObject<'a> {
     /// Name of its kind in messages, such as `webhook`.
     pub kind: &'static str,
     /// AssociationKey; nil for an object of the operator.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// AccessKey of its creator.
     pub created_by: &'a str,
     /// Root directory of the object.
@@ -67,7 +66,7 @@ pub fn stopped_reason(registry: &Registry, object: &CreatedObject<'_>, scopes: &
 #[must_use]
 pub fn missing_right(
     registry: &Registry,
-    association: Uuid,
+    association: AssociationId,
     created_by: &str,
     root: &str,
     scopes: &[Scope],

@@ -178,7 +178,7 @@ impl Drop for HashPool {
 mod tests {
     use std::net::IpAddr;
 
-    use uuid::Uuid;
+    use filegrid_tree::AssociationId;
 
     use super::*;
 
@@ -190,7 +190,7 @@ mod tests {
             let done = done.clone();
             Box::new(move || done.send(name).unwrap())
         };
-        let association = |number| Party::Association(Uuid::from_u128(number));
+        let association = |number| Party::Association(AssociationId::from_u128(number));
         let network = |last| Party::Network(IpAddr::from([192, 0, 2, last]));
         for _ in 0..3 {
             assert!(waiting.associations.push(association(1), job("busy"), 3));

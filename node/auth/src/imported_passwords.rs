@@ -8,17 +8,17 @@ use std::collections::HashMap;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials;
 use filegrid_common::registry::{Account, RegistryCommand};
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
-use uuid::Uuid;
 
 use super::login::Login;
 
 /// Changes of the registry that the background job has not yet submitted, by association and account.
 #[derive(Default)]
-pub(super) struct NewHashes(Mutex<HashMap<(Uuid, u64), RegistryCommand>>);
+pub(super) struct NewHashes(Mutex<HashMap<(AssociationId, u64), RegistryCommand>>);
 
 impl NewHashes {
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Uuid, u64), RegistryCommand>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<(AssociationId, u64), RegistryCommand>> {
         self.0.lock()
     }
 }

@@ -9,10 +9,9 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::credentials::random_text;
 use filegrid_common::registry::{Access, Account, ApiUser, Registry, Scope, Scopes};
-use filegrid_tree::{Actor, TreePath};
+use filegrid_tree::{Actor, AssociationId, TreePath};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
@@ -30,7 +29,7 @@ pub(super) struct Claims {
     iat: u64,
     exp: u64,
     jti: String,
-    assoc: Uuid,
+    assoc: AssociationId,
     scope: String,
     /// Version of the secret or the account that the token was issued for.
     sv: u64,
@@ -55,7 +54,11 @@ pub(super) enum TokenOwner<'r> {
 
 impl<'r> TokenOwner<'r> {
     /// Returns the account with an ID, also if it is disabled.
-    pub(super) fn account_with_id(registry: &'r Registry, association: Uuid, id: u64) -> Option<Self> {
+    pub(super) fn account_with_id(
+        registry: &'r Registry,
+        association: AssociationId,
+        id: u64,
+    ) -> Option<Self> {
         let state = registry.association_state(association)?;
         let account: &Account = registry.account(association, id)?;
         let may_share = !state.association().forbids_sharing;
@@ -65,7 +68,7 @@ impl<'r> TokenOwner<'r> {
     /// Returns the owner of a token, unless the token was revoked.
     fn find(
         registry: &'r Registry,
-        association: Uuid,
+        association: AssociationId,
         name: (&str, Option<u64>),
         version: u64,
     ) -> Result<Self, Error> {
@@ -77,7 +80,7 @@ impl<'r> TokenOwner<'r> {
     /// Returns an API user, or the account with an ID, unless it is disabled or has expired.
     fn find_enabled(
         registry: &'r Registry,
-        association: Uuid,
+        association: AssociationId,
         (name, account): (&str, Option<u64>),
     ) -> Option<Self> {
         let tenant = registry.association_state(association);
@@ -93,7 +96,7 @@ impl<'r> TokenOwner<'r> {
         owner.filter(|_| is_enabled)
     }
 
-    fn association(self) -> Uuid {
+    fn association(self) -> AssociationId {
         match self {
             Self::User(user) => user.association,
             Self::Account { account, .. } => account.association,
@@ -164,7 +167,7 @@ impl<'r> TokenOwner<'r> {
 #[derive(Debug, Clone)]
 pub struct Principal {
     /// Key of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// AccessKey of the API user, or `Username` of the account.
     pub access_key: String,
     /// ID of the account; `None` for an API user.
@@ -201,7 +204,7 @@ impl Principal {
     /// Returns the rights that the owner has without a token, at this moment.
     pub(super) fn of(owner: TokenOwner<'_>, now_s: u64) -> Result<Self, Error> {
         Ok(Self {
-            association: *owner.association().as_bytes(),
+            association: owner.association(),
             access_key: owner.name().to_owned(),
             account: owner.account(),
             scopes: owner.scopes(),
@@ -278,7 +281,7 @@ pub(super) fn renew(
         iat: now_s,
         exp: now_s + lifetime_s,
         jti: random_text(12)?,
-        assoc: Uuid::from_bytes(principal.association),
+        assoc: principal.association,
         scope: principal.scopes.to_string(),
         sv: principal.version,
         account: principal.account,
@@ -361,7 +364,7 @@ impl Authenticator {
     /// [`Error::InvalidToken`] or [`Error::Forbidden`].
     pub fn recheck(&self, principal: &Principal, scope: Scope) -> Result<(), Error> {
         let registry = self.registry.current();
-        let association = Uuid::from_bytes(principal.association);
+        let association = principal.association;
         let name = (principal.access_key.as_str(), principal.account);
         let owner = TokenOwner::find(&registry, association, name, principal.version)?;
         if owner.root()? == principal.root && owner.scopes().has(scope) {
@@ -379,7 +382,7 @@ impl Authenticator {
     /// As for [`Authenticator::rights_of_creator`].
     pub fn check_creator(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         name: (&str, Option<u64>),
         scope: Scope,
         path: &TreePath,
@@ -397,13 +400,13 @@ impl Authenticator {
     /// [`Error::Forbidden`] if it has lost the scope or one of the paths, or cannot log in any more.
     pub fn rights_of_creator(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         name: (&str, Option<u64>),
         scope: Scope,
         paths: &[TreePath],
     ) -> Result<Principal, Error> {
         let registry = self.registry.current();
-        let owner = TokenOwner::find_enabled(&registry, Uuid::from_bytes(*association), name);
+        let owner = TokenOwner::find_enabled(&registry, association, name);
         if let Some(owner) = owner.filter(|owner| owner.scopes().has(scope)) {
             let rights = Principal::of(owner, clock::now_s())?;
             if paths.iter().all(|path| path.strip_prefix(&rights.root).is_some()) {

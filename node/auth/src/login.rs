@@ -9,6 +9,7 @@ use filegrid_base::fair_queue::Party;
 use filegrid_base::network::network;
 use filegrid_common::credentials;
 use filegrid_common::registry::Registry;
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -48,8 +49,8 @@ impl Credentials {
 
     /// Returns the AssociationKey; `None` if it is malformed.
     #[must_use]
-    pub fn association(&self) -> Option<Uuid> {
-        Uuid::parse_str(&self.association).ok()
+    pub fn association(&self) -> Option<AssociationId> {
+        self.association.parse().ok()
     }
 }
 
@@ -122,7 +123,7 @@ impl Login {
         let registry = self.registry.current();
         let association = credentials.association().unwrap_or_default();
         let user = registry.user(association, &credentials.access_key);
-        let limits = self.registry.user_limits(association.as_bytes(), None);
+        let limits = self.registry.user_limits(association, None);
         // As for accounts, a client from another network learns nothing, and is not delayed later.
         let is_forbidden = user.is_some() && !limits.allows(peer);
         let user = user.filter(|_| !is_forbidden);
@@ -277,7 +278,7 @@ impl Login {
 
 /// Returns an account as the owner of a token, unless it was deleted meanwhile.
 fn owner_of<'r>(registry: &'r Registry, account: &AccountPrincipal) -> Result<TokenOwner<'r>, Error> {
-    let association = Uuid::from_bytes(account.association);
+    let association = account.association;
     let owner = TokenOwner::account_with_id(registry, association, account.id);
     owner.ok_or_else(|| Error::Unauthorized("the account does not exist".to_owned()))
 }

@@ -13,8 +13,8 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, RowChange};
 use filegrid_common::threads;
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
-use uuid::Uuid;
 
 use super::registry_file::{self, StoredRegistry};
 use super::user_limits::UserLimits;
@@ -88,8 +88,8 @@ impl RegistryCache {
     ///
     /// Read them at each use instead of keeping them, so that a change applies at once.
     #[must_use]
-    pub fn user_limits(&self, association: &[u8; 16], account: Option<u64>) -> Arc<UserLimits> {
-        UserLimits::of(&self.current.load(), Uuid::from_bytes(*association), account)
+    pub fn user_limits(&self, association: AssociationId, account: Option<u64>) -> Arc<UserLimits> {
+        UserLimits::of(&self.current.load(), association, account)
     }
 
     /// Returns a number that rises with every change of the registry.
@@ -160,8 +160,8 @@ impl RegistryCache {
     /// # Errors
     ///
     /// [`Error::Conflict`] if the association has no home node.
-    pub fn remote_home(&self, association: &[u8; 16]) -> Result<Option<u64>, Error> {
-        let (key, registry) = (Uuid::from_bytes(*association), self.current.load());
+    pub fn remote_home(&self, association: AssociationId) -> Result<Option<u64>, Error> {
+        let (key, registry) = (association, self.current.load());
         if registry.is_home_node(key, self.node.load(Ordering::Acquire)) {
             return Ok(None);
         }
@@ -177,7 +177,7 @@ impl RegistryCache {
     /// # Errors
     ///
     /// [`Error::Conflict`], which names the home node.
-    pub fn check_home(&self, association: &[u8; 16]) -> Result<(), Error> {
+    pub fn check_home(&self, association: AssociationId) -> Result<(), Error> {
         match self.remote_home(association)? {
             None => Ok(()),
             Some(node) => Err(Error::Conflict(format!(

@@ -316,8 +316,8 @@ pub(super) fn confirm(path: &Path, confirmed_ms: i64) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use filegrid_common::registry::RegistryCommand;
+    use filegrid_tree::AssociationId;
     use proptest::prelude::*;
-    use uuid::Uuid;
 
     use super::*;
 
@@ -325,7 +325,7 @@ mod tests {
     fn next(registry: &Registry) -> (Registry, Vec<RowChange>) {
         let mut next = registry.clone();
         let create = RegistryCommand::CreateAssociation {
-            key: Uuid::from_u128(u128::from(registry.revision()) + 1),
+            key: AssociationId::from_u128(u128::from(registry.revision()) + 1),
             name: "one".to_owned(),
             node: Some(1),
             created_at: None,

@@ -6,8 +6,8 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials::{self, UserKeys, new_user};
 use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Scopes, stored_creator};
+use filegrid_tree::AssociationId;
 use futures::future::BoxFuture;
-use uuid::Uuid;
 
 use super::hash_pool::HashPool;
 use super::registry_cache::RegistryCache;
@@ -90,7 +90,7 @@ impl RegistryWriter {
     /// # Errors
     ///
     /// If hashing fails or too many passwords of the association are waiting.
-    pub async fn hash(&self, association: Uuid, password: String) -> Result<String, Error> {
+    pub async fn hash(&self, association: AssociationId, password: String) -> Result<String, Error> {
         let hash = move || credentials::hash(&password);
         let hashed = self.pool.run(Party::Association(association), hash).await?;
         hashed.map_err(Error::Internal)
@@ -105,7 +105,7 @@ impl RegistryWriter {
     /// See [`RegistryWriter::submit`].
     pub async fn create_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         scopes: Scopes,
         root: &str,
         description: &str,
@@ -125,7 +125,7 @@ impl RegistryWriter {
     /// # Errors
     ///
     /// See [`RegistryWriter::submit`].
-    pub async fn rotate_secret(&self, association: Uuid, access_key: &str) -> Result<String, Error> {
+    pub async fn rotate_secret(&self, association: AssociationId, access_key: &str) -> Result<String, Error> {
         let (command, keys) = credentials::rotate(association, access_key).map_err(Error::Internal)?;
         self.submit(command).await.map(|_| keys.secret_key)
     }

@@ -315,6 +315,7 @@ fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
 #[cfg(test)]
 mod tests {
     use filegrid_common::registry::{Resource, ResourceKind, SigningKey};
+    use filegrid_tree::AssociationId;
 
     use super::*;
 
@@ -412,7 +413,7 @@ mod tests {
         }
         let id = Uuid::from_u128(1);
         let resource = |sealed: &str| Resource {
-            association: Uuid::nil(),
+            association: AssociationId::NIL,
             id,
             kind: ResourceKind::Target,
             settings: String::new(),

@@ -8,7 +8,7 @@ use filegrid_base::access_log::{Entry, RequestId, Transfer};
 use filegrid_base::clock;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{Activity, OpenSession, SessionClient};
-use filegrid_tree::{Actor, Origin, TreePath};
+use filegrid_tree::{Actor, AssociationId, Origin, TreePath};
 
 use crate::AccountPrincipal;
 
@@ -121,7 +121,7 @@ impl SessionLog {
     fn entry<'a>(
         &self,
         protocol: ClientProtocol,
-        (association, user): (Option<[u8; 16]>, &'a str),
+        (association, user): (Option<AssociationId>, &'a str),
         operation: &'a Operation,
         status: Option<u16>,
         failure: Option<&'a str>,

@@ -4,9 +4,8 @@
 //! list of links, nobody can guess or change one, and it reveals nothing.
 
 use filegrid_base::error::Error;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::secret_box::SecretBox;
 use crate::limits::LINK_MAX_BYTES;
@@ -37,7 +36,7 @@ pub struct SignedLink {
     /// ID, see [`LinkId`].
     pub id: String,
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// Use that it allows.
     pub method: LinkMethod,
     /// Paths in the tree of the association: files and directories, or the directory of an upload.
@@ -110,7 +109,7 @@ impl LinkId {
     /// # Errors
     ///
     /// [`Error::Internal`] if the cipher fails.
-    pub fn seal(&self, secrets: &SecretBox, association: Uuid) -> Result<String, Error> {
+    pub fn seal(&self, secrets: &SecretBox, association: AssociationId) -> Result<String, Error> {
         let (time, root) = (self.expires_at.to_le_bytes(), self.root.to_string());
         secrets.seal(&id_context(association), &[&time[..], root.as_bytes()].concat())
     }
@@ -120,7 +119,7 @@ impl LinkId {
     /// # Errors
     ///
     /// [`Error::NotFound`] if it is not that of a link.
-    pub fn unseal(secrets: &SecretBox, association: Uuid, id: &str) -> Result<Self, Error> {
+    pub fn unseal(secrets: &SecretBox, association: AssociationId, id: &str) -> Result<Self, Error> {
         let facts = secrets.unseal(&id_context(association), id);
         let facts = facts.map_err(|_| missing_link())?;
         let (time, root) = facts.split_first_chunk().ok_or_else(missing_link)?;
@@ -137,7 +136,7 @@ pub fn missing_link() -> Error {
     Error::NotFound("there is no such link".to_owned())
 }
 
-fn id_context(association: Uuid) -> String {
+fn id_context(association: AssociationId) -> String {
     format!("link-id/{association}")
 }
 
@@ -147,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    const ASSOCIATION: Uuid = Uuid::from_u128(1);
+    const ASSOCIATION: AssociationId = AssociationId::from_u128(1);
 
     fn secrets() -> Arc<SecretBox> {
         let directory = tempfile::tempdir().unwrap();
@@ -207,7 +206,7 @@ mod tests {
             "two links have one ID"
         );
         assert_eq!(LinkId::unseal(&secrets, ASSOCIATION, &text).unwrap(), id);
-        for (association, text) in [(Uuid::from_u128(2), text.as_str()), (ASSOCIATION, "x")] {
+        for (association, text) in [(AssociationId::from_u128(2), text.as_str()), (ASSOCIATION, "x")] {
             let refused = LinkId::unseal(&secrets, association, text);
             assert!(matches!(refused, Err(Error::NotFound(_))), "{refused:?}");
         }

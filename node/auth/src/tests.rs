@@ -13,9 +13,9 @@ use filegrid_common::credentials::{self, new_user};
 use filegrid_common::registry::{
     AccountChange, Edit, Limits, NewAccount, Outcome, Registry, RegistryCommand, Row, RowChange, UserChange,
 };
+use filegrid_tree::AssociationId;
 use futures::executor::block_on;
 use futures::future::BoxFuture;
-use uuid::Uuid;
 
 use super::*;
 
@@ -376,7 +376,7 @@ fn accounts_log_in_by_both_names_with_password_or_key() {
     let full = format!("joe@{}", world.keys.association);
     for login in ["joe", &full] {
         let principal = world.log_in(login, "secret").unwrap();
-        assert_eq!(principal.association, *world.keys.association.as_bytes());
+        assert_eq!(principal.association, world.keys.association);
         assert_eq!((principal.id, principal.username.as_str()), (1, "joe"));
         assert_eq!(
             (principal.root.to_string().as_str(), principal.may_write),
@@ -384,7 +384,7 @@ fn accounts_log_in_by_both_names_with_password_or_key() {
         );
         is_refused(world.log_in(login, "wrong"));
     }
-    for login in ["", "jo", "joe@", &format!("joe@{}", Uuid::new_v4())] {
+    for login in ["", "jo", "joe@", &format!("joe@{}", AssociationId::random())] {
         is_refused(world.log_in(login, "secret"));
     }
     let key = filegrid_common::registry::SshKey::parse(KEY).unwrap();
@@ -510,7 +510,7 @@ fn what_the_command_line_asks_for_waits_in_order() {
         .for_each(registry_inbox::InboxEntry::finish);
     assert!(waiting_changes(data).is_empty());
     // A change that the registry refuses does not reach the inbox.
-    let (nobody, _) = new_user(Uuid::new_v4(), Scopes::all(), "/", "", None).unwrap();
+    let (nobody, _) = new_user(AssociationId::random(), Scopes::all(), "/", "", None).unwrap();
     assert!(matches!(request_change(data, &nobody), Err(Error::NotFound(_))));
 }
 
@@ -561,20 +561,20 @@ fn a_node_that_is_cut_off_lets_nobody_in() {
 #[test]
 fn what_is_at_home_elsewhere_is_refused_by_name() {
     let world = world(900);
-    let association = *world.keys.association.as_bytes();
-    world.registry.check_home(&association).unwrap();
+    let association = world.keys.association;
+    world.registry.check_home(association).unwrap();
     world.apply(&RegistryCommand::Place {
         key: world.keys.association,
         node: 0xc0ffee,
         from: 0,
     });
-    let refused = world.registry.check_home(&association);
+    let refused = world.registry.check_home(association);
     assert!(
         matches!(&refused, Err(Error::Conflict(text)) if text.contains("0000000000c0ffee")),
         "{refused:?}"
     );
     world.registry.set_node(0xc0ffee, None);
-    world.registry.check_home(&association).unwrap();
+    world.registry.check_home(association).unwrap();
 }
 
 #[test]

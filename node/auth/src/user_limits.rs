@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use filegrid_common::limits::BIN_DAYS_DEFAULT;
 use filegrid_common::registry::{Association, Limits, Registry};
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 thread_local! {
     /// Limits of users that have none.
@@ -54,7 +54,7 @@ impl BinSettings {
 
 impl UserLimits {
     /// Returns the limits of an association and of one of its accounts.
-    pub(super) fn of(registry: &Registry, key: Uuid, account: Option<u64>) -> Arc<Self> {
+    pub(super) fn of(registry: &Registry, key: AssociationId, account: Option<u64>) -> Arc<Self> {
         let Some(state) = registry.association_state(key) else {
             return UNLIMITED.with(Arc::clone);
         };
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn changed_limits_apply_at_once() {
-        let key = Uuid::from_u128(1);
+        let key = AssociationId::from_u128(1);
         let mut registry = Registry::default();
         let create = RegistryCommand::CreateAssociation {
             key,

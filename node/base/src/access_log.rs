@@ -20,6 +20,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use filegrid_common::{calendar, threads};
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
@@ -126,7 +127,7 @@ pub struct Entry<'a> {
     /// The names are the same for all protocols.
     pub operation: &'a str,
     /// Key of the association, if it is known.
-    pub association: Option<[u8; 16]>,
+    pub association: Option<AssociationId>,
     /// AccessKey of an API user, or name of an account; for a failed login the name that the client sent.
     pub user: &'a str,
     /// Address of the client, behind trusted proxies too.
@@ -156,7 +157,7 @@ struct Json<'a> {
     request_id: RequestId,
     protocol: &'static str,
     operation: &'a str,
-    association: Option<Uuid>,
+    association: Option<AssociationId>,
     user: &'a str,
     client: IpAddr,
     path: &'a str,
@@ -232,9 +233,7 @@ impl Entry<'_> {
             ["protocol=\"", protocol, "\" operation=\"", operation, "\""],
         );
         if let Some(association) = self.association {
-            let mut text = Uuid::encode_buffer();
-            let association = Uuid::from_bytes(association).hyphenated();
-            push(line, [" association=", association.encode_lower(&mut text)]);
+            push(line, [" association=", association.encode(&mut [0; 36])]);
         }
         push(line, [" user="]);
         push_quoted(line, self.user)?;
@@ -273,7 +272,7 @@ impl Entry<'_> {
             request_id: self.request_id,
             protocol: self.protocol.name(),
             operation: self.operation,
-            association: self.association.map(Uuid::from_bytes),
+            association: self.association,
             user: self.user,
             client: self.client,
             path: self.path,
@@ -449,7 +448,7 @@ mod tests {
             request_id: RequestId(0xab),
             protocol: ClientProtocol::Ftp,
             operation: "move",
-            association: Some([1; 16]),
+            association: Some(AssociationId::from_bytes([1; 16])),
             user: "anna",
             client: IpAddr::from([127, 0, 0, 1]),
             path: "/in/a\nb\"c",

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
 /// Budget of bytes, shared by all shards.
@@ -16,7 +17,7 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct Taken {
     all: usize,
-    by_association: HashMap<[u8; 16], usize>,
+    by_association: HashMap<AssociationId, usize>,
 }
 
 impl Budget {
@@ -32,7 +33,7 @@ impl Budget {
 
     /// Creates an empty share for a request of an association.
     #[must_use]
-    pub fn share(self: &Arc<Self>, association: [u8; 16]) -> Share {
+    pub fn share(self: &Arc<Self>, association: AssociationId) -> Share {
         Share {
             budget: Arc::clone(self),
             association,
@@ -49,7 +50,7 @@ impl Budget {
 #[derive(Debug)]
 pub struct Share {
     budget: Arc<Budget>,
-    association: [u8; 16],
+    association: AssociationId,
     bytes: usize,
 }
 
@@ -98,10 +99,12 @@ mod tests {
     #[test]
     fn associations_share_a_budget_and_give_their_bytes_back() {
         let budget = Budget::new(100, 40);
-        let mut first = budget.share([1; 16]);
+        let mut first = budget.share(AssociationId::from_bytes([1; 16]));
         assert!(first.grow(40));
-        assert!(!first.grow(1) && !budget.share([1; 16]).grow(1));
-        let mut others: Vec<_> = (2..5).map(|number| budget.share([number; 16])).collect();
+        assert!(!first.grow(1) && !budget.share(AssociationId::from_bytes([1; 16])).grow(1));
+        let mut others: Vec<_> = (2..5)
+            .map(|number| budget.share(AssociationId::from_bytes([number; 16])))
+            .collect();
         let granted: Vec<_> = others.iter_mut().map(|other| other.grow(30)).collect();
         assert_eq!(granted, [true, true, false]);
         first.clear();

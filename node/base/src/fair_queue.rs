@@ -9,8 +9,8 @@ use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
-use uuid::Uuid;
 
 use crate::{clock, uring};
 
@@ -18,17 +18,9 @@ use crate::{clock, uring};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Party {
     /// Association.
-    Association(Uuid),
+    Association(AssociationId),
     /// Network of a client that has not logged in.
     Network(IpAddr),
-}
-
-impl Party {
-    /// Returns the party of an association.
-    #[must_use]
-    pub fn of(association: &[u8; 16]) -> Self {
-        Self::Association(Uuid::from_bytes(*association))
-    }
 }
 
 /// Units of work that a shard starts in a round. A request counts as one, a slice as all of them.
@@ -210,8 +202,8 @@ impl FairQueue {
 mod tests {
     use super::*;
 
-    const ONE: Party = Party::Association(Uuid::from_bytes([1; 16]));
-    const OTHER: Party = Party::Association(Uuid::from_bytes([2; 16]));
+    const ONE: Party = Party::Association(AssociationId::from_bytes([1; 16]));
+    const OTHER: Party = Party::Association(AssociationId::from_bytes([2; 16]));
 
     #[test]
     fn one_party_alone_never_waits() {

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::access_log::RequestId;
@@ -28,7 +29,7 @@ pub struct SessionClient {
     /// Protocol that the client speaks.
     pub protocol: ClientProtocol,
     /// Key of the association, if it is known.
-    pub association: Option<[u8; 16]>,
+    pub association: Option<AssociationId>,
     /// AccessKey of an API user, or name of an account; empty if it is unknown.
     pub user: String,
     /// Address of the client, behind trusted proxies too.

@@ -135,15 +135,15 @@ impl DavService {
         let association = principal.association;
         root.clone_from(&principal.root);
         exchange.charge(|| self.memory.share(association));
-        if let Some(node) = relay::remote_home(self.login.registry(), exchange, &association)? {
+        if let Some(node) = relay::remote_home(self.login.registry(), exchange, association)? {
             return relay::relay_request(&self.links, node, exchange).await;
         }
         let direction = Direction::of_request(exchange.log().operation, exchange.head().method());
-        let limited = (&association, principal.account);
+        let limited = (association, principal.account);
         exchange.apply_limits(&self.limits, limited, direction).await?;
         if user.has_password {
             // Until now the request belonged to an unknown client.
-            fair_queue::turn(Party::of(&association)).await;
+            fair_queue::turn(Party::Association(association)).await;
         }
         let below = url::parse_path(exchange.head().path())?;
         let conditions = match headers::text(exchange.head(), "if") {
@@ -274,7 +274,7 @@ impl DavRequest<'_> {
 
     /// Returns the locks of the association.
     fn locks(&self) -> Result<Arc<AssociationLocks>, Error> {
-        self.service.locks.of(&self.files.association)
+        self.service.locks.of(self.files.association)
     }
 
     /// Checks the `If` field.
@@ -287,7 +287,7 @@ impl DavRequest<'_> {
         for (number, entry) in entries.iter().enumerate() {
             if number > 0 {
                 // A field can name thousands of entries, and each lookup costs as much as a request.
-                Slice::begin(Party::of(&self.files.association)).await;
+                Slice::begin(Party::Association(self.files.association)).await;
             }
             if entry.hold(&self.state_of(entry.url.as_deref())?) {
                 return Ok(());
@@ -347,7 +347,7 @@ impl DavRequest<'_> {
     ///
     /// Removes those of the path itself too if `with_own` is true.
     async fn end_locks(&self, path: &TreePath, with_own: bool) {
-        let (association, path) = (&self.files.association, path.to_string());
+        let (association, path) = (self.files.association, path.to_string());
         let ended = self.service.locks.remove_below(association, &path, with_own);
         if let Err(error) = ended.await {
             // The change is durable, so the request must not fail. The locks are back after a restart, and expire.
@@ -362,7 +362,7 @@ impl DavRequest<'_> {
         head: ResponseHead,
         change: &ChangeId,
     ) -> Result<(), Error> {
-        if let Some(shard) = self.files.store.shard_of(&self.files.association) {
+        if let Some(shard) = self.files.store.shard_of(self.files.association) {
             exchange.prefer_shard(shard);
         }
         reply(exchange, head.field("Filegrid-Event", &change.to_string())).await

@@ -26,7 +26,7 @@ impl DavRequest<'_> {
         let body = exchange.read_body(REQUEST_BODY_MAX_BYTES).await?;
         self.check_conditions().await?;
         let expires_ms = clock::now_ms() + 1000 * i64::try_from(lock_seconds(exchange.head())).unwrap_or(0);
-        let (association, locks) = (&self.files.association, &self.service.locks);
+        let (association, locks) = (self.files.association, &self.service.locks);
         let path = self.path.to_string();
         if body.is_empty() {
             // The client renews a lock that it names in the field If.
@@ -99,7 +99,7 @@ impl DavRequest<'_> {
             return Err(Error::Forbidden("another user has this lock".to_owned()));
         }
         let locks = &self.service.locks;
-        locks.remove(&self.files.association, &lock).await?;
+        locks.remove(self.files.association, &lock).await?;
         reply(exchange, ResponseHead::new(204)).await
     }
 

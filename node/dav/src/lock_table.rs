@@ -15,6 +15,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{CONSUMER, Committer, EventLog, StoreError};
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -58,8 +59,8 @@ impl Lock {
         format!("{TOKEN_PREFIX}{}", self.id)
     }
 
-    fn key(&self, association: &[u8; 16]) -> Vec<u8> {
-        [&[CONSUMER, LOCK][..], association, self.id.as_bytes()].concat()
+    fn key(&self, association: AssociationId) -> Vec<u8> {
+        [&[CONSUMER, LOCK][..], association.as_bytes(), self.id.as_bytes()].concat()
     }
 
     /// Returns an estimate of the memory of the lock. The table has its path twice.
@@ -295,7 +296,7 @@ pub struct LockTable {
 #[derive(Default)]
 struct TableState {
     is_loaded: bool,
-    locks: HashMap<[u8; 16], Arc<AssociationLocks>>,
+    locks: HashMap<AssociationId, Arc<AssociationLocks>>,
 }
 
 impl LockTable {
@@ -310,19 +311,19 @@ impl LockTable {
         })
     }
 
-    fn load(&self) -> Result<HashMap<[u8; 16], Arc<AssociationLocks>>, StoreError> {
-        let mut all: HashMap<[u8; 16], Arc<AssociationLocks>> = HashMap::new();
+    fn load(&self) -> Result<HashMap<AssociationId, Arc<AssociationLocks>>, StoreError> {
+        let mut all: HashMap<AssociationId, Arc<AssociationLocks>> = HashMap::new();
         let now_ms = clock::now_ms();
         // The clock may have been set back since, and no lock may last longer than the limit.
         let latest_ms = now_ms.saturating_add_unsigned(1000 * DAV_LOCK_MAX_S);
         let (from, to) = ([CONSUMER, LOCK], [CONSUMER, LOCK + 1]);
         self.rows.view().scan(&from, &to, &mut |key, value| {
-            let association = key.get(2..).and_then(|key| key.first_chunk::<16>());
-            if let (Some(association), Ok(lock)) = (association, serde_json::from_slice::<Lock>(value))
+            let association = key.get(2..).and_then(AssociationId::split_from);
+            if let (Some((association, _)), Ok(lock)) = (association, serde_json::from_slice::<Lock>(value))
                 && lock.expires_ms > now_ms
             {
                 let expires_ms = lock.expires_ms.min(latest_ms);
-                let locks = all.entry(*association).or_default();
+                let locks = all.entry(association).or_default();
                 locks.present().insert(Lock { expires_ms, ..lock });
             }
             ControlFlow::Continue(())
@@ -335,13 +336,13 @@ impl LockTable {
     /// # Errors
     ///
     /// If the stored locks cannot be read.
-    pub(super) fn of(&self, association: &[u8; 16]) -> Result<Arc<AssociationLocks>, Error> {
+    pub(super) fn of(&self, association: AssociationId) -> Result<Arc<AssociationLocks>, Error> {
         let mut state = self.state.lock();
         if !state.is_loaded {
             state.locks = self.load()?;
             state.is_loaded = true;
         }
-        Ok(Arc::clone(state.locks.entry(*association).or_default()))
+        Ok(Arc::clone(state.locks.entry(association).or_default()))
     }
 
     /// Adds a lock. Returns when it is durable.
@@ -350,7 +351,7 @@ impl LockTable {
     ///
     /// [`Error::Locked`] if another lock forbids it, [`Error::Unavailable`] if there are too many, or if the lock
     /// cannot be stored.
-    pub(super) async fn add(&self, association: &[u8; 16], lock: &Lock) -> Result<(), Error> {
+    pub(super) async fn add(&self, association: AssociationId, lock: &Lock) -> Result<(), Error> {
         let row = stored_row(association, lock)?;
         let locks = self.of(association)?;
         locks.present().add(lock.clone(), clock::now_ms())?;
@@ -370,7 +371,7 @@ impl LockTable {
     /// If the lock cannot be stored.
     pub(super) async fn renew(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &str,
         holder: LockHolder<'_>,
         expires_ms: i64,
@@ -389,7 +390,7 @@ impl LockTable {
     /// # Errors
     ///
     /// If that cannot be stored.
-    pub(super) async fn remove(&self, association: &[u8; 16], lock: &Lock) -> Result<(), Error> {
+    pub(super) async fn remove(&self, association: AssociationId, lock: &Lock) -> Result<(), Error> {
         let is_removed = self.of(association)?.present().remove(lock);
         let removed = if is_removed {
             std::slice::from_ref(lock)
@@ -408,7 +409,7 @@ impl LockTable {
     /// If that cannot be stored.
     pub(super) async fn remove_below(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &str,
         with_own: bool,
     ) -> Result<(), Error> {
@@ -416,7 +417,7 @@ impl LockTable {
         self.remove_rows(association, &removed).await
     }
 
-    async fn remove_rows(&self, association: &[u8; 16], removed: &[Lock]) -> Result<(), Error> {
+    async fn remove_rows(&self, association: AssociationId, removed: &[Lock]) -> Result<(), Error> {
         if removed.is_empty() {
             return Ok(());
         }
@@ -426,7 +427,7 @@ impl LockTable {
 }
 
 /// Returns the row of a lock.
-fn stored_row(association: &[u8; 16], lock: &Lock) -> Result<(Vec<u8>, Option<Vec<u8>>), Error> {
+fn stored_row(association: AssociationId, lock: &Lock) -> Result<(Vec<u8>, Option<Vec<u8>>), Error> {
     let value = serde_json::to_vec(lock).map_err(|error| Error::Internal(error.to_string()))?;
     Ok((lock.key(association), Some(value)))
 }

@@ -174,7 +174,7 @@ impl DavRequest<'_> {
         let mut after = Some(self.path.clone());
         let (mut left, mut is_complete) = (DAV_DEEP_LIST_MAX_COUNT, true);
         while let Some(last) = after.take() {
-            let slice = Slice::begin(Party::of(&association)).await;
+            let slice = Slice::begin(Party::Association(association)).await;
             walk(view, association, &self.path, Some(&last), &mut |path, row| {
                 if left == 0 {
                     is_complete = false;

@@ -45,7 +45,7 @@ impl DavRequest<'_> {
         let room = self.files.check_room(&self.path, announced)?;
         check_space(exchange, &self.files.store).await?;
         let mtime = headers::modified_ms(exchange.head());
-        let (store, association) = (&self.files.store, &self.files.association);
+        let (store, association) = (&self.files.store, self.files.association);
         // The rest of `stored` pins the received blob until the file is published.
         let stored = receive_body(exchange, store, association, room.into()).await?;
         // The upload may have taken hours.

@@ -5,7 +5,7 @@ use filegrid_store::{
     ChangeId, ChangeSource, InlineBlob, OpenUpload, PinSet, Store, StoreError, UploadCommand, UploadInfo,
     UploadOp, UploadReply,
 };
-use filegrid_tree::{FileContent, Id, Protocol, Row, TreeError, TreePath, lookup};
+use filegrid_tree::{AssociationId, FileContent, Id, Protocol, Row, TreeError, TreePath, lookup};
 
 use super::error::hide_root;
 use super::quota::{LimitedSource, UploadRoom, check_room};
@@ -18,7 +18,7 @@ use super::upload_target::NewContent;
 /// The request holds the [`UploadLock`](filegrid_store::UploadLock) of the upload, unless it creates one.
 pub struct ActiveUpload {
     store: Store,
-    association: [u8; 16],
+    association: AssociationId,
     /// Client that causes the changes.
     source: ChangeSource,
     /// Facts about the upload. The request may set the length if it is unknown.
@@ -38,7 +38,7 @@ impl ActiveUpload {
     /// file and there is one. Both can change until the file is published.
     pub fn create(
         store: &Store,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         info: UploadInfo,
     ) -> Result<Self, Error> {
@@ -107,7 +107,7 @@ impl ActiveUpload {
         let room = self.check_room(announced)?;
         let mut body = LimitedSource::new(body, room, self.offset());
         let (store, association, before) = (self.store.clone(), self.association, self.before.take());
-        let mut appender = UploadAppender::new(&store, &association, before.as_ref(), announced);
+        let mut appender = UploadAppender::new(&store, association, before.as_ref(), announced);
         let broken = loop {
             match appender.receive(&mut body).await? {
                 Received::All => break None,
@@ -126,7 +126,7 @@ impl ActiveUpload {
     /// Returns the room for the file, which the stored bytes are part of.
     fn check_room(&self, announced: Option<u64>) -> Result<UploadRoom, Error> {
         let (quota, path) = (self.source.quota.as_deref(), TreePath::from_walk(&self.info.path));
-        let room = check_room(&self.store, &self.association, quota, &path, None)?.plus(self.offset());
+        let room = check_room(&self.store, self.association, quota, &path, None)?.plus(self.offset());
         let known = self.offset().saturating_add(announced.unwrap_or(0));
         room.check(self.info.length.unwrap_or(known))?;
         Ok(room)
@@ -250,7 +250,7 @@ fn exists(info: &UploadInfo) -> Error {
 /// # Errors
 ///
 /// Those of [`Store::commit_upload`].
-pub async fn end_upload(store: &Store, association: [u8; 16], id: Id) -> Result<(), Error> {
+pub async fn end_upload(store: &Store, association: AssociationId, id: Id) -> Result<(), Error> {
     let command = UploadCommand {
         continued: Some((id, 0)),
         op: UploadOp::End,

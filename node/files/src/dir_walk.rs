@@ -6,7 +6,7 @@ use std::sync::Arc;
 use filegrid_auth::OwnUploads;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_tree::{DirId, RowRef, View, list_dir, list_dir_back};
+use filegrid_tree::{AssociationId, DirId, RowRef, View, list_dir, list_dir_back};
 
 use super::pattern::Pattern;
 
@@ -29,11 +29,11 @@ impl DirWalk {
     ///
     /// `directory` is `None` for a root that has no row yet: the walk ends at once.
     #[must_use]
-    pub fn new(association: [u8; 16], directory: Option<DirId>, pattern: Option<Pattern>) -> Self {
+    pub fn new(association: AssociationId, directory: Option<DirId>, pattern: Option<Pattern>) -> Self {
         Self {
             directory,
             pattern,
-            party: Party::of(&association),
+            party: Party::Association(association),
             is_descending: false,
             after: None,
             own_uploads: None,

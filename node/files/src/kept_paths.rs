@@ -4,7 +4,7 @@
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
-use filegrid_tree::{TreePath, View, lookup};
+use filegrid_tree::{AssociationId, TreePath, View, lookup};
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -30,7 +30,7 @@ impl KeptPath {
     /// Returns the kept paths of an association.
     ///
     /// Leaves out rules whose settings are unreadable: while there is one, no rule runs.
-    pub fn all(registry: &Registry, association: Uuid) -> impl Iterator<Item = Self> {
+    pub fn all(registry: &Registry, association: AssociationId) -> impl Iterator<Item = Self> {
         let rules = registry.resources_of(association, ResourceKind::Retention);
         rules
             .filter(|rule| rule.enabled)
@@ -57,10 +57,10 @@ impl KeptPath {
 pub(super) fn check_movable<'p>(
     registry: &Registry,
     view: impl Fn() -> Box<dyn View + Send>,
-    association: [u8; 16],
+    association: AssociationId,
     moved: impl Iterator<Item = &'p TreePath> + Clone,
 ) -> Result<(), Error> {
-    for kept in KeptPath::all(registry, Uuid::from_bytes(association)) {
+    for kept in KeptPath::all(registry, association) {
         let contains = |from: &&TreePath| kept.path.components().starts_with(from.components());
         if let Some(from) = moved.clone().find(contains)
             && lookup(view().as_ref(), association, &kept.path)?.is_some()

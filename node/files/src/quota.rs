@@ -9,8 +9,7 @@ use filegrid_base::metrics::ClientProtocol;
 use filegrid_store::{
     ChangeSource, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Store, StoreError,
 };
-use filegrid_tree::{BinPolicy, Row, TreePath, lookup};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, BinPolicy, Row, TreePath, lookup};
 
 use super::receive_file::Source;
 use super::user_files::UserFiles;
@@ -170,13 +169,13 @@ impl UsedQuota {
 pub fn with_limits(
     source: ChangeSource,
     registry: &RegistryCache,
-    association: &[u8; 16],
+    association: AssociationId,
     account: Option<u64>,
 ) -> ChangeSource {
     let limits = registry.user_limits(association, account);
     let root = account.filter(|_| limits.account.is_some()).and_then(|id| {
         let registry = registry.current();
-        let account = registry.account(Uuid::from_bytes(*association), id)?;
+        let account = registry.account(association, id)?;
         TreePath::parse_chroot(&account.chroot).ok()
     });
     let account = match (account, &root, &limits.account) {
@@ -201,7 +200,7 @@ pub fn with_limits(
 /// [`Error::QuotaExceeded`] if a file with `announced` bytes does not fit, or if there may be no further file.
 pub(super) fn check_room(
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
     quota: Option<&QuotaCheck>,
     path: &TreePath,
     announced: Option<u64>,
@@ -210,7 +209,7 @@ pub(super) fn check_room(
     if quotas.is_empty() {
         return Ok(UploadRoom::default());
     }
-    let replaced_bytes = match lookup(store.view().as_ref(), *association, path)? {
+    let replaced_bytes = match lookup(store.view().as_ref(), association, path)? {
         // Archived files do not count.
         Some(Row::File(row)) if row.is_remote() => 0,
         Some(Row::File(row)) => row.size,
@@ -232,7 +231,7 @@ impl UserFiles {
     /// [`Error::QuotaExceeded`] if a file with `announced` bytes does not fit, or if there may be no further file.
     pub fn check_room(&self, path: &TreePath, announced: Option<u64>) -> Result<UploadRoom, Error> {
         let quota = self.source().quota;
-        check_room(&self.store, &self.association, quota.as_deref(), path, announced)
+        check_room(&self.store, self.association, quota.as_deref(), path, announced)
     }
 
     /// Returns the room for files whose paths are not known yet.
@@ -244,14 +243,14 @@ impl UserFiles {
     /// The tree cannot be read.
     pub fn room_for_any(&self) -> Result<UploadRoom, Error> {
         let quota = self.source().quota;
-        let room = smallest_room(&used_quotas(&self.store, &self.association, quota.as_deref())?);
+        let room = smallest_room(&used_quotas(&self.store, self.association, quota.as_deref())?);
         if room.is_unlimited() {
             return Ok(room);
         }
-        let seen_bytes = self.store.usage_of(&self.association, &self.root)?.bytes;
+        let seen_bytes = self.store.usage_of(self.association, &self.root)?.bytes;
         // An interrupted upload ends when the client sends the file again.
         let interrupted_bytes = match self.account {
-            Some(account) => self.store.upload_bytes_of(&self.association, account)?,
+            Some(account) => self.store.upload_bytes_of(self.association, account)?,
             None => 0,
         };
         Ok(room.plus(seen_bytes.saturating_add(interrupted_bytes)))
@@ -263,7 +262,7 @@ impl UserFiles {
     ///
     /// The tree cannot be read, or the free space of the disk is unknown.
     pub async fn space(&self) -> Result<UserSpace, Error> {
-        let (store, association, quota) = (&self.store, &self.association, self.source().quota);
+        let (store, association, quota) = (&self.store, self.association, self.source().quota);
         let quotas = used_quotas(store, association, quota.as_deref())?;
         let usage = store.usage_of(association, &self.root)?;
         let upload_bytes = match self.account {
@@ -297,7 +296,7 @@ impl UserFiles {
 /// Returns the quotas of a user with what counts against them; none if nothing is limited.
 fn used_quotas(
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
     quota: Option<&QuotaCheck>,
 ) -> Result<Vec<UsedQuota>, Error> {
     let mut quotas = Vec::new();

@@ -10,7 +10,7 @@ use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
-use filegrid_tree::{Extent, FileContent};
+use filegrid_tree::{AssociationId, Extent, FileContent};
 use futures::FutureExt as _;
 use futures::future::{Either, select};
 
@@ -68,7 +68,7 @@ pub struct ReceivedFile {
 pub async fn receive(
     source: &mut impl Source,
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
 ) -> Result<ReceivedFile, Error> {
     let mut buffer = AlignedBuf::with_capacity(SMALL_BYTES);
     let mut filled = fill(source, &mut buffer).await;

@@ -12,7 +12,7 @@ use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
 use filegrid_store::limits::{FILE_EXTENTS_MAX_COUNT, INLINE_MAX_BYTES};
 use filegrid_store::{BlobWriter, OpenUpload, PinSet, Store};
-use filegrid_tree::{Extent, FileContent};
+use filegrid_tree::{AssociationId, Extent, FileContent};
 
 use super::read_ahead::Ahead;
 use super::receive_file::{SLOW_AFTER, Source, content_of_extents};
@@ -57,7 +57,7 @@ impl AppendedContent {
 /// Appends the bytes of one request to an upload.
 pub(super) struct UploadAppender<'a> {
     store: &'a Store,
-    association: &'a [u8; 16],
+    association: AssociationId,
     /// The upload before the request; `None` for a new one.
     before: Option<&'a OpenUpload>,
     /// Number of its extents that stay as they are. The others are in the log.
@@ -77,7 +77,7 @@ impl<'a> UploadAppender<'a> {
     /// Creates an appender for a request with `announced` bytes, or an unknown number of them.
     pub(super) fn new(
         store: &'a Store,
-        association: &'a [u8; 16],
+        association: AssociationId,
         before: Option<&'a OpenUpload>,
         announced: Option<u64>,
     ) -> Self {

@@ -55,7 +55,7 @@ impl UploadTarget {
         let files = &self.files;
         files
             .store
-            .resumable_upload(&files.association, self.account, &self.path)
+            .resumable_upload(files.association, self.account, &self.path)
     }
 
     /// Returns the interrupted upload if clients may resume it.
@@ -78,7 +78,7 @@ impl UploadTarget {
         let files = &self.files;
         let opened = files
             .store
-            .open_resumable(&files.association, self.account, &self.path)?;
+            .open_resumable(files.association, self.account, &self.path)?;
         let opened = opened.filter(|(upload, _)| upload.base.is_none());
         Ok(opened.map(|(upload, content): (ResumableUpload, FileReader)| {
             let continued = ContinuedUpload {

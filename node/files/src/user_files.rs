@@ -10,7 +10,8 @@ use filegrid_store::{
     ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, Store, StoreError, UploadLink,
 };
 use filegrid_tree::{
-    Command, DirId, Extent, FileRow, Origin, Precondition, Protocol, Row, TreeError, TreePath, lookup,
+    AssociationId, Command, DirId, Extent, FileRow, Origin, Precondition, Protocol, Row, TreeError, TreePath,
+    lookup,
 };
 
 use super::dir_walk::DirWalk;
@@ -27,7 +28,7 @@ pub struct UserFiles {
     /// The store of this shard.
     pub store: Store,
     /// UUID of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// Directory that holds all that the user sees. It has no row before its first upload.
     pub root: TreePath,
     /// False for a read-only account.
@@ -101,7 +102,7 @@ impl UserFiles {
     /// As for [`UserFiles::file`]; [`Error::Forbidden`] for a write-only account.
     pub fn open(&self, path: &TreePath) -> Result<OpenFile, Error> {
         self.check_readable(path)?;
-        Ok(self.store.open(&self.association, path)?)
+        Ok(self.store.open(self.association, path)?)
     }
 
     /// Opens a file only to read it, see [`Store::open_to_read`].
@@ -111,7 +112,7 @@ impl UserFiles {
     /// As for [`UserFiles::open`].
     pub fn open_to_read(&self, path: &TreePath) -> Result<OpenFile, Error> {
         self.check_readable(path)?;
-        Ok(self.store.open_to_read(&self.association, path)?)
+        Ok(self.store.open_to_read(self.association, path)?)
     }
 
     fn check_readable(&self, path: &TreePath) -> Result<(), Error> {
@@ -253,7 +254,7 @@ impl UserFiles {
             link: self.link.as_deref().cloned(),
             ..ChangeSource::from(self.protocol)
         };
-        with_limits(source, &self.registry, &self.association, self.account)
+        with_limits(source, &self.registry, self.association, self.account)
     }
 
     /// Checks that a path is not the root: its logins would have no files left.

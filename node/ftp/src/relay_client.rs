@@ -17,7 +17,6 @@ use filegrid_files::{Sink as _, Source as _};
 use filegrid_net::relay_frames::{FrameKind, consume_frame, next_frame, payload, send_frames};
 use filegrid_net::{AccountRef, Phase, RelayHeader, RelayPayload, StreamReader};
 use futures::future::{Either, select};
-use uuid::Uuid;
 
 use super::abort::Abort;
 use super::command::FtpCommand;
@@ -92,7 +91,7 @@ impl FtpRelay {
     ) -> Result<Self, Error> {
         let mut link = links.connect(node).await?;
         let who = AccountRef {
-            association: Uuid::from_bytes(account.association),
+            association: account.association,
             account: account.id,
         };
         let preamble = RelayHeader {
@@ -349,7 +348,7 @@ impl Session {
     /// The reply to the client. It is 421 if the account has too many sessions: clients try again after it.
     pub(super) async fn begin_session(&mut self, account: &AccountPrincipal) -> Result<(), CommandResult> {
         self.relay = None;
-        let begun = match self.ftp.login.registry().remote_home(&account.association)? {
+        let begun = match self.ftp.login.registry().remote_home(account.association)? {
             Some(node) => self.open_relay(node, account).await,
             None => {
                 let permit = self.ftp.limits.begin_session(&account.into()).await;
@@ -458,7 +457,7 @@ impl Session {
         let rules = self.account.as_ref().map_or((false, Phase::Head), |account| {
             let last_phase = ftp
                 .links
-                .phase_after_upload(&account.association, Some(account.id));
+                .phase_after_upload(account.association, Some(account.id));
             (account.publish_unconfirmed, last_phase)
         });
         let working = async {

@@ -69,7 +69,7 @@ async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Sess
         .login
         .account_by_id(account.association, account.account, log.client)?;
     // A relayed session must not be relayed again, or two nodes could send it back and forth.
-    ftp.login.registry().check_home(&account.association)?;
+    ftp.login.registry().check_home(account.association)?;
     let permit = ftp.limits.begin_session(&LimitedUser::from(&account)).await?;
     let failed = |error: std::io::Error| Error::Internal(error.to_string());
     let (theirs, control) = Socket::pair(SocketAddr::new(log.client, 0)).map_err(failed)?;

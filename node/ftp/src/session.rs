@@ -254,7 +254,7 @@ impl Session {
             }
         };
         let party = match &self.account {
-            Some(account) => Party::of(&account.association),
+            Some(account) => Party::Association(account.association),
             None => Party::Network(network(self.log.client)),
         };
         fair_queue::turn(party).await;
@@ -564,7 +564,7 @@ impl Session {
 
     fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
         let user = self.user()?;
-        self.ftp.login.registry().check_home(&user.association)?;
+        self.ftp.login.registry().check_home(user.association)?;
         user.path(below_root)
     }
 

@@ -133,7 +133,7 @@ impl Upload {
 
     /// Receives the data of the client. The result begins with the content that the upload continues.
     async fn receive(&self, data: &mut DataConnection, base: &UploadBase) -> Result<ReceivedFile, Error> {
-        let (store, association) = (&self.target.files.store, &self.target.files.association);
+        let (store, association) = (&self.target.files.store, self.target.files.association);
         let UploadBase::ResumePoint(point) = base else {
             let mut limited = LimitedSource::new(data, self.room, self.appended_to(base)?);
             return receive(&mut limited, store, association).await;

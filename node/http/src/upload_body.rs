@@ -7,6 +7,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::{ReceivedFile, Source, StoredFile, UploadRoom, receive};
 use filegrid_store::Store;
+use filegrid_tree::AssociationId;
 
 use super::exchange::{Exchange, Framing, RequestHead};
 
@@ -95,7 +96,7 @@ impl BodyLimit {
 pub async fn receive_body(
     exchange: &mut Exchange,
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
     limit: BodyLimit,
 ) -> Result<StoredFile, Error> {
     if exchange.head().header("content-range").is_some() {

@@ -8,9 +8,8 @@ use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_store::{EventLog, RemoteFile, StoreClient, StoreError, log_of};
 use filegrid_targets::Targets;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use tokio::sync::{mpsc, watch};
-use uuid::Uuid;
 
 use crate::mirrors::TargetJobs;
 
@@ -44,7 +43,7 @@ pub struct StorageContext {
 impl StorageContext {
     /// Returns true if this node has the files of an association, and may change them.
     #[must_use]
-    pub fn is_home(&self, association: Uuid) -> bool {
+    pub fn is_home(&self, association: AssociationId) -> bool {
         let registry = self.registrar.registry();
         registry.current().is_home_node(association, self.node) && !registry.is_cut_off()
     }
@@ -54,12 +53,9 @@ impl StorageContext {
     /// # Errors
     ///
     /// If the log is fenced.
-    pub async fn wait_for_log(&self, association: Uuid) -> Result<(), StoreError> {
+    pub async fn wait_for_log(&self, association: AssociationId) -> Result<(), StoreError> {
         let root = TreePath::root();
-        self.client
-            .read(association.into_bytes(), &root, 0, 0..0)
-            .await
-            .map(drop)
+        self.client.read(association, &root, 0, 0..0).await.map(drop)
     }
 
     /// Waits until the metadata cluster has all changes of an association that this node has now.
@@ -67,11 +63,9 @@ impl StorageContext {
     /// # Errors
     ///
     /// If the log is fenced.
-    pub async fn wait_until_shipped(&self, association: Uuid) -> Result<(), StoreError> {
+    pub async fn wait_until_shipped(&self, association: AssociationId) -> Result<(), StoreError> {
         self.wait_for_log(association).await?;
-        self.cluster
-            .wait_shipped(log_of(association.as_bytes(), self.logs))
-            .await;
+        self.cluster.wait_shipped(log_of(association, self.logs)).await;
         Ok(())
     }
 }

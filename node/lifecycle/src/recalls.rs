@@ -14,12 +14,11 @@ use aws_lc_rs::digest;
 use filegrid_base::error::Error;
 use filegrid_store::{ChangeSource, RemoteFile, StoreError};
 use filegrid_targets::FileAccess;
-use filegrid_tree::{Command, Protocol, TreeError};
+use filegrid_tree::{AssociationId, Command, Protocol, TreeError};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use uuid::Uuid;
 
 use self::queue::{RecallQueue, RecalledFile};
 use self::quota::{Room, find_room};
@@ -104,7 +103,7 @@ impl Recalls {
     }
 
     fn add(&self, queue: &mut RecallQueue, file: Option<RemoteFile>, is_background: bool) {
-        if let Some(file) = file.filter(|file| self.context.is_home(Uuid::from_bytes(file.association))) {
+        if let Some(file) = file.filter(|file| self.context.is_home(file.association)) {
             queue.add(RecalledFile {
                 file,
                 is_background,
@@ -166,8 +165,8 @@ impl Recalls {
         };
         if !file.is_background {
             // It must not be archived again at once.
-            let row = recent_read(Uuid::from_bytes(*association), row.version);
-            self.context.events.write(association, vec![row]).await?;
+            let row = recent_read(*association, row.version);
+            self.context.events.write(*association, vec![row]).await?;
         }
         match client.commit_with(*association, source, command, staged).await {
             Ok(_) | Err(StoreError::Tree(TreeError::Stale(_) | TreeError::NotFound(_))) => Ok(()),
@@ -182,12 +181,12 @@ impl Recalls {
     /// Removes marks of read files that have no effect any more.
     async fn clean(&self) -> Result<(), Error> {
         let expired = expired_reads(self.context.client.view().as_ref(), REMOVED_MARKS_MAX_COUNT)?;
-        let mut by_association: BTreeMap<[u8; 16], Vec<_>> = BTreeMap::new();
+        let mut by_association: BTreeMap<AssociationId, Vec<_>> = BTreeMap::new();
         for (association, key) in expired {
             by_association.entry(association).or_default().push((key, None));
         }
         for (association, rows) in by_association {
-            self.context.events.write(&association, rows).await?;
+            self.context.events.write(association, rows).await?;
         }
         Ok(())
     }
@@ -195,7 +194,7 @@ impl Recalls {
 
 /// Decides what happens to a file that could not be fetched.
 fn note_failure(mut file: RecalledFile, error: &StoreError, later: &mut LaterFiles) {
-    let (association, key) = (Uuid::from_bytes(file.file.association), &file.file.remote.key);
+    let (association, key) = (file.file.association, &file.file.remote.key);
     let pause = match error {
         StoreError::Restoring { retry_after } => *retry_after,
         StoreError::Unavailable(_) | StoreError::Behind => {

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 
 use filegrid_base::access_log::RequestId;
 use filegrid_base::metrics::ClientProtocol;
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use crate::limits::RELAY_HEADER_MAX_BYTES;
 
@@ -54,7 +54,7 @@ pub enum RelayPayload {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountRef {
     /// ID of the association.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// ID of the account.
     pub account: u64,
 }

@@ -222,7 +222,7 @@ impl FileWriter {
         let files = &self.files;
         let inline = stored.inline_blobs.first().map(|blob| blob.bytes.clone());
         let bytes = inline.map_or_else(
-            || Bytes::Large(files.store.read_unpublished(&files.association, &stored.content)),
+            || Bytes::Large(files.store.read_unpublished(files.association, &stored.content)),
             Bytes::Inline,
         );
         self.streams.push(Stream { stored, bytes });
@@ -377,7 +377,7 @@ impl FileWriter {
             ahead: (ByteSource::Zero, Ahead::default()),
         };
         let ReceivedFile { stored, broken } =
-            receive(&mut all, &self.files.store, &self.files.association).await?;
+            receive(&mut all, &self.files.store, self.files.association).await?;
         broken.map_or(Ok(()), Err)?;
         if let Some(old) = &self.old {
             old.content.verify_rest().await?;
@@ -411,7 +411,7 @@ impl WriteStream {
         let (sender, arrived) = oneshot::channel();
         let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.protocol.into());
         uring::spawn(async move {
-            let arrived = receive(&mut fed, &store, &association).await;
+            let arrived = receive(&mut fed, &store, association).await;
             // The session may have dropped the file.
             let _ = sender.send(arrived);
         });

@@ -114,7 +114,7 @@ impl Session {
     }
 
     fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
-        self.sftp.registry.check_home(&self.account.association)?;
+        self.sftp.registry.check_home(self.account.association)?;
         self.account.path(below_root)
     }
 

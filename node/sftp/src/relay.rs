@@ -23,7 +23,6 @@ use futures::StreamExt as _;
 use futures::channel::mpsc;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc as channel;
-use uuid::Uuid;
 
 use super::flow_control::{Flow, Outlet};
 use super::queued_request::QueuedRequest;
@@ -62,7 +61,7 @@ pub(super) async fn relay_session(
         flow,
     } = start;
     let who = AccountRef {
-        association: Uuid::from_bytes(account.association),
+        association: account.association,
         account: account.id,
     };
     let (what, via) = match &speaks {
@@ -80,7 +79,7 @@ pub(super) async fn relay_session(
             Ok(link) => {
                 // SCP replies only at the end of a file, so a timeout would abort long uploads.
                 let timeout = matches!(speaks, SessionProtocol::Sftp).then_some(timeout);
-                let is_slow = || has_rate(&registry.user_limits(&account.association, Some(account.id)));
+                let is_slow = || has_rate(&registry.user_limits(account.association, Some(account.id)));
                 both_ways(link, (timeout, &is_slow), requests, (&outlet, &flow)).await
             }
             Err(reason) => Err(reason),
@@ -254,7 +253,7 @@ fn begin(
         .login
         .account_by_id(who.association, who.account, log.client)?;
     // A relayed session must not be relayed again: nodes with different registries would form a loop.
-    shared.login.registry().check_home(&account.association)?;
+    shared.login.registry().check_home(account.association)?;
     let speaks = match scp {
         None => SessionProtocol::Sftp,
         Some(text) => {

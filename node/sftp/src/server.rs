@@ -120,7 +120,7 @@ impl Shared {
             match self
                 .login
                 .registry()
-                .remote_home(&start.client.account.association)
+                .remote_home(start.client.account.association)
             {
                 // A relayed session must not be relayed again: nodes with different registries would form a loop.
                 Ok(Some(_)) if start.client.is_relayed => return false,
@@ -137,7 +137,7 @@ impl Shared {
                 Err(_) => return false,
             }
         }
-        let log = usize::from(log_of(&start.client.account.association, self.logs));
+        let log = usize::from(log_of(start.client.account.association, self.logs));
         let shard = self.shards.get(log % self.shards.len().max(1));
         shard.is_some_and(|shard| shard.send(start).is_ok())
     }

@@ -150,7 +150,7 @@ impl Session {
             let Some(packet) = packet.filter(|_| !self.flow.is_cut()) else {
                 return;
             };
-            fair_queue::turn(Party::of(&self.account.association)).await;
+            fair_queue::turn(Party::Association(self.account.association)).await;
             self.worked += (packet.bytes().len() + BLOCK_BYTES) as u64;
             if !self.take(packet).await {
                 return;

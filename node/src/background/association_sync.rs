@@ -11,8 +11,7 @@ use filegrid_base::error::Error;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_common::registry::{Registry, RegistryCommand, RegistryPosition};
 use filegrid_store::{Committer, PinSet};
-use filegrid_tree::{Command, Protocol, TreePath};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, Command, Protocol, TreePath};
 
 use super::{Committers, Job};
 use crate::limits::ASSOCIATION_SYNC_INTERVAL_MS;
@@ -23,7 +22,7 @@ pub(crate) struct AssociationSync {
     cluster: Arc<MetadataClient>,
     registrar: Arc<RegistryWriter>,
     /// Associations whose root exists.
-    rooted: BTreeSet<Uuid>,
+    rooted: BTreeSet<AssociationId>,
     /// Position of the registry that was completely processed.
     done: Option<RegistryPosition>,
 }
@@ -51,13 +50,13 @@ impl AssociationSync {
         for association in associations.filter(|one| one.home.is_some_and(|home| home.node == node)) {
             let key = association.key;
             let mut committers = self.committers.iter();
-            let Some((log, committer)) = committers.find(|(_, one)| one.owns(key.as_bytes())) else {
+            let Some((log, committer)) = committers.find(|(_, one)| one.owns(key)) else {
                 continue;
             };
             if association.retired {
                 self.delete(key, *log, committer).await?;
             } else if !self.rooted.contains(&key) {
-                committer.ensure_root(*key.as_bytes()).await?;
+                committer.ensure_root(key).await?;
                 self.rooted.insert(key);
             }
         }
@@ -67,12 +66,12 @@ impl AssociationSync {
     /// Deletes the files of an association, then the association.
     ///
     /// After a failure in between the registry still has it, and the next run continues.
-    async fn delete(&self, key: Uuid, log: u8, committer: &Committer) -> Result<(), Error> {
+    async fn delete(&self, key: AssociationId, log: u8, committer: &Committer) -> Result<(), Error> {
         let (paths, root) = (vec![TreePath::root()], TreePath::root());
         let delete = Command::Delete { paths, root };
         committer
             .commit(
-                *key.as_bytes(),
+                key,
                 Protocol::Api.into(),
                 delete,
                 Vec::new(),
@@ -82,8 +81,8 @@ impl AssociationSync {
             .await?;
         // The cluster rejects changes of an association that it does not know.
         self.cluster.catch_up(log).await?;
-        committer.remove_all_events(*key.as_bytes()).await?;
-        let is_deleted = |association: &[u8; 16], _: i64| association == key.as_bytes();
+        committer.remove_all_events(key).await?;
+        let is_deleted = |association: AssociationId, _: i64| association == key;
         while committer.end_upload_resources(&is_deleted).await? {}
         match self
             .registrar

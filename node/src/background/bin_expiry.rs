@@ -11,7 +11,7 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_store::Store;
-use filegrid_tree::{Command, Protocol};
+use filegrid_tree::{AssociationId, Command, Protocol};
 
 use super::{Committers, Job};
 
@@ -99,25 +99,24 @@ impl BinExpiry {
     }
 
     /// Returns the associations whose files this shard has.
-    fn associations(&self) -> Vec<[u8; 16]> {
+    fn associations(&self) -> Vec<AssociationId> {
         let registry = self.registry.current();
-        let keys = registry
-            .associations()
-            .map(|state| state.association().key.into_bytes());
-        let is_here =
-            |key: &[u8; 16]| self.store.owns(key) && matches!(self.registry.remote_home(key), Ok(None));
-        keys.filter(is_here).collect()
+        let associations = registry.associations().map(|state| state.association().key);
+        let is_here = |&association: &AssociationId| {
+            self.store.owns(association) && matches!(self.registry.remote_home(association), Ok(None))
+        };
+        associations.filter(is_here).collect()
     }
 
     /// Removes the entries that are older than their association wants.
     async fn expire(&self) -> Result<(), Error> {
         for association in self.associations() {
-            Slice::begin(Party::of(&association)).await;
-            let days = self.registry.user_limits(&association, None).bin.days;
+            Slice::begin(Party::Association(association)).await;
+            let days = self.registry.user_limits(association, None).bin.days;
             if days > 0 {
                 let until_ms = clock::now_ms() - i64::from(days) * DAY_MS;
-                self.store.expire_bin(&association, until_ms).await?;
-            } else if self.store.oldest_deletion(&association)?.is_some() {
+                self.store.expire_bin(association, until_ms).await?;
+            } else if self.store.oldest_deletion(association)?.is_some() {
                 let empty = Command::EmptyBin;
                 self.store
                     .commit(association, Protocol::Api, empty, Vec::new(), Vec::new())
@@ -142,9 +141,9 @@ impl BinExpiry {
         } else {
             Vec::new()
         } {
-            Slice::begin(Party::of(&association)).await;
-            if self.store.usage(&association)?.bin.bytes > 0 {
-                let time_ms = self.store.oldest_deletion(&association)?;
+            Slice::begin(Party::Association(association)).await;
+            if self.store.usage(association)?.bin.bytes > 0 {
+                let time_ms = self.store.oldest_deletion(association)?;
                 oldest_ms = time_ms.into_iter().chain(oldest_ms).min();
                 associations.push(association);
             }
@@ -163,7 +162,7 @@ impl BinExpiry {
             let until_ms = oldest_ms + age_ms * step / AGE_STEPS;
             for association in &associations {
                 if released < missing {
-                    let purged = self.store.purge_bin(association, until_ms, missing - released);
+                    let purged = self.store.purge_bin(*association, until_ms, missing - released);
                     released = released.saturating_add(purged.await?);
                 }
             }

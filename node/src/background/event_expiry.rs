@@ -41,7 +41,7 @@ impl Job for EventExpiry {
         for (_, committer) in self.committers.iter() {
             // Events that arrive meanwhile are left to the next run, so that a busy association cannot hold this one.
             for expired in committer.find_expired_events(until_ms, self.max_bytes) {
-                let party = Party::of(&expired.association);
+                let party = Party::Association(expired.association);
                 loop {
                     let _slice = Slice::begin(party).await;
                     if !committer.remove_events(&expired)? {

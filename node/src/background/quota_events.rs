@@ -22,7 +22,7 @@ use filegrid_base::metrics::{Health, UsageHealth};
 use filegrid_common::registry::{AssociationState, Limits};
 use filegrid_files::events::QUOTA_REACHED;
 use filegrid_store::{CONSUMER, EventLog, Notice, Quota, Store, StoreError};
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -39,7 +39,7 @@ const REPORTED: u8 = b'q';
 const PERCENTAGES: [u8; 2] = [100, 80];
 
 /// Association, and the ID of the account whose limits are meant.
-type LimitOwner = ([u8; 16], Option<u64>);
+type LimitOwner = (AssociationId, Option<u64>);
 
 /// Association or account with a quota.
 struct WatchedQuota {
@@ -75,7 +75,7 @@ pub(crate) struct QuotaEvents {
     /// They are stored one run later, when the webhooks have stored the events.
     unsaved: Vec<LimitOwner>,
     /// Last association that was measured, and the usage so far.
-    measured: (Option<Uuid>, UsageHealth),
+    measured: (Option<AssociationId>, UsageHealth),
 }
 
 impl QuotaEvents {
@@ -103,7 +103,7 @@ impl QuotaEvents {
     }
 
     /// Returns true if this shard has the files of an association.
-    fn is_here(&self, association: &[u8; 16]) -> bool {
+    fn is_here(&self, association: AssociationId) -> bool {
         self.committers
             .iter()
             .any(|(_, committer)| committer.owns(association))
@@ -122,7 +122,7 @@ impl QuotaEvents {
         let registry = self.registry.current();
         let here = registry
             .associations()
-            .filter(|state| self.is_here(state.association().key.as_bytes()));
+            .filter(|state| self.is_here(state.association().key));
         let watched: Vec<_> = here.flat_map(quotas_of).collect();
         let owners: HashSet<_> = watched.iter().map(|quota| quota.owner).collect();
         let is_gone = |owner: &&LimitOwner| !owners.contains(*owner);
@@ -143,7 +143,7 @@ impl QuotaEvents {
         let view = self.store.view();
         let read = view.scan(&from, &to, &mut |key, value| {
             if let (Some(owner), [bytes, files]) = (owner_of(key), value)
-                && self.store.owns(&owner.0)
+                && self.store.owns(owner.0)
             {
                 let (bytes, files) = (*bytes, *files);
                 reported.insert(owner, Reported { bytes, files });
@@ -157,7 +157,7 @@ impl QuotaEvents {
     /// Stores the percentages that have changed in the last run.
     async fn save(&mut self) -> Result<(), Error> {
         for (_, committer) in self.committers.iter() {
-            let of_log = self.unsaved.iter().filter(|owner| committer.owns(&owner.0));
+            let of_log = self.unsaved.iter().filter(|owner| committer.owns(owner.0));
             let row = |owner: &LimitOwner| {
                 let value = self
                     .reported
@@ -179,13 +179,13 @@ impl QuotaEvents {
         let (association, account) = &watched.owner;
         let (bytes, files) = match (account, &watched.account) {
             (Some(id), Some((_, root))) => {
-                let usage = self.store.usage_of(association, root)?;
-                let upload_bytes = self.store.upload_bytes_of(association, *id)?;
+                let usage = self.store.usage_of(*association, root)?;
+                let upload_bytes = self.store.upload_bytes_of(*association, *id)?;
                 (usage.bytes.saturating_add(upload_bytes), usage.entries)
             }
             // The bin does not count: it is purged when an upload needs the room.
             _ => {
-                let usage = self.store.usage(association)?;
+                let usage = self.store.usage(*association)?;
                 let bytes = usage.files.bytes.saturating_add(usage.upload_bytes);
                 (bytes, usage.files.entries)
             }
@@ -227,9 +227,9 @@ impl QuotaEvents {
                 return Ok(());
             };
             let key = state.association().key;
-            if self.is_here(key.as_bytes()) {
+            if self.is_here(key) {
                 let _slice = Slice::begin(Party::Association(key)).await;
-                let usage = self.store.usage(key.as_bytes())?;
+                let usage = self.store.usage(key)?;
                 let sum = &mut self.measured.1;
                 sum.bytes += usage.files.bytes;
                 sum.archived_bytes += usage.files.archived_bytes;
@@ -255,7 +255,7 @@ impl Job for QuotaEvents {
         self.follow_registry()?;
         let watched = Rc::clone(&self.watched);
         for quota in watched.iter().skip(self.checked).take(CHECKED_MAX_COUNT) {
-            let _slice = Slice::begin(Party::of(&quota.owner.0)).await;
+            let _slice = Slice::begin(Party::Association(quota.owner.0)).await;
             self.check(quota)?;
         }
         self.checked += CHECKED_MAX_COUNT;
@@ -269,7 +269,7 @@ impl Job for QuotaEvents {
 /// Returns the quotas of an association and its accounts.
 fn quotas_of(state: &AssociationState) -> Vec<WatchedQuota> {
     let association = state.association();
-    let key = *association.key.as_bytes();
+    let key = association.key;
     let quota = |limits: &Limits| Some(Quota::from(limits)).filter(|quota| !quota.is_unlimited());
     let of_association = quota(&association.limits).map(|quota| WatchedQuota {
         owner: (key, None),
@@ -309,7 +309,7 @@ fn notice(watched: &WatchedQuota, limit: &str, percent: u8) -> Notice {
 }
 
 fn row_key((association, account): &LimitOwner) -> Vec<u8> {
-    let mut key = [&[CONSUMER, REPORTED][..], association].concat();
+    let mut key = [&[CONSUMER, REPORTED][..], association.as_bytes()].concat();
     if let Some(id) = account {
         key.extend_from_slice(&id.to_be_bytes());
     }
@@ -317,12 +317,12 @@ fn row_key((association, account): &LimitOwner) -> Vec<u8> {
 }
 
 fn owner_of(key: &[u8]) -> Option<LimitOwner> {
-    let (association, account) = key.get(2..)?.split_first_chunk()?;
+    let (association, account) = AssociationId::split_from(key.get(2..)?)?;
     let account = match account {
         [] => None,
         id => Some(u64::from_be_bytes(id.try_into().ok()?)),
     };
-    Some((*association, account))
+    Some((association, account))
 }
 
 #[cfg(test)]
@@ -346,7 +346,10 @@ mod tests {
 
     #[test]
     fn keys_name_their_owner() {
-        for owner in [([7; 16], None), ([7; 16], Some(300))] {
+        for owner in [
+            (AssociationId::from_bytes([7; 16]), None),
+            (AssociationId::from_bytes([7; 16]), Some(300)),
+        ] {
             assert_eq!(owner_of(&row_key(&owner)), Some(owner));
         }
         assert_eq!(owner_of(b"wq"), None);

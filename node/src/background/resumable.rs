@@ -6,7 +6,7 @@ use std::time::Duration;
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{Committers, Job};
 
@@ -30,8 +30,8 @@ impl Job for ResumableExpiry {
         let registry = self.registry.current();
         let keep_ms = i64::try_from(self.keep.as_millis()).unwrap_or(i64::MAX);
         let oldest_ms = clock::now_ms().saturating_sub(keep_ms);
-        let is_over = |(association, account): &([u8; 16], u64), interrupted_ms: i64| {
-            let account = registry.account(Uuid::from_bytes(*association), *account);
+        let is_over = |(association, account): &(AssociationId, u64), interrupted_ms: i64| {
+            let account = registry.account(*association, *account);
             interrupted_ms <= oldest_ms || account.is_none()
         };
         let mut done = Ok(());

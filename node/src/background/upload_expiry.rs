@@ -9,6 +9,7 @@ use filegrid_api::limits::TUS_UPLOAD_LIFETIME_MS;
 use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_store::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
+use filegrid_tree::AssociationId;
 
 use super::{Committers, Job};
 
@@ -30,7 +31,7 @@ impl Job for UploadExpiry {
     async fn run(&mut self) -> Result<(), Error> {
         let now_ms = clock::now_ms();
         let oldest_ms = now_ms - TUS_UPLOAD_LIFETIME_MS - GRACE_MS;
-        let is_over = |_: &[u8; 16], last_byte_ms: i64| last_byte_ms <= oldest_ms;
+        let is_over = |_: AssociationId, last_byte_ms: i64| last_byte_ms <= oldest_ms;
         for (_, committer) in self.0.iter() {
             while committer.end_upload_resources(&is_over).await? {}
             let published_ms = now_ms - PUBLISHED_UPLOAD_LIFETIME_MS;

@@ -12,7 +12,7 @@ use clap::{Args, Parser, Subcommand};
 use filegrid_auth::{self as auth, BootstrapCredentials, Scopes, UserKeys};
 use filegrid_common::config_loader::{installed, variables};
 use filegrid_common::credentials::new_user;
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use crate::config::{self, Config, Overrides};
 use crate::node::Node;
@@ -92,7 +92,7 @@ pub struct AddUser {
     root: String,
     /// AssociationKey; required if there are several associations.
     #[arg(long)]
-    association: Option<Uuid>,
+    association: Option<AssociationId>,
 }
 
 impl Cli {

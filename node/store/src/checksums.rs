@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use aws_lc_rs::digest;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{Command, DirId, FileChecksum, FileRow, Protocol, Row, keys};
+use filegrid_tree::{AssociationId, Command, DirId, FileChecksum, FileRow, Protocol, Row, keys};
 
 use super::{FileChunk, Store, StoreError};
 use crate::limits::{
@@ -46,7 +46,7 @@ struct UnhashedFile {
     directory: DirId,
     name: String,
     version: u64,
-    association: [u8; 16],
+    association: AssociationId,
 }
 
 impl Store {
@@ -60,7 +60,7 @@ impl Store {
     pub async fn hash_some_files(&self, cursor: &mut ChecksumCursor) -> Result<usize, StoreError> {
         let waiting = self.find_unhashed(cursor)?;
         let found = waiting.len();
-        let mut sums: HashMap<[u8; 16], Vec<FileChecksum>> = HashMap::new();
+        let mut sums: HashMap<AssociationId, Vec<FileChecksum>> = HashMap::new();
         let mut summed_bytes = 0;
         for file in waiting {
             let association = file.association;
@@ -77,7 +77,7 @@ impl Store {
         Ok(found)
     }
 
-    async fn note_sums(&self, sums: HashMap<[u8; 16], Vec<FileChecksum>>) -> Result<(), StoreError> {
+    async fn note_sums(&self, sums: HashMap<AssociationId, Vec<FileChecksum>>) -> Result<(), StoreError> {
         for (association, sums) in sums {
             let command = Command::SetSha256 { sums };
             self.commit(association, Protocol::Api, command, Vec::new(), Vec::new())
@@ -108,8 +108,8 @@ impl Store {
         self.view().scan(&from, &to, &mut |key, value| {
             if let (Some((directory, name)), Some((version, association))) =
                 (keys::split(key), value.split_first_chunk::<8>())
-                && let Ok(association) = <[u8; 16]>::try_from(association)
-                && self.owns(&association)
+                && let Some(association) = AssociationId::from_slice(association)
+                && self.owns(association)
                 && !self.is_unreadable(u64::from_le_bytes(*version))
             {
                 let version = u64::from_le_bytes(*version);
@@ -150,16 +150,16 @@ impl Store {
             return Ok(None);
         };
         let bytes = row.size;
-        let sha256 = match self.hash_content(&association, row).await {
+        let sha256 = match self.hash_content(association, row).await {
             Ok(Some(sha256)) => sha256,
             Ok(None) => return Ok(None),
             Err(StoreError::Damaged(place)) => {
                 tracing::error!(place, name, "cannot hash a file: its content is damaged");
                 self.mark_unreadable(version);
                 if let Some(row) = self.file_at(directory, &name)?
-                    && let Some(file) = self.open_row(&association, row)?
+                    && let Some(file) = self.open_row(association, row)?
                 {
-                    match self.scrub_content(&association, &file.content).await {
+                    match self.scrub_content(association, &file.content).await {
                         Ok(()) | Err(StoreError::Damaged(_)) => {}
                         Err(error) => return Err(error),
                     }
@@ -191,7 +191,7 @@ impl Store {
     /// Returns the SHA-256 of a file's content; `None` if the file was deleted.
     async fn hash_content(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         row: FileRow,
     ) -> Result<Option<[u8; 32]>, StoreError> {
         let Some(opened) = self.open_row(association, row)? else {

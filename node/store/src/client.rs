@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use filegrid_tree::{Command, TreePath, View};
+use filegrid_tree::{AssociationId, Command, TreePath, View};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, Stream, StreamExt as _};
@@ -39,7 +39,7 @@ impl StoreClient {
     /// Those of [`Committer::commit`](super::Committer::commit).
     pub async fn commit(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: Command,
     ) -> Result<ChangeId, StoreError> {
@@ -54,7 +54,7 @@ impl StoreClient {
     /// Those of [`Committer::commit`](super::Committer::commit). The content is removed then.
     pub async fn commit_with(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: Command,
         content: StagedContent,
@@ -65,12 +65,12 @@ impl StoreClient {
 
     async fn commit_blobs(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: Command,
         (inline_blobs, pins): (Vec<InlineBlob>, PinSet),
     ) -> Result<ChangeId, StoreError> {
-        self.request(&association, |reply| CommitterRequest::Commit {
+        self.request(association, |reply| CommitterRequest::Commit {
             association,
             source,
             command,
@@ -91,7 +91,7 @@ impl StoreClient {
     /// If the disk fails, or the content is damaged. Later errors are in the stream.
     pub async fn read(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         path: &TreePath,
         version: u64,
         range: Range<u64>,
@@ -101,7 +101,7 @@ impl StoreClient {
             file: WantedFile::Version(path.clone(), version),
             range,
         };
-        self.request(&association, |reply| CommitterRequest::Read { wanted, reply })
+        self.request(association, |reply| CommitterRequest::Read { wanted, reply })
             .await
     }
 
@@ -116,11 +116,8 @@ impl StoreClient {
             file: WantedFile::Remote(Box::new(file.row.clone())),
             range: 0..file.row.size,
         };
-        self.request(&file.association, |reply| CommitterRequest::Read {
-            wanted,
-            reply,
-        })
-        .await
+        self.request(file.association, |reply| CommitterRequest::Read { wanted, reply })
+            .await
     }
 
     /// Stores `size` bytes, to which no file refers until [`StoreClient::commit_with`].
@@ -133,12 +130,12 @@ impl StoreClient {
     /// Those of `bytes`, and if there are too few of them. If the disk fails or is full.
     pub async fn store_content(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         size: u64,
         bytes: impl Stream<Item = Result<Bytes, StoreError>> + Send + 'static,
     ) -> Result<StagedContent, StoreError> {
         let (chunks, stream) = FileStream::channel(size);
-        let stored = self.request(&association, |reply| CommitterRequest::StoreContent {
+        let stored = self.request(association, |reply| CommitterRequest::StoreContent {
             association,
             bytes: stream,
             reply,
@@ -152,7 +149,7 @@ impl StoreClient {
 
     async fn request<T>(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
     ) -> Result<T, StoreError> {
         let logs = u8::try_from(self.committers.len()).unwrap_or(u8::MAX);

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use filegrid_tree::{BlobId, Command, Extent};
+use filegrid_tree::{AssociationId, BlobId, Command, Extent};
 use futures::StreamExt;
 use futures::channel::{mpsc, oneshot};
 use futures::future::LocalBoxFuture;
@@ -17,7 +17,7 @@ pub enum CommitterRequest {
     /// See [`Committer::commit`].
     Commit {
         /// The association.
-        association: [u8; 16],
+        association: AssociationId,
         /// Client that causes the change.
         source: ChangeSource,
         /// Command to run.
@@ -34,7 +34,7 @@ pub enum CommitterRequest {
     /// See [`Committer::commit_resumable`].
     Resumable {
         /// The association.
-        association: [u8; 16],
+        association: AssociationId,
         /// Client that causes the change.
         source: ChangeSource,
         /// Command to run.
@@ -49,7 +49,7 @@ pub enum CommitterRequest {
     /// See [`Committer::commit_upload`].
     Upload {
         /// The association.
-        association: [u8; 16],
+        association: AssociationId,
         /// Client that causes the change.
         source: ChangeSource,
         /// Command to run.
@@ -71,7 +71,7 @@ pub enum CommitterRequest {
     /// See [`Store::count_download`].
     ShareDownload {
         /// The association.
-        association: [u8; 16],
+        association: AssociationId,
         /// ID of the share link.
         id: String,
         /// Operation.
@@ -96,7 +96,7 @@ pub enum CommitterRequest {
     /// See [`StoreClient::store_content`](super::StoreClient::store_content).
     StoreContent {
         /// The association.
-        association: [u8; 16],
+        association: AssociationId,
         /// Bytes to store.
         bytes: FileStream,
         /// Receives the result.
@@ -182,7 +182,7 @@ impl CommitterRequest {
                 bytes,
                 reply,
             } => {
-                let stored = store.store_stream(&association, bytes, committer.is_relaxed());
+                let stored = store.store_stream(association, bytes, committer.is_relaxed());
                 let _ = reply.send(stored.await);
             }
         }
@@ -224,7 +224,7 @@ impl Store {
     /// See [`Committer::commit`].
     pub async fn commit(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: impl Into<ChangeSource>,
         command: Command,
         inline_blobs: Vec<InlineBlob>,
@@ -237,7 +237,7 @@ impl Store {
         let extents = files.iter().flat_map(|file| &file.content.extents);
         let small = staged.iter().map(|blob| blob.id);
         let pins = self.pin_large(extents, small.chain(inline_blobs.iter().map(|blob| blob.id)));
-        let (log, source) = (self.log_of(&association), source.into());
+        let (log, source) = (self.log_of(association), source.into());
         if let Some(committer) = self.committer(log) {
             let committed = committer.commit(association, source, command, inline_blobs, staged, pins);
             return committed.await;
@@ -261,7 +261,7 @@ impl Store {
     /// See [`Committer::commit_resumable`].
     pub async fn commit_resumable(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: impl Into<ChangeSource>,
         command: ResumableCommand,
         inline_blobs: Vec<InlineBlob>,
@@ -273,7 +273,7 @@ impl Store {
             ResumableOp::End => &[],
         };
         let pins = self.pin_large(extents.iter(), inline_blobs.iter().map(|blob| blob.id));
-        let (log, source) = (self.log_of(&association), source.into());
+        let (log, source) = (self.log_of(association), source.into());
         if let Some(committer) = self.committer(log) {
             let committed = committer.commit_resumable(association, source, command, inline_blobs, pins);
             return committed.await;
@@ -296,7 +296,7 @@ impl Store {
     /// See [`Committer::commit_upload`].
     pub async fn commit_upload(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: UploadCommand,
         inline_blobs: Vec<InlineBlob>,
@@ -306,7 +306,7 @@ impl Store {
             UploadOp::End => &[],
         };
         let pins = self.pin_large(extents.iter(), inline_blobs.iter().map(|blob| blob.id));
-        let log = self.log_of(&association);
+        let log = self.log_of(association);
         if let Some(committer) = self.committer(log) {
             let committed = committer.commit_upload(association, source, command, inline_blobs, pins);
             return committed.await;
@@ -330,11 +330,11 @@ impl Store {
     /// fenced.
     pub async fn count_download(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         id: String,
         count: DownloadCount,
     ) -> Result<(), StoreError> {
-        let log = self.log_of(&association);
+        let log = self.log_of(association);
         if let Some(committer) = self.committer(log) {
             return committer.count_download(association, id, count).await;
         }
@@ -352,7 +352,11 @@ impl Store {
     /// # Errors
     ///
     /// See [`Committer::stage`].
-    pub async fn stage(&self, association: &[u8; 16], blob: InlineBlob) -> Result<StagedBlob, StoreError> {
+    pub async fn stage(
+        &self,
+        association: AssociationId,
+        blob: InlineBlob,
+    ) -> Result<StagedBlob, StoreError> {
         let log = self.log_of(association);
         if let Some(committer) = self.committer(log) {
             return committer.stage(&blob).await;

@@ -10,9 +10,8 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::{clock, metrics};
 use filegrid_common::backoff::Backoff;
-use filegrid_tree::{Extent, FileRow};
+use filegrid_tree::{AssociationId, Extent, FileRow};
 use parking_lot::{Mutex, MutexGuard};
-use uuid::Uuid;
 
 use super::file_reader::Located;
 use super::remote_content::RemoteReader;
@@ -27,7 +26,7 @@ const RECHECK_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::
 /// Content that is known to be damaged. All shards share it.
 #[derive(Default)]
 pub struct DamagedContent {
-    associations: Mutex<HashMap<[u8; 16], AssociationDamage>>,
+    associations: Mutex<HashMap<AssociationId, AssociationDamage>>,
     /// Lets the reads of a healthy node skip the lock.
     has_entries: AtomicBool,
 }
@@ -51,7 +50,7 @@ struct Entry {
 pub struct Recheck(StoredBytes);
 
 impl DamagedContent {
-    fn lock(&self) -> MutexGuard<'_, HashMap<[u8; 16], AssociationDamage>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<AssociationId, AssociationDamage>> {
         self.associations.lock()
     }
 
@@ -83,7 +82,7 @@ impl DamagedContent {
         if !is_blob {
             metrics::mine().objects_damaged.add(1);
             tracing::error!(
-                association = %Uuid::from_bytes(bytes.association),
+                association = %bytes.association,
                 location = %bytes.location,
                 cause,
                 "an object at a storage target is damaged: its files cannot be read; restore it there"
@@ -181,8 +180,8 @@ impl Store {
                     crc32: bytes.crc32.unwrap_or(0),
                 };
                 let place = BlobLocation::File;
-                let content = self.reader(&bytes.association, vec![Located { extent, place }], None);
-                self.scrub_content(&bytes.association, &content.for_verification())
+                let content = self.reader(bytes.association, vec![Located { extent, place }], None);
+                self.scrub_content(bytes.association, &content.for_verification())
                     .await
             }
             BytesLocation::Object(remote) => {
@@ -195,7 +194,7 @@ impl Store {
 
 impl StoreClient {
     /// Notes that the object of a file has passed the readers, but has another SHA-256.
-    pub fn report_damaged_object(&self, association: [u8; 16], row: &FileRow) {
+    pub fn report_damaged_object(&self, association: AssociationId, row: &FileRow) {
         if let Some(bytes) = StoredBytes::of_object(association, row) {
             self.damaged.add(&bytes, "it does not match its checksum");
         }
@@ -215,7 +214,7 @@ mod tests {
             length: 1,
             crc32: 0,
         };
-        StoredBytes::of_extent([association; 16], &extent)
+        StoredBytes::of_extent(AssociationId::from_bytes([association; 16]), &extent)
     }
 
     #[test]
@@ -226,7 +225,7 @@ mod tests {
             damaged.add(&extent(2, offset), "");
         }
         let (entries, waiting) = {
-            let damage = &damaged.lock()[&[2; 16]];
+            let damage = &damaged.lock()[&AssociationId::from_bytes([2; 16])];
             (damage.entries.len(), damage.waiting.len())
         };
         assert_eq!((entries, waiting), (ENTRIES_MAX_COUNT, ENTRIES_MAX_COUNT));

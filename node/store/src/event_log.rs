@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
-use filegrid_tree::{Command, EventKind, Protocol, View, keys};
+use filegrid_tree::{AssociationId, Command, EventKind, Protocol, View, keys};
 use futures::Stream;
 use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
@@ -117,7 +117,7 @@ impl StoredEvent {
     /// The tree cannot be read.
     pub fn late_checksum(
         view: &dyn View,
-        association: &[u8; 16],
+        association: AssociationId,
         version: u64,
     ) -> Result<Option<String>, StoreError> {
         let mut checksum = None;
@@ -130,7 +130,7 @@ impl StoredEvent {
     /// Returns the row of the event, and adds its length to [`StoredEvent::end_bytes`].
     ///
     /// That must have the value of the event before.
-    pub(super) fn encode(&mut self, association: &[u8; 16]) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
+    pub(super) fn encode(&mut self, association: AssociationId) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
         let key = event_key(association, self.sequence);
         let mut value = Vec::with_capacity(ROW_BYTES);
         value.extend_from_slice(&[0; 8]);
@@ -187,24 +187,24 @@ fn kind_from_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventK
 
 /// Returns the key of an event.
 #[must_use]
-pub(super) fn event_key(association: &[u8; 16], sequence: u64) -> Vec<u8> {
+pub(super) fn event_key(association: AssociationId, sequence: u64) -> Vec<u8> {
     let mut key = vec![b'h'];
-    key.extend_from_slice(association);
+    key.extend_from_slice(association.as_bytes());
     key.extend_from_slice(&sequence.to_be_bytes());
     key
 }
 
 /// Returns the key of a checksum that was computed after the events of its file.
 #[must_use]
-pub(super) fn checksum_key(association: &[u8; 16], version: u64) -> Vec<u8> {
-    [b"k".as_slice(), association, &version.to_be_bytes()].concat()
+pub(super) fn checksum_key(association: AssociationId, version: u64) -> Vec<u8> {
+    [b"k".as_slice(), association.as_bytes(), &version.to_be_bytes()].concat()
 }
 
 /// Returns the key of the sequence of an association's oldest event.
 #[must_use]
-pub(super) fn oldest_event_key(association: &[u8; 16]) -> Vec<u8> {
+pub(super) fn oldest_event_key(association: AssociationId) -> Vec<u8> {
     let mut key = vec![b'h'];
-    key.extend_from_slice(association);
+    key.extend_from_slice(association.as_bytes());
     key
 }
 
@@ -231,20 +231,20 @@ pub struct EventSignal {
 #[derive(Debug, Default)]
 struct Subscriber {
     /// Associations whose events it reads; `None` for all.
-    interests: Option<HashSet<[u8; 16]>>,
+    interests: Option<HashSet<AssociationId>>,
     /// Associations with new events that it has not noticed yet.
-    changed: HashSet<[u8; 16]>,
+    changed: HashSet<AssociationId>,
     waker: Option<Waker>,
 }
 
 impl Subscriber {
     /// Notes new events of an association. Returns the waker if the consumer is waiting for them.
-    fn note(&mut self, association: &[u8; 16]) -> Option<Waker> {
+    fn note(&mut self, association: AssociationId) -> Option<Waker> {
         let interests = self.interests.as_ref();
-        if interests.is_some_and(|interests| !interests.contains(association)) {
+        if interests.is_some_and(|interests| !interests.contains(&association)) {
             return None;
         }
-        self.changed.insert(*association);
+        self.changed.insert(association);
         self.waker.take()
     }
 }
@@ -256,13 +256,13 @@ impl Subscriber {
 pub struct EventSubscription {
     subscriber: Arc<Mutex<Subscriber>>,
     /// Associations that were taken from the subscriber.
-    taken: Vec<[u8; 16]>,
+    taken: Vec<AssociationId>,
 }
 
 impl Stream for EventSubscription {
-    type Item = [u8; 16];
+    type Item = AssociationId;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<[u8; 16]>> {
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<AssociationId>> {
         let this = self.get_mut();
         if this.taken.is_empty() {
             let mut subscriber = lock(&this.subscriber);
@@ -282,7 +282,7 @@ pub struct EventInterests(Arc<Mutex<Subscriber>>);
 
 impl EventInterests {
     /// Adds an association. Its events are missed unless they are read after that.
-    pub fn add(&self, association: [u8; 16]) {
+    pub fn add(&self, association: AssociationId) {
         let mut subscriber = lock(&self.0);
         subscriber
             .interests
@@ -291,9 +291,9 @@ impl EventInterests {
     }
 
     /// Removes an association.
-    pub fn remove(&self, association: &[u8; 16]) {
+    pub fn remove(&self, association: AssociationId) {
         if let Some(interests) = &mut lock(&self.0).interests {
-            interests.remove(association);
+            interests.remove(&association);
         }
     }
 }
@@ -304,7 +304,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl EventSignal {
     /// Reports new events of an association.
-    pub(super) fn notify(&self, association: &[u8; 16]) {
+    pub(super) fn notify(&self, association: AssociationId) {
         lock(&self.subscribers).retain(|subscriber| {
             let Some(subscriber) = subscriber.upgrade() else {
                 return false;
@@ -317,7 +317,7 @@ impl EventSignal {
         });
     }
 
-    fn subscribe(&self, interests: Option<HashSet<[u8; 16]>>) -> EventSubscription {
+    fn subscribe(&self, interests: Option<HashSet<AssociationId>>) -> EventSubscription {
         let subscriber = Arc::new(Mutex::new(Subscriber {
             interests,
             ..Subscriber::default()
@@ -344,7 +344,7 @@ impl EventLog {
     /// # Errors
     ///
     /// The tree cannot be read.
-    pub fn last(&self, association: &[u8; 16]) -> Result<u64, StoreError> {
+    pub fn last(&self, association: AssociationId) -> Result<u64, StoreError> {
         last_event(self.rows.snapshot().as_ref(), association)
     }
 
@@ -355,10 +355,10 @@ impl EventLog {
     /// # Errors
     ///
     /// Those of [`Committer::commit`](super::Committer::commit).
-    pub async fn enable(&self, association: [u8; 16]) -> Result<u64, StoreError> {
-        let key = keys::stores_events(&association);
+    pub async fn enable(&self, association: AssociationId) -> Result<u64, StoreError> {
+        let key = keys::stores_events(association);
         if !self.rows.snapshot().get(&key, &mut |_| {})? {
-            let committed = self.request(&association, |reply| CommitterRequest::Commit {
+            let committed = self.request(association, |reply| CommitterRequest::Commit {
                 association,
                 source: Protocol::Api.into(),
                 command: Command::StoreEvents,
@@ -369,7 +369,7 @@ impl EventLog {
             });
             committed.await?;
         }
-        self.last(&association)
+        self.last(association)
     }
 
     /// Returns at most `max` events after a position.
@@ -377,7 +377,12 @@ impl EventLog {
     /// # Errors
     ///
     /// The tree cannot be read.
-    pub fn after(&self, association: &[u8; 16], position: u64, max: usize) -> Result<EventPage, StoreError> {
+    pub fn after(
+        &self,
+        association: AssociationId,
+        position: u64,
+        max: usize,
+    ) -> Result<EventPage, StoreError> {
         let view = self.rows.snapshot();
         let last = last_event(view.as_ref(), association)?;
         let mut page = EventPage {
@@ -438,7 +443,7 @@ impl EventLog {
     /// If the log is full or fenced.
     pub async fn write(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) -> Result<(), StoreError> {
         self.request(association, |reply| CommitterRequest::ConsumerRows {
@@ -450,7 +455,7 @@ impl EventLog {
 
     async fn request<T>(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
     ) -> Result<T, StoreError> {
         let logs = u8::try_from(self.committers.len()).unwrap_or(u8::MAX);
@@ -459,12 +464,12 @@ impl EventLog {
 }
 
 /// Returns the sequence of an association's last event; 0 if there is none.
-pub(super) fn last_event(view: &dyn View, association: &[u8; 16]) -> Result<u64, StoreError> {
+pub(super) fn last_event(view: &dyn View, association: AssociationId) -> Result<u64, StoreError> {
     read_sequence(view, &keys::last_event(association))
 }
 
 /// Returns the sequence of an association's oldest event, or of the next one if none is stored.
-pub(super) fn oldest_event(view: &dyn View, association: &[u8; 16]) -> Result<u64, StoreError> {
+pub(super) fn oldest_event(view: &dyn View, association: AssociationId) -> Result<u64, StoreError> {
     read_sequence(view, &oldest_event_key(association))
 }
 

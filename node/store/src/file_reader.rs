@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use filegrid_base::limits::{BLOCK_BYTES, COLD_READ_BYTES};
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{BlobId, Extent};
+use filegrid_tree::{AssociationId, BlobId, Extent};
 
 use super::blob::blob_path;
 use super::blob_index::BlobLocation;
@@ -40,7 +40,7 @@ pub(super) struct Located {
 /// No caller gets all bytes of a damaged extent or object: the read of the last missing ones fails.
 pub struct FileReader {
     reader: Rc<Reader>,
-    association: [u8; 16],
+    association: AssociationId,
     log: u8,
     located: Vec<Located>,
     /// True if reads bypass the page cache.
@@ -174,7 +174,7 @@ impl BlobRange {
 impl FileReader {
     pub(super) fn new(
         reader: Rc<Reader>,
-        (association, log): ([u8; 16], u8),
+        (association, log): (AssociationId, u8),
         located: Vec<Located>,
         pins: Option<Arc<PinSet>>,
     ) -> Self {

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use filegrid_tree::{FileRow, TreePath};
+use filegrid_tree::{AssociationId, FileRow, TreePath};
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, Weighter};
 
@@ -97,20 +97,20 @@ pub(super) struct NewHotFile {
 
 #[derive(PartialEq, Eq, Hash)]
 struct FileKey {
-    association: [u8; 16],
+    association: AssociationId,
     path: TreePath,
 }
 
 /// Has the hash of the [`FileKey`] with the same fields.
 #[derive(Hash)]
 struct FileKeyRef<'k> {
-    association: &'k [u8; 16],
+    association: AssociationId,
     path: &'k TreePath,
 }
 
 impl Equivalent<FileKey> for FileKeyRef<'_> {
     fn equivalent(&self, key: &FileKey) -> bool {
-        *self.path == key.path && *self.association == key.association
+        *self.path == key.path && self.association == key.association
     }
 }
 
@@ -142,7 +142,7 @@ impl HotFiles {
     /// Returns the file at a path, if it is known and has not changed.
     pub(super) fn find(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &TreePath,
         changes: &RowChanges,
     ) -> Option<Rc<HotFile>> {
@@ -153,9 +153,9 @@ impl HotFiles {
     }
 
     /// Notes that a file is opened. Returns true if that has happened before, and not long ago.
-    pub(super) fn note_open(&self, association: &[u8; 16], path: &TreePath) -> bool {
+    pub(super) fn note_open(&self, association: AssociationId, path: &TreePath) -> bool {
         let mut hasher = crc32fast::Hasher::new();
-        hasher.update(association);
+        hasher.update(association.as_bytes());
         for name in path.components() {
             hasher.update(b"/");
             hasher.update(name.as_bytes());
@@ -168,7 +168,7 @@ impl HotFiles {
     /// Prepares to keep a file. Returns `None` for content in a file of its own, or in several blobs.
     pub(super) fn prepare(
         self: &Rc<Self>,
-        (association, path): (&[u8; 16], &TreePath),
+        (association, path): (AssociationId, &TreePath),
         (row, located): (&FileRow, &[Located]),
         lookup: Lookup,
     ) -> Option<NewHotFile> {
@@ -178,7 +178,7 @@ impl HotFiles {
         (is_inline && is_whole).then(|| NewHotFile {
             hot_files: Rc::clone(self),
             key: FileKey {
-                association: *association,
+                association: association,
                 path: path.clone(),
             },
             row: row.clone(),

@@ -56,7 +56,7 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock, Weak};
 
 use filegrid_base::limits::BLOCK_BYTES;
-use filegrid_tree::{BlobId, Extent, IdGenerator, View};
+use filegrid_tree::{AssociationId, BlobId, Extent, IdGenerator, View};
 
 use self::blob::BlobFiles;
 use self::chunk_buffers::ChunkBuffers;
@@ -110,8 +110,8 @@ pub fn log_directory(data: &Path, log: u8) -> PathBuf {
 
 /// Returns the log of an association. Depends only on the number of logs, which is fixed for a `DATA`.
 #[must_use]
-pub fn log_of(association: &[u8; 16], logs: u8) -> u8 {
-    let sum = crc32fast::hash(association);
+pub fn log_of(association: AssociationId, logs: u8) -> u8 {
+    let sum = crc32fast::hash(association.as_bytes());
     u8::try_from(sum % u32::from(logs.max(1))).unwrap_or(0)
 }
 
@@ -239,13 +239,13 @@ impl Store {
 
     /// Returns the number of the log of an association.
     #[must_use]
-    pub fn log_of(&self, association: &[u8; 16]) -> u8 {
+    pub fn log_of(&self, association: AssociationId) -> u8 {
         log_of(association, self.0.shared.state.logs)
     }
 
     /// Returns true if this shard runs the committer of an association.
     #[must_use]
-    pub fn owns(&self, association: &[u8; 16]) -> bool {
+    pub fn owns(&self, association: AssociationId) -> bool {
         self.0.committers.borrow().contains_key(&self.log_of(association))
     }
 
@@ -333,7 +333,7 @@ impl Store {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn blob_writer(&self, association: &[u8; 16]) -> Result<BlobWriter, StoreError> {
+    pub async fn blob_writer(&self, association: AssociationId) -> Result<BlobWriter, StoreError> {
         let log = self.log_of(association);
         let blobs = log_directory(&self.0.shared.data, log).join("blobs");
         let blob = self.blob_id()?;
@@ -352,7 +352,7 @@ impl Store {
     /// If the disk fails.
     pub async fn continue_blob(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         last: &Extent,
     ) -> Result<BlobWriter, StoreError> {
         let end = last.offset + last.length;
@@ -372,7 +372,7 @@ impl Store {
 
     /// Returns the shard that runs an association's committer, if it is not this one.
     #[must_use]
-    pub fn shard_of(&self, association: &[u8; 16]) -> Option<usize> {
+    pub fn shard_of(&self, association: AssociationId) -> Option<usize> {
         let log = usize::from(self.log_of(association));
         (!self.owns(association)).then(|| log % self.0.shared.shards.max(1))
     }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::EventLog;
@@ -14,7 +15,7 @@ const KEPT_MAX_COUNT: usize = 1000;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Notice {
     /// UUID of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// ID of the event.
     pub id: String,
     /// Type of the event.
@@ -67,7 +68,7 @@ impl EventLog {
     pub fn publish(&self, notice: Notice) {
         let association = notice.association;
         self.signal.notices.add(notice);
-        self.signal.notify(&association);
+        self.signal.notify(association);
     }
 
     /// Returns the events without a sequence after a position, of all associations, and the next position.
@@ -93,7 +94,7 @@ mod tests {
     fn each_consumer_gets_the_notices_after_its_position() {
         let log = NoticeLog::default();
         let notice = |number: usize| Notice {
-            association: [1; 16],
+            association: AssociationId::from_bytes([1; 16]),
             id: number.to_string(),
             kind: "quota.reached",
             directory: None,

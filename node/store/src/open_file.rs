@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_tree::{FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
 
 use super::committer::read_row;
 use super::file_reader::{FileReader, Located};
@@ -46,7 +46,7 @@ impl Store {
     /// # Errors
     ///
     /// If nothing is at the path, a directory is, or the tree cannot be read.
-    pub fn open(&self, association: &[u8; 16], path: &TreePath) -> Result<OpenFile, StoreError> {
+    pub fn open(&self, association: AssociationId, path: &TreePath) -> Result<OpenFile, StoreError> {
         let file = self.pin_file(association, path)?;
         Ok(self.open_pinned(association, path, file))
     }
@@ -59,7 +59,7 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::open`].
-    pub fn open_to_read(&self, association: &[u8; 16], path: &TreePath) -> Result<OpenFile, StoreError> {
+    pub fn open_to_read(&self, association: AssociationId, path: &TreePath) -> Result<OpenFile, StoreError> {
         let (hot_files, changes) = (&self.0.hot_files, self.0.shared.rows.changes());
         if let Some(file) = hot_files.find(association, path, changes) {
             return Ok(self.open_hot(association, file));
@@ -89,7 +89,7 @@ impl Store {
         })
     }
 
-    fn open_hot(&self, association: &[u8; 16], file: Rc<HotFile>) -> OpenFile {
+    fn open_hot(&self, association: AssociationId, file: Rc<HotFile>) -> OpenFile {
         let content = self.reader(association, vec![file.located], None);
         OpenFile {
             row: file.row.clone(),
@@ -97,7 +97,7 @@ impl Store {
         }
     }
 
-    fn open_pinned(&self, association: &[u8; 16], path: &TreePath, file: PinnedFile) -> OpenFile {
+    fn open_pinned(&self, association: AssociationId, path: &TreePath, file: PinnedFile) -> OpenFile {
         let PinnedFile { row, located, pins } = file;
         let content = self.reader(association, located, Some(pins));
         let remote = RemoteReader::new(&self.0.shared, association, &row, Some(path));
@@ -112,7 +112,7 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::open`].
-    pub fn pin_file(&self, association: &[u8; 16], path: &TreePath) -> Result<PinnedFile, StoreError> {
+    pub fn pin_file(&self, association: AssociationId, path: &TreePath) -> Result<PinnedFile, StoreError> {
         // The snapshot must be taken while the pins are locked.
         let find = |pin: &mut dyn FnMut(Pinned)| self.find_file(self.view().as_ref(), association, path, pin);
         let (found, pins) = self.0.pins.pin_found(find);
@@ -128,11 +128,11 @@ impl Store {
     fn find_file(
         &self,
         view: &dyn View,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &TreePath,
         pin: &mut dyn FnMut(Pinned),
     ) -> Result<(FileRow, Vec<Located>), StoreError> {
-        let row = match lookup(view, *association, path)? {
+        let row = match lookup(view, association, path)? {
             Some(Row::File(row)) => row,
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
             None => return Err(TreeError::NotFound(path.to_string()).into()),
@@ -148,7 +148,7 @@ impl Store {
     /// If the tree cannot be read.
     pub fn pin_version(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &TreePath,
         version: u64,
     ) -> Result<Option<PinnedFile>, StoreError> {
@@ -166,7 +166,11 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn pin_row(&self, association: &[u8; 16], row: FileRow) -> Result<Option<PinnedFile>, StoreError> {
+    pub fn pin_row(
+        &self,
+        association: AssociationId,
+        row: FileRow,
+    ) -> Result<Option<PinnedFile>, StoreError> {
         let pins = &self.0.pins;
         let (located, pins) = pins.pin_found(|pin| self.locate(association, self.view().as_ref(), &row, pin));
         match located {
@@ -182,7 +186,7 @@ impl Store {
 
     /// Returns a reader of a pinned file.
     #[must_use]
-    pub fn read_pinned(&self, association: &[u8; 16], file: &PinnedFile) -> FileReader {
+    pub fn read_pinned(&self, association: AssociationId, file: &PinnedFile) -> FileReader {
         let content = self.reader(association, file.located.clone(), Some(Arc::clone(&file.pins)));
         let remote = RemoteReader::new(&self.0.shared, association, &file.row, None);
         content.with_remote(remote)
@@ -198,17 +202,17 @@ impl Store {
     /// [`StoreError::Damaged`] if its object is known to be damaged.
     pub fn check_archived(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         path: &TreePath,
         row: &FileRow,
     ) -> Result<(), StoreError> {
-        let Some((remote, object)) = row.remote().zip(StoredBytes::of_object(*association, row)) else {
+        let Some((remote, object)) = row.remote().zip(StoredBytes::of_object(association, row)) else {
             return Ok(());
         };
         self.0.shared.damaged.refuse(&object)?;
         let targets = remote_store(&self.0.shared.remote)?;
-        targets.note_access(*association, path.clone(), row.version);
-        targets.check(*association, &remote)?;
+        targets.note_access(association, path.clone(), row.version);
+        targets.check(association, &remote)?;
         if row.has_crc32() {
             return Ok(());
         }
@@ -221,7 +225,7 @@ impl Store {
     ///
     /// They stay readable as long as the writer's pin lives.
     #[must_use]
-    pub fn read_unpublished(&self, association: &[u8; 16], content: &FileContent) -> FileReader {
+    pub fn read_unpublished(&self, association: AssociationId, content: &FileContent) -> FileReader {
         let located = content.extents.iter().map(|extent| Located {
             extent: *extent,
             place: BlobLocation::File,
@@ -234,7 +238,7 @@ impl Store {
     /// Returns `None` if its blobs have been removed.
     pub(super) fn open_row(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         row: FileRow,
     ) -> Result<Option<OpenFile>, StoreError> {
         let pinned = self.pin_row(association, row)?;
@@ -247,7 +251,7 @@ impl Store {
     /// Locates and pins the blobs of a row that was read from `view`.
     pub(super) fn locate(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         view: &dyn View,
         row: &FileRow,
         pin: &mut dyn FnMut(Pinned),
@@ -276,13 +280,13 @@ impl Store {
     /// Returns a reader of located blobs. `pins` must keep them, unless their writers do.
     pub(super) fn reader(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         located: Vec<Located>,
         pins: Option<Arc<PinSet>>,
     ) -> FileReader {
         FileReader::new(
             Rc::clone(&self.0.reader),
-            (*association, self.log_of(association)),
+            (association, self.log_of(association)),
             located,
             pins,
         )

@@ -10,8 +10,9 @@
 
 use std::ops::ControlFlow;
 
-use filegrid_tree::{DirId, FileRow, Id, ROOTS, RemoteContent, Row, RowRef, TreePath, View, keys, lookup};
-use uuid::Uuid;
+use filegrid_tree::{
+    AssociationId, DirId, FileRow, Id, ROOTS, RemoteContent, Row, RowRef, TreePath, View, keys, lookup,
+};
 
 use super::StoreError;
 
@@ -31,7 +32,7 @@ const STEP_MAX_COUNT: usize = 250;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteFile {
     /// UUID of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// ID of the directory that contains the file.
     pub directory: DirId,
     /// Name in the directory.
@@ -50,7 +51,11 @@ impl RemoteFile {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn find(view: &dyn View, association: [u8; 16], path: &TreePath) -> Result<Option<Self>, StoreError> {
+    pub fn find(
+        view: &dyn View,
+        association: AssociationId,
+        path: &TreePath,
+    ) -> Result<Option<Self>, StoreError> {
         let parent = lookup(view, association, &path.parent().unwrap_or_default())?;
         let (Some(Row::Dir(directory)), Some(name)) = (parent, path.name()) else {
             return Ok(None);
@@ -84,22 +89,28 @@ impl RemoteFile {
 }
 
 /// Returns the key of the entry for a row, if that is a file with its content at a target.
-pub(super) fn entry_of(association: &[u8; 16], row_key: &[u8], row: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn entry_of(association: AssociationId, row_key: &[u8], row: &[u8]) -> Option<Vec<u8>> {
     let remote = RowRef::remote_of(row)?;
     Some([&object_prefix(association, &remote), row_key.get(1..)?].concat())
 }
 
-fn object_prefix(association: &[u8; 16], remote: &RemoteContent) -> Vec<u8> {
+fn object_prefix(association: AssociationId, remote: &RemoteContent) -> Vec<u8> {
     let below = remote.key.strip_prefix(ARCHIVE_DIRECTORY);
     let is_archived = below.is_some_and(|below| below.starts_with('/'));
     let kind = if is_archived { OF_ARCHIVE } else { OF_MIRROR };
     let hash = crc32fast::hash(remote.key.as_bytes()).to_be_bytes();
-    [&[REFERENCE, kind][..], association, &remote.target, &hash].concat()
+    [
+        &[REFERENCE, kind][..],
+        association.as_bytes(),
+        &remote.target,
+        &hash,
+    ]
+    .concat()
 }
 
 /// Returns the association of an entry.
-pub(super) fn association_of(entry: &[u8]) -> Option<&[u8; 16]> {
-    entry.get(2..)?.first_chunk()
+pub(super) fn association_of(entry: &[u8]) -> Option<AssociationId> {
+    AssociationId::split_from(entry.get(2..)?).map(|(association, _)| association)
 }
 
 /// Returns the row of an entry; `None` if the entry has outlived it.
@@ -122,9 +133,9 @@ pub(super) fn row_of(view: &dyn View, entry: &[u8]) -> Result<Option<FileRow>, S
 /// Part of the store that contains a directory.
 pub(super) enum DirectoryPlace {
     /// The tree of an association, with the names from its root on.
-    Tree(Uuid, Vec<String>),
+    Tree(AssociationId, Vec<String>),
     /// The bin of an association.
-    Bin(Uuid),
+    Bin(AssociationId),
     /// A copy that is not published yet.
     Unpublished,
     /// A deleted directory, which awaits its purge.
@@ -151,7 +162,7 @@ pub(super) fn place_of(view: &dyn View, mut directory: DirId) -> Result<Director
     }
     let top = names.pop().unwrap_or_default();
     names.reverse();
-    let association = Uuid::try_parse(top.trim_end_matches(".bin")).unwrap_or_default();
+    let association = top.trim_end_matches(".bin").parse().unwrap_or_default();
     Ok(if top.ends_with(".bin") {
         DirectoryPlace::Bin(association)
     } else {
@@ -176,7 +187,7 @@ fn file_of(view: &dyn View, entry: &[u8]) -> Result<Option<RemoteFile>, StoreErr
         }
     };
     Ok(row.remote().map(|remote| RemoteFile {
-        association: *association,
+        association: association,
         directory,
         name: name.to_owned(),
         path,
@@ -199,21 +210,23 @@ pub struct RemoteFileScan {
 impl RemoteFileScan {
     /// Scans the files that may refer to an object. Few of them have another key.
     #[must_use]
-    pub fn of_object(association: &[u8; 16], object: &RemoteContent) -> Self {
+    pub fn of_object(association: AssociationId, object: &RemoteContent) -> Self {
         Self::new(vec![object_prefix(association, object)])
     }
 
     /// Scans the files with their content at a target.
     #[must_use]
-    pub fn of_target(association: &[u8; 16], target: &[u8; 16]) -> Self {
-        let prefix = |kind| [&[REFERENCE, kind][..], association, target].concat();
+    pub fn of_target(association: AssociationId, target: &[u8; 16]) -> Self {
+        let prefix = |kind| [&[REFERENCE, kind][..], association.as_bytes(), target].concat();
         Self::new(vec![prefix(OF_MIRROR), prefix(OF_ARCHIVE)])
     }
 
     /// Scans the recovered files, whose content is in objects of mirrors.
     #[must_use]
-    pub fn of_mirrors(association: &[u8; 16]) -> Self {
-        Self::new(vec![[&[REFERENCE, OF_MIRROR][..], association].concat()])
+    pub fn of_mirrors(association: AssociationId) -> Self {
+        Self::new(vec![
+            [&[REFERENCE, OF_MIRROR][..], association.as_bytes()].concat(),
+        ])
     }
 
     fn new(prefixes: Vec<Vec<u8>>) -> Self {
@@ -266,18 +279,18 @@ fn end_of(prefix: &[u8]) -> Vec<u8> {
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn recovering_associations(view: &dyn View) -> Result<Vec<[u8; 16]>, StoreError> {
+pub fn recovering_associations(view: &dyn View) -> Result<Vec<AssociationId>, StoreError> {
     let (mut from, mut associations) = (vec![REFERENCE, OF_MIRROR], Vec::new());
     loop {
         let mut found = None;
         view.scan(&from, &[REFERENCE, OF_ARCHIVE], &mut |entry, _| {
-            found = association_of(entry).copied();
+            found = association_of(entry);
             ControlFlow::Break(())
         })?;
         let Some(association) = found else {
             return Ok(associations);
         };
         associations.push(association);
-        from = end_of(&[&[REFERENCE, OF_MIRROR][..], &association].concat());
+        from = end_of(&[&[REFERENCE, OF_MIRROR][..], association.as_bytes()].concat());
     }
 }

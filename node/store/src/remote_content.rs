@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use filegrid_tree::{FileRow, RemoteContent, TreePath};
+use filegrid_tree::{AssociationId, FileRow, RemoteContent, TreePath};
 use futures::StreamExt as _;
 
 use super::verifier::{StoredBytes, Verifier};
@@ -17,17 +17,17 @@ pub trait RemoteStore: Send + Sync {
     ///
     /// `range.end` is the size that the object must have. If it has another, the error is [`StoreError::Damaged`],
     /// whose text is only the cause.
-    fn read(&self, association: [u8; 16], remote: RemoteContent, range: Range<u64>) -> FileStream;
+    fn read(&self, association: AssociationId, remote: RemoteContent, range: Range<u64>) -> FileStream;
 
     /// Notes that a client reads an archived file, which brings its content back to the local disk.
-    fn note_access(&self, association: [u8; 16], path: TreePath, version: u64);
+    fn note_access(&self, association: AssociationId, path: TreePath, version: u64);
 
     /// Checks that an object is readable, as far as that is known. Must not wait.
     ///
     /// # Errors
     ///
     /// [`StoreError::Restoring`] for an object in a cold storage class.
-    fn check(&self, _association: [u8; 16], _remote: &RemoteContent) -> Result<(), StoreError> {
+    fn check(&self, _association: AssociationId, _remote: &RemoteContent) -> Result<(), StoreError> {
         Ok(())
     }
 }
@@ -45,7 +45,7 @@ pub(super) fn remote_store(cell: &RemoteStoreCell) -> Result<&Arc<dyn RemoteStor
 /// Reader of a file whose content is at a storage target.
 pub(super) struct RemoteReader {
     targets: RemoteStoreCell,
-    association: [u8; 16],
+    association: AssociationId,
     remote: RemoteContent,
     size: u64,
     verifier: Verifier,
@@ -101,11 +101,11 @@ impl RemoteReader {
     /// `path` is that of a file that a client opens.
     pub(super) fn new(
         shared: &Shared,
-        association: &[u8; 16],
+        association: AssociationId,
         row: &FileRow,
         path: Option<&TreePath>,
     ) -> Option<Self> {
-        let bytes = StoredBytes::of_object(*association, row)?;
+        let bytes = StoredBytes::of_object(association, row)?;
         let verifier = Verifier::new(bytes.clone(), Some(Arc::clone(&shared.damaged)));
         let reader = Self::with_verifier(shared, &bytes, row.remote()?, verifier);
         reader.unread.set(path.map(|path| (path.clone(), row.version)));

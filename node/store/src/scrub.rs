@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{BlobId, ROOTS, Row, TreeError, TreePath, list_dir, lookup, walk};
+use filegrid_tree::{AssociationId, BlobId, ROOTS, Row, TreeError, TreePath, list_dir, lookup, walk};
 
 use super::committer::read_row;
 use super::kv::KvBatch;
@@ -30,14 +30,14 @@ pub enum ScrubStep {
 pub struct Scrub {
     started: bool,
     /// Association and path of the last file that was checked.
-    at: Option<([u8; 16], TreePath)>,
+    at: Option<(AssociationId, TreePath)>,
     reading: Option<Reading>,
     unsaved_bytes: u64,
 }
 
 /// A file that is being verified.
 struct Reading {
-    association: [u8; 16],
+    association: AssociationId,
     version: u64,
     content: FileReader,
     /// Number of bytes that were read.
@@ -65,7 +65,7 @@ impl Store {
         }
         let version = reading.version;
         let read = match self
-            .scrub_slice(&reading.association, &reading.content, reading.at)
+            .scrub_slice(reading.association, &reading.content, reading.at)
             .await
         {
             // Reported in an earlier round of this start.
@@ -88,7 +88,7 @@ impl Store {
     /// Verifies all large blobs of a reader that was made [for that](FileReader::for_verification).
     pub(super) async fn scrub_content(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         content: &FileReader,
     ) -> Result<(), StoreError> {
         let mut at = 0;
@@ -135,7 +135,7 @@ impl Store {
             },
         )?;
         if let Some(path) = found {
-            scrub.reading = match self.open(&association, &path) {
+            scrub.reading = match self.open(association, &path) {
                 Ok(OpenFile { row, content }) => Some(Reading {
                     association,
                     version: row.version,
@@ -152,7 +152,7 @@ impl Store {
         scrub.at = match last {
             Some(path) => Some((association, path)),
             None => self
-                .association_after(Some(&association))?
+                .association_after(Some(association))?
                 .map(|next| (next, root)),
         };
         if scrub.at.is_none() {
@@ -165,7 +165,7 @@ impl Store {
     /// Reads the slice of a file at an offset, and returns its length: 0 at the end, and after damage.
     async fn scrub_slice(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         content: &FileReader,
         at: u64,
     ) -> Result<u64, StoreError> {
@@ -190,7 +190,7 @@ impl Store {
     }
 
     /// Moves a blob that does not match its checksum to `damaged/`.
-    async fn quarantine(&self, association: &[u8; 16], blob: BlobId) -> Result<(), StoreError> {
+    async fn quarantine(&self, association: AssociationId, blob: BlobId) -> Result<(), StoreError> {
         let directory = log_directory(&self.0.shared.data, self.log_of(association));
         let (from, damaged) = (
             blob::blob_path(&directory.join("blobs"), blob),
@@ -218,14 +218,11 @@ impl Store {
     }
 
     /// Returns the next association of this shard, in the order of the root names.
-    fn association_after(&self, after: Option<&[u8; 16]>) -> Result<Option<[u8; 16]>, StoreError> {
+    fn association_after(&self, after: Option<AssociationId>) -> Result<Option<AssociationId>, StoreError> {
         let after = after.map(filegrid_tree::root_name);
         let mut next = None;
         list_dir(self.view().as_ref(), ROOTS, after.as_deref(), &mut |name, _| {
-            next = uuid::Uuid::parse_str(name)
-                .ok()
-                .map(uuid::Uuid::into_bytes)
-                .filter(|association| self.owns(association));
+            next = name.parse().ok().filter(|association| self.owns(*association));
             if next.is_some() {
                 ControlFlow::Break(())
             } else {
@@ -243,33 +240,33 @@ impl Store {
         Some(vec![b'v', log])
     }
 
-    fn saved_position(&self) -> Result<Option<([u8; 16], TreePath)>, StoreError> {
+    fn saved_position(&self) -> Result<Option<(AssociationId, TreePath)>, StoreError> {
         let Some(key) = self.position_key() else {
             return Ok(None);
         };
         let mut found = None;
         let view = self.view();
         view.get(&key, &mut |value| {
-            found = value.split_first_chunk::<16>().and_then(|(association, path)| {
+            found = AssociationId::split_from(value).and_then(|(association, path)| {
                 let path = TreePath::from_walk(std::str::from_utf8(path).ok()?);
-                Some((*association, path))
+                Some((association, path))
             });
         })?;
         // Ignore an association that was deleted or belongs to another shard now.
-        let usable = |(association, _): &([u8; 16], TreePath)| {
+        let usable = |(association, _): &(AssociationId, TreePath)| {
             let root = lookup(view.as_ref(), *association, &TreePath::root());
-            self.owns(association) && matches!(root, Ok(Some(Row::Dir(_))))
+            self.owns(*association) && matches!(root, Ok(Some(Row::Dir(_))))
         };
         Ok(found.filter(usable))
     }
 
-    fn save_position(&self, at: Option<&([u8; 16], TreePath)>) -> Result<(), StoreError> {
+    fn save_position(&self, at: Option<&(AssociationId, TreePath)>) -> Result<(), StoreError> {
         let Some(key) = self.position_key() else {
             return Ok(());
         };
         let mut value = Vec::new();
         if let Some((association, path)) = at {
-            value.extend_from_slice(association);
+            value.extend_from_slice(association.as_bytes());
             value.extend_from_slice(path.to_string().as_bytes());
         }
         let mut batch = KvBatch::default();

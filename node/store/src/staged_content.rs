@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{Extent, FileContent, FileRow, TreePath};
+use filegrid_tree::{AssociationId, Extent, FileContent, FileRow, TreePath};
 use futures::channel::oneshot;
 use futures::{SinkExt as _, StreamExt as _};
 
@@ -30,7 +30,7 @@ pub struct StagedContent {
 /// Range of one version of a file.
 pub struct VersionRange {
     /// UUID of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// The file.
     pub file: WantedFile,
     /// Bytes to read.
@@ -89,7 +89,7 @@ impl Store {
     /// for long, and must not be lost with the last changes.
     pub(super) async fn store_stream(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         mut bytes: FileStream,
         is_relaxed: bool,
     ) -> Result<StagedContent, StoreError> {
@@ -161,12 +161,12 @@ impl Store {
     /// Opens a version of a file; `None` if the path has another one.
     fn open_version(&self, wanted: &VersionRange) -> Result<Option<(FileReader, Range<u64>)>, StoreError> {
         let file = match &wanted.file {
-            WantedFile::Version(path, version) => self.pin_version(&wanted.association, path, *version)?,
-            WantedFile::Remote(row) => self.pin_row(&wanted.association, (**row).clone())?,
+            WantedFile::Version(path, version) => self.pin_version(wanted.association, path, *version)?,
+            WantedFile::Remote(row) => self.pin_row(wanted.association, (**row).clone())?,
         };
         let Some(file) = file else { return Ok(None) };
         let end = wanted.range.end.min(file.row.size);
-        let content = self.read_pinned(&wanted.association, &file).with_direct_io();
+        let content = self.read_pinned(wanted.association, &file).with_direct_io();
         Ok(Some((content, wanted.range.start.min(end)..end)))
     }
 }

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
-use filegrid_tree::{BlobId, Extent, FileRow, RemoteContent};
+use filegrid_tree::{AssociationId, BlobId, Extent, FileRow, RemoteContent};
 use uuid::Uuid;
 
 use super::read_check::{Checksum, ReadCheck};
@@ -17,7 +17,7 @@ use super::{DamagedContent, StoreError};
 /// Bytes that have a checksum of their own: an extent of a large blob, or an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct StoredBytes {
-    pub association: [u8; 16],
+    pub association: AssociationId,
     pub location: BytesLocation,
     pub length: u64,
     pub crc32: Option<u32>,
@@ -32,7 +32,7 @@ pub(super) enum BytesLocation {
 }
 
 impl StoredBytes {
-    pub(super) fn of_extent(association: [u8; 16], extent: &Extent) -> Self {
+    pub(super) fn of_extent(association: AssociationId, extent: &Extent) -> Self {
         Self {
             association,
             location: BytesLocation::Blob {
@@ -46,7 +46,7 @@ impl StoredBytes {
     }
 
     /// Returns the object of a file; `None` if its content is not at a storage target.
-    pub(super) fn of_object(association: [u8; 16], row: &FileRow) -> Option<Self> {
+    pub(super) fn of_object(association: AssociationId, row: &FileRow) -> Option<Self> {
         Some(Self {
             association,
             location: BytesLocation::Object(row.remote()?),

@@ -46,6 +46,7 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_common::registry::{Resource, ResourceKind, Scope};
 use filegrid_outbound::{AllowedNetworks, Connector, HttpProxy};
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use uuid::Uuid;
@@ -105,11 +106,11 @@ pub struct Targets {
     runtime: OnceLock<Handle>,
     open: Mutex<HashMap<TargetKey, CachedTarget>>,
     /// Associations with a running test.
-    testing: Mutex<HashSet<Uuid>>,
+    testing: Mutex<HashSet<AssociationId>>,
 }
 
 /// Association that uses a target, and the ID of the target.
-type TargetKey = (Uuid, Uuid);
+type TargetKey = (AssociationId, Uuid);
 
 struct CachedTarget {
     /// Revision of the settings.
@@ -152,7 +153,7 @@ impl Targets {
     /// # Errors
     ///
     /// If the target does not exist, is disabled, or has settings that cannot be used.
-    pub fn open(&self, association: Uuid, id: Uuid) -> Result<Arc<OpenTarget>, TargetError> {
+    pub fn open(&self, association: AssociationId, id: Uuid) -> Result<Arc<OpenTarget>, TargetError> {
         let resource = self.find(association, id)?;
         let reason = stopped_reason(
             &self.registry.current(),
@@ -172,7 +173,7 @@ impl Targets {
     /// # Errors
     ///
     /// If the target does not exist, or has settings that cannot be used.
-    pub fn open_to_read(&self, association: Uuid, id: Uuid) -> Result<Arc<OpenTarget>, TargetError> {
+    pub fn open_to_read(&self, association: AssociationId, id: Uuid) -> Result<Arc<OpenTarget>, TargetError> {
         let resource = self.find(association, id)?;
         self.open_resource(association, &resource)
     }
@@ -182,7 +183,11 @@ impl Targets {
     /// # Errors
     ///
     /// If the settings cannot be used.
-    pub fn open_changed(&self, association: Uuid, changed: &Resource) -> Result<OpenTarget, TargetError> {
+    pub fn open_changed(
+        &self,
+        association: AssociationId,
+        changed: &Resource,
+    ) -> Result<OpenTarget, TargetError> {
         self.prepare(association, changed)
     }
 
@@ -224,7 +229,7 @@ impl Targets {
         OpenTarget::new(settings, credentials, &context)
     }
 
-    fn find(&self, association: Uuid, id: Uuid) -> Result<Arc<Resource>, TargetError> {
+    fn find(&self, association: AssociationId, id: Uuid) -> Result<Arc<Resource>, TargetError> {
         let registry = self.registry.current();
         let resource = registry.usable_resource(association, id);
         let target = resource.filter(|resource| resource.kind == ResourceKind::Target);
@@ -232,7 +237,11 @@ impl Targets {
         target.cloned().ok_or_else(missing)
     }
 
-    fn open_resource(&self, association: Uuid, resource: &Resource) -> Result<Arc<OpenTarget>, TargetError> {
+    fn open_resource(
+        &self,
+        association: AssociationId,
+        resource: &Resource,
+    ) -> Result<Arc<OpenTarget>, TargetError> {
         let (key, revision) = ((association, resource.id), resource.revision);
         let lock = || self.open.lock();
         let find = |open: &HashMap<TargetKey, CachedTarget>| {
@@ -259,7 +268,7 @@ impl Targets {
         Ok(target)
     }
 
-    fn prepare(&self, association: Uuid, resource: &Resource) -> Result<OpenTarget, TargetError> {
+    fn prepare(&self, association: AssociationId, resource: &Resource) -> Result<OpenTarget, TargetError> {
         let unreadable = |error: serde_json::Error| {
             TargetError::of_target(format!("the settings of the target cannot be read: {error}"))
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::rate_limit::RateLimit;
 use filegrid_outbound::Connector;
+use filegrid_tree::AssociationId;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::azure::{
     AzureAccessKey, AzureCredential, MicrosoftAzure, MicrosoftAzureBuilder, split_sas,
@@ -67,7 +68,7 @@ pub struct OpenTarget {
 pub(super) struct OpenContext<'a> {
     pub(super) id: Uuid,
     /// Directory below the prefix of the settings, for an association in a target of the operator.
-    pub(super) subdirectory: Option<Uuid>,
+    pub(super) subdirectory: Option<AssociationId>,
     /// True for a target of the operator, which may use the credentials of the machine.
     pub(super) is_operators: bool,
     pub(super) connector: Connector,

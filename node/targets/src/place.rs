@@ -1,8 +1,8 @@
 //! Places of objects, by which two targets are found to name the same ones. Pure.
 
 use filegrid_common::registry::Resource;
+use filegrid_tree::AssociationId;
 use hyper::Uri;
-use uuid::Uuid;
 
 use super::settings::{TargetKind, TargetSettings};
 
@@ -52,7 +52,7 @@ impl ObjectPlace {
     ///
     /// In a target of the operator, that is the directory of the association.
     #[must_use]
-    pub fn of_target(target: &Resource, association: Uuid) -> Option<Self> {
+    pub fn of_target(target: &Resource, association: AssociationId) -> Option<Self> {
         let place = Self::new(&serde_json::from_str(&target.settings).ok()?);
         let is_shared = target.association != association;
         Some(if is_shared {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_store::{FileSender, FileStream, RemoteStore, StoreError};
-use filegrid_tree::{RemoteContent, TreePath};
+use filegrid_tree::{AssociationId, RemoteContent, TreePath};
 use futures::{SinkExt as _, StreamExt as _};
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult};
@@ -30,7 +30,7 @@ const STATES_MAX_COUNT: usize = 100_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileAccess {
     /// AssociationKey.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// Path of the file.
     pub path: TreePath,
     /// Version that was read.
@@ -46,7 +46,7 @@ pub struct TargetReader {
 }
 
 /// Object of a target: association, ID of the target and key.
-type ObjectKey = (Uuid, Uuid, String);
+type ObjectKey = (AssociationId, Uuid, String);
 
 /// State of an object in a cold storage class.
 #[derive(Debug, Clone, Copy)]
@@ -186,7 +186,7 @@ fn unavailable(error: TargetError) -> StoreError {
 }
 
 impl RemoteStore for TargetReader {
-    fn read(&self, association: [u8; 16], remote: RemoteContent, range: Range<u64>) -> FileStream {
+    fn read(&self, association: AssociationId, remote: RemoteContent, range: Range<u64>) -> FileStream {
         let Some(runtime) = self.targets.runtime.get() else {
             return FileStream::failed(StoreError::Unavailable(
                 "the node is starting: try again".to_owned(),
@@ -194,17 +194,13 @@ impl RemoteStore for TargetReader {
         };
         let (sender, stream) = FileStream::channel(range.end.saturating_sub(range.start));
         if !range.is_empty() {
-            let key = (
-                Uuid::from_bytes(association),
-                Uuid::from_bytes(remote.target),
-                remote.key,
-            );
+            let key = (association, Uuid::from_bytes(remote.target), remote.key);
             runtime.spawn(self.clone().send(key, range, sender));
         }
         stream
     }
 
-    fn note_access(&self, association: [u8; 16], path: TreePath, version: u64) {
+    fn note_access(&self, association: AssociationId, path: TreePath, version: u64) {
         // A passive node runs no recalls, so the queue would only grow.
         if self.targets.is_read_only {
             return;
@@ -217,8 +213,8 @@ impl RemoteStore for TargetReader {
         });
     }
 
-    fn check(&self, association: [u8; 16], remote: &RemoteContent) -> Result<(), StoreError> {
-        let (association, id) = (Uuid::from_bytes(association), Uuid::from_bytes(remote.target));
+    fn check(&self, association: AssociationId, remote: &RemoteContent) -> Result<(), StoreError> {
+        let id = Uuid::from_bytes(remote.target);
         let key = (association, id, remote.key.clone());
         let now = Instant::now();
         // The lock ends with the statement: `note_state` takes it, too.

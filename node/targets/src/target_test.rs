@@ -6,6 +6,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, ObjectStoreExt as _, PutOptions};
@@ -42,7 +43,7 @@ impl Targets {
     /// [`Error::TooManyRequests`] during another test of the association, [`Error::Unavailable`] while the node starts.
     pub async fn test(
         self: &Arc<Self>,
-        association: Uuid,
+        association: AssociationId,
         resource: Arc<Resource>,
     ) -> Result<TargetTest, Error> {
         let running = RunningTest::begin(self, association)?;
@@ -72,11 +73,11 @@ impl Targets {
 /// Mark of a running test. Each association may have one: more could scan networks quickly.
 struct RunningTest {
     targets: Arc<Targets>,
-    association: Uuid,
+    association: AssociationId,
 }
 
 impl RunningTest {
-    fn begin(targets: &Arc<Targets>, association: Uuid) -> Result<Self, Error> {
+    fn begin(targets: &Arc<Targets>, association: AssociationId) -> Result<Self, Error> {
         let mut testing = targets.testing.lock();
         if !testing.insert(association) {
             return Err(Error::TooManyRequests {

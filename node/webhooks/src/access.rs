@@ -47,11 +47,12 @@ mod tests {
     use filegrid_common::registry::{
         AssociationChange, RegistryCommand, Scopes, UserChange, WebhookChange, WebhookFormat,
     };
+    use filegrid_tree::AssociationId;
     use uuid::Uuid;
 
     use super::*;
 
-    const ASSOCIATION: Uuid = Uuid::from_u128(1);
+    const ASSOCIATION: AssociationId = AssociationId::from_u128(1);
     const ID: Uuid = Uuid::from_u128(2);
 
     /// Returns a registry with a webhook for `/in/a`, and the name of its creator.

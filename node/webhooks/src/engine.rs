@@ -17,6 +17,7 @@ use filegrid_common::registry::Webhook;
 use filegrid_files::events::RowSnapshot;
 use filegrid_outbound::{AllowedNetworks, Connector, HttpProxy};
 use filegrid_store::EventLog;
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use futures::channel::oneshot;
 use tokio::sync::mpsc;
@@ -125,7 +126,7 @@ pub(super) struct Engine {
     pub(super) uncleaned: BTreeSet<WebhookKey>,
     pub(super) active_count: usize,
     /// Time of the last test of each association.
-    pub(super) tests: HashMap<Uuid, i64>,
+    pub(super) tests: HashMap<AssociationId, i64>,
     pub(super) is_cut_off: bool,
     /// Version of the registry that all webhooks follow; `None` if some do not yet.
     pub(super) registry_version: Option<u64>,
@@ -202,7 +203,7 @@ impl Engine {
                     None => return,
                 },
                 Some(association) = changes.next() => {
-                    self.note_events(Uuid::from_bytes(association));
+                    self.note_events(association);
                     self.add_notices();
                 }
                 _ = ticks.tick() => self.tick(),
@@ -296,7 +297,7 @@ impl Engine {
     }
 
     /// Gives the webhooks of an association a turn, because it has new events.
-    fn note_events(&mut self, association: Uuid) {
+    fn note_events(&mut self, association: AssociationId) {
         let first = WebhookKey {
             association,
             id: Uuid::nil(),
@@ -380,7 +381,7 @@ impl Engine {
                     association,
                     rows,
                 } = write;
-                let result = events.write(&association, rows).await.map_err(Error::from);
+                let result = events.write(association, rows).await.map_err(Error::from);
                 let _ = inputs.send(Input::Written { log, result });
             });
         }

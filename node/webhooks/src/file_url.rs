@@ -69,6 +69,7 @@ fn link_to(
 #[cfg(test)]
 mod tests {
     use filegrid_common::registry::WebhookFormat;
+    use filegrid_tree::AssociationId;
     use uuid::Uuid;
 
     use super::*;
@@ -76,7 +77,7 @@ mod tests {
 
     fn webhook(link_url: &str) -> Webhook {
         Webhook {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(2),
             url: "https://hooks.example.com".to_owned(),
             types: Vec::new(),

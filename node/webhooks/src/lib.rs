@@ -50,6 +50,7 @@ use filegrid_base::page::Page;
 use filegrid_files::events::EventCursor;
 use filegrid_outbound::Connector;
 use filegrid_store::EventLog;
+use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -136,7 +137,7 @@ impl WebhookService {
     /// # Errors
     ///
     /// [`Error::TooManyRequests`] after another test of the association in the same second.
-    pub async fn test(&self, association: Uuid, id: Uuid) -> Result<TestResult, Error> {
+    pub async fn test(&self, association: AssociationId, id: Uuid) -> Result<TestResult, Error> {
         let key = WebhookKey { association, id };
         self.request(key, |reply| UserRequest::Test { reply }).await
     }
@@ -150,7 +151,7 @@ impl WebhookService {
     /// If the cursor is invalid or the tree cannot be read.
     pub async fn deliveries(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: Uuid,
         state: Option<DeliveryState>,
         cursor: Option<&str>,
@@ -180,7 +181,7 @@ impl WebhookService {
     /// # Errors
     ///
     /// [`Error::NotFound`], or [`Error::Conflict`] if the webhook is stopped or the event is no longer stored.
-    pub async fn retry(&self, association: Uuid, id: Uuid, delivery: &str) -> Result<(), Error> {
+    pub async fn retry(&self, association: AssociationId, id: Uuid, delivery: &str) -> Result<(), Error> {
         let key = WebhookKey { association, id };
         let number = delivery
             .parse::<u64>()
@@ -195,7 +196,7 @@ impl WebhookService {
     ///
     /// [`Error::Conflict`] if the webhook is stopped or has not reached the position, or during another replay of the
     /// association.
-    pub async fn replay(&self, association: Uuid, id: Uuid, from: ReplayFrom) -> Result<(), Error> {
+    pub async fn replay(&self, association: AssociationId, id: Uuid, from: ReplayFrom) -> Result<(), Error> {
         let key = WebhookKey { association, id };
         self.request(key, |reply| UserRequest::Replay { from, reply })
             .await
@@ -206,7 +207,7 @@ impl WebhookService {
     /// # Errors
     ///
     /// [`Error::NotFound`], or if the tree cannot be read.
-    pub fn status(&self, association: Uuid, id: Uuid) -> Result<WebhookStatus, Error> {
+    pub fn status(&self, association: AssociationId, id: Uuid) -> Result<WebhookStatus, Error> {
         let (registry, key) = (self.registry.current(), WebhookKey { association, id });
         let webhook = registry
             .webhook(association, id)
@@ -220,7 +221,7 @@ impl WebhookService {
         let position = progress.cursor.parse::<EventCursor>()?.sequence;
         Ok(WebhookStatus {
             stopped_reason: stopped_reason(&registry, webhook),
-            lag: self.events.last(association.as_bytes())?.saturating_sub(position),
+            lag: self.events.last(association)?.saturating_sub(position),
             pending: progress.unfinished,
             delayed_by: progress.delayed_by.map(|number| number.to_string()),
             failing_since: progress.failing_since,

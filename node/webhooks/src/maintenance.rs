@@ -17,7 +17,7 @@ impl Engine {
         let mut health = WebhookHealth::default();
         let is_measured = |queue: &WebhookQueue| !queue.is_stopped() && !queue.schedule.is_idle();
         for (key, queue) in self.queues.iter().filter(|(_, queue)| is_measured(queue)) {
-            let association = key.association.as_bytes();
+            let association = key.association;
             let position = queue.cursor.sequence;
             let lag = self.events.last(association)?.saturating_sub(position);
             health.lag_events = health.lag_events.max(lag);

@@ -3,8 +3,8 @@
 use filegrid_base::error::Error;
 use filegrid_common::registry::WebhookFormat;
 use filegrid_files::events::ServerEvent;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
-use uuid::Uuid;
 
 /// Type of a test message.
 pub(super) const TEST: &str = "webhook.test";
@@ -20,7 +20,7 @@ pub(super) struct MissedEvents {
 
 /// Returns a message as JSON.
 pub(super) fn encode(
-    association: Uuid,
+    association: AssociationId,
     id: &str,
     kind: &str,
     now_ms: i64,
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn messages_have_the_form_of_events() {
         let data = MissedEvents { first: 3, last: 9 };
-        let text = encode(Uuid::nil(), "missed-3-9", MISSED, 0, data).unwrap();
+        let text = encode(AssociationId::NIL, "missed-3-9", MISSED, 0, data).unwrap();
         let message: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(message["specversion"], "1.0");
         assert_eq!(

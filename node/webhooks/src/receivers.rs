@@ -8,9 +8,9 @@ use std::hash::Hash;
 use std::sync::{Arc, Weak};
 
 use filegrid_outbound::Connector;
+use filegrid_tree::AssociationId;
 use hyper::Uri;
 use tokio::sync::Semaphore;
-use uuid::Uuid;
 
 use super::sender::{HttpSender, Message, SendResult};
 use crate::limits::{
@@ -21,8 +21,8 @@ use crate::limits::{
 pub(super) struct Receivers {
     connector: Connector,
     requests: Arc<Semaphore>,
-    associations: HashMap<Uuid, Weak<AssociationSender>>,
-    hosts: HashMap<(Uuid, String), Weak<Semaphore>>,
+    associations: HashMap<AssociationId, Weak<AssociationSender>>,
+    hosts: HashMap<(AssociationId, String), Weak<Semaphore>>,
 }
 
 /// Sends the messages of one association.
@@ -43,7 +43,7 @@ impl Receivers {
     }
 
     /// Returns the link of an association to the host of a URL.
-    pub(super) fn link(&mut self, association: Uuid, url: &str) -> ReceiverLink {
+    pub(super) fn link(&mut self, association: AssociationId, url: &str) -> ReceiverLink {
         let url: Option<Uri> = url.parse().ok();
         let host = url.and_then(|url| url.authority().map(|host| host.as_str().to_ascii_lowercase()));
         let host = (association, host.unwrap_or_default());
@@ -114,7 +114,7 @@ mod tests {
     async fn associations_share_only_the_total_limit() {
         let connector = Connector::new(AllowedNetworks::default(), None, None).unwrap();
         let mut receivers = Receivers::new(connector);
-        let [one, two] = [1, 2].map(Uuid::from_u128);
+        let [one, two] = [1, 2].map(AssociationId::from_u128);
         let first = receivers.link(one, "https://example.com/a");
         let same = receivers.link(one, "https://EXAMPLE.com/b?c");
         let other_host = receivers.link(one, "https://example.com:8443/a");

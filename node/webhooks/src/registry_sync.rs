@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Webhook};
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::access::{next_expiry, stopped_reason};
 use super::engine::Engine;
@@ -29,7 +29,7 @@ impl Engine {
         let registry = self.registrar.current();
         self.next_expiry_ms = next_expiry(&registry, now_ms);
         let mut known = BTreeSet::new();
-        let (mut association, mut end) = (Uuid::nil(), clock::monotonic());
+        let (mut association, mut end) = (AssociationId::NIL, clock::monotonic());
         for webhook in registry.webhooks() {
             if !registry.is_home_node(webhook.association, self.node) {
                 continue;

@@ -6,6 +6,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_files::events::EventCursor;
 use filegrid_store::EventLog;
+use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
 use uuid::Uuid;
 
@@ -140,7 +141,7 @@ impl Engine {
         }
         let cursor = match from {
             ReplayFrom::Cursor(cursor) => cursor.clone(),
-            ReplayFrom::Since(time_ms) => position_at(&self.events, key.association.as_bytes(), *time_ms)?,
+            ReplayFrom::Since(time_ms) => position_at(&self.events, key.association, *time_ms)?,
         };
         if cursor.sequence > queue.cursor.sequence {
             return Err(Error::Conflict(
@@ -173,7 +174,7 @@ fn check_running(queue: &WebhookQueue) -> Result<(), Error> {
 }
 
 /// Returns the position before the first stored event that is not older than a time.
-fn position_at(events: &EventLog, association: &[u8; 16], time_ms: i64) -> Result<EventCursor, Error> {
+fn position_at(events: &EventLog, association: AssociationId, time_ms: i64) -> Result<EventCursor, Error> {
     // All events up to `low` are older, and those after `high` are not.
     let (mut low, mut high) = (0, events.last(association)?);
     while low < high {

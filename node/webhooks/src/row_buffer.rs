@@ -5,6 +5,7 @@ use std::sync::Arc;
 use filegrid_base::error::Error;
 use filegrid_files::events::{RowBuffer, RowSnapshot};
 use filegrid_store::log_of;
+use filegrid_tree::AssociationId;
 
 use super::rows::WebhookKey;
 
@@ -19,7 +20,7 @@ pub(super) struct RowWrite {
     /// Number of the log.
     pub log: u8,
     /// One of the associations of the log.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     pub rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct RowBuffers(Vec<LogRows>);
 
 /// Changed rows of a log.
 struct LogRows {
-    association: [u8; 16],
+    association: AssociationId,
     rows: RowBuffer,
 }
 
@@ -36,7 +37,7 @@ impl RowBuffers {
     /// Creates the buffers of a node with so many logs.
     pub(super) fn new(snapshot: &RowSnapshot, logs: u8) -> Self {
         let log = |_| LogRows {
-            association: [0; 16],
+            association: AssociationId::NIL,
             rows: RowBuffer::new(Arc::clone(snapshot)),
         };
         Self((0..logs.max(1)).map(log).collect())
@@ -44,13 +45,13 @@ impl RowBuffers {
 
     fn log(&self, webhook: WebhookKey) -> usize {
         let logs = u8::try_from(self.0.len()).unwrap_or(u8::MAX);
-        usize::from(log_of(webhook.association.as_bytes(), logs))
+        usize::from(log_of(webhook.association, logs))
     }
 
     fn rows_mut(&mut self, webhook: WebhookKey) -> Option<&mut RowBuffer> {
         let log = self.log(webhook);
         let log = self.0.get_mut(log)?;
-        log.association = *webhook.association.as_bytes();
+        log.association = webhook.association;
         Some(&mut log.rows)
     }
 
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     const WEBHOOK: WebhookKey = WebhookKey {
-        association: Uuid::from_u128(1),
+        association: AssociationId::from_u128(1),
         id: Uuid::from_u128(2),
     };
 

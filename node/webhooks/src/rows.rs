@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
 use filegrid_store::CONSUMER;
-use filegrid_tree::{View, ViewError};
+use filegrid_tree::{AssociationId, View, ViewError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -34,7 +34,7 @@ const LIST_STEP_COUNT: u64 = 50;
 /// A webhook with its association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct WebhookKey {
-    pub association: Uuid,
+    pub association: AssociationId,
     pub id: Uuid,
 }
 
@@ -279,10 +279,10 @@ pub(super) fn rows_of(view: &dyn View, key: WebhookKey, max: usize) -> Result<Ve
 }
 
 fn webhook_of(row: &[u8]) -> Option<WebhookKey> {
-    let (association, rest) = row.get(2..)?.split_first_chunk()?;
+    let (association, rest) = AssociationId::split_from(row.get(2..)?)?;
     let id = rest.first_chunk()?;
     Some(WebhookKey {
-        association: Uuid::from_bytes(*association),
+        association,
         id: Uuid::from_bytes(*id),
     })
 }
@@ -303,7 +303,7 @@ mod tests {
 
     fn key(id: u128) -> WebhookKey {
         WebhookKey {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         }
     }

@@ -9,7 +9,6 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, DeliveryOutcome};
 use filegrid_common::registry::{Registry, RegistryCommand, WebhookChange};
 use filegrid_files::events::{ChecksumState, ClientEvent, EventCursor, checksum_of, next_events};
-use uuid::Uuid;
 
 use super::delivery::{Delivery, DeliveryState};
 use super::engine::{Engine, Input};
@@ -75,7 +74,7 @@ impl Engine {
         let Some(queue) = self.queues.get(&key) else {
             return Ok(());
         };
-        let (association, filter) = (key.association.as_bytes(), &queue.settings.filter);
+        let (association, filter) = (key.association, &queue.settings.filter);
         let batch = next_events(&self.events, association, filter, &queue.cursor, max)?;
         let has_deliveries = !batch.events.is_empty() || batch.expired.is_some();
         if let Some((first, last)) = batch.expired {
@@ -102,7 +101,7 @@ impl Engine {
         let known = self.queues.get(&key).map(|queue| &queue.settings.webhook);
         let is_unhashed = event.data.checksum.is_none()
             && known.is_some_and(|webhook| webhook.checksum)
-            && checksum_of(&self.events, key.association.as_bytes(), &event)? == ChecksumState::Pending;
+            && checksum_of(&self.events, key.association, &event)? == ChecksumState::Pending;
         let Some(queue) = self.queues.get_mut(&key) else {
             return Ok(());
         };
@@ -144,7 +143,7 @@ impl Engine {
             self.sync();
         }
         for notice in notices {
-            let association = Uuid::from_bytes(notice.association);
+            let association = notice.association;
             let is_receiver = |(key, queue): &(&WebhookKey, &WebhookQueue)| {
                 key.association == association
                     && !queue.is_stopped()
@@ -291,7 +290,7 @@ impl Engine {
         let Some(mut event) = event else {
             return Ok(true);
         };
-        match checksum_of(&self.events, key.association.as_bytes(), &event)? {
+        match checksum_of(&self.events, key.association, &event)? {
             ChecksumState::Known(checksum) => {
                 event.set_checksum(checksum);
                 stored.body = Some(encode(&event)?);
@@ -321,7 +320,7 @@ impl Engine {
         // The event is the next one that the webhook sees. Several reads may be needed to pass hidden ones.
         for _ in 0..STEPS_MAX_COUNT {
             let filter = &queue.settings.filter;
-            let batch = next_events(&self.events, key.association.as_bytes(), filter, &cursor, 1)?;
+            let batch = next_events(&self.events, key.association, filter, &cursor, 1)?;
             if let Some(event) = batch.events.into_iter().next() {
                 return Ok(Some(event).filter(|event| event.id == stored.delivery.event_id));
             }

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::queue::WebhookQueue;
 use super::requests::UserRequest;
@@ -23,8 +23,8 @@ pub(super) enum Turn {
 #[derive(Default)]
 pub(super) struct Turns {
     /// Associations with waiting work, the next one first.
-    order: VecDeque<Uuid>,
-    waiting: HashMap<Uuid, VecDeque<Turn>>,
+    order: VecDeque<AssociationId>,
+    waiting: HashMap<AssociationId, VecDeque<Turn>>,
 }
 
 impl Turns {
@@ -67,13 +67,15 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]
     fn associations_take_turns() {
         let mut turns = Turns::default();
         for (association, id) in [(1, 1), (1, 2), (1, 3), (2, 4), (3, 5), (2, 6)] {
-            let (association, id) = (Uuid::from_u128(association), Uuid::from_u128(id));
+            let (association, id) = (AssociationId::from_u128(association), Uuid::from_u128(id));
             turns.push(Turn::Webhook(WebhookKey { association, id }));
         }
         let mut order = Vec::new();

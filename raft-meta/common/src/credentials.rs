@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use crate::clock;
 use crate::imported_hash;
@@ -19,7 +19,7 @@ use crate::registry::{NewUser, RegistryCommand, Scopes, UserChange};
 #[derive(Debug, Clone)]
 pub struct UserKeys {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// AccessKey.
     pub access_key: String,
     /// SecretKey.
@@ -143,7 +143,7 @@ pub fn verify(secret: &str, hash: &str) -> bool {
 ///
 /// If the system returns no random bytes.
 pub fn new_user(
-    association: Uuid,
+    association: AssociationId,
     scopes: Scopes,
     root: &str,
     description: &str,
@@ -174,7 +174,7 @@ pub fn new_user(
 /// # Errors
 ///
 /// If the system returns no random bytes.
-pub fn rotate(association: Uuid, access_key: &str) -> Result<(RegistryCommand, UserKeys), String> {
+pub fn rotate(association: AssociationId, access_key: &str) -> Result<(RegistryCommand, UserKeys), String> {
     let secret_key = new_key()?;
     let change = UserChange {
         secret_hash: Some(hash_key(&secret_key)),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use filegrid_common::chunk::Chunk;
 use filegrid_common::registry;
 use filegrid_common::rpc::Security;
+use filegrid_tree::AssociationId;
 use proptest::prelude::*;
 
 use super::*;
@@ -109,7 +110,7 @@ fn backup(serving: &MemberServer, file: &std::path::Path) {
 
 fn tenant(number: u128) -> StoreCommand {
     StoreCommand::Registry(registry::RegistryCommand::CreateAssociation {
-        key: uuid::Uuid::from_u128(number),
+        key: AssociationId::from_u128(number),
         name: "one".to_owned(),
         node: Some(7),
         created_at: None,
@@ -153,11 +154,8 @@ async fn members_restored_alike_go_on_together_and_take_one_more() {
     for serving in &running {
         serving.member().read_barrier().await.unwrap();
         let registry = serving.nodes().store().registry();
-        let keys: Vec<_> = registry
-            .associations()
-            .map(|of| of.association().key.as_u128())
-            .collect();
-        assert_eq!(keys, [1, 3]);
+        let keys: Vec<_> = registry.associations().map(|of| of.association().key).collect();
+        assert_eq!(keys, [1, 3].map(AssociationId::from_u128));
     }
     assert!(running[0].member().status().applied > applied);
 

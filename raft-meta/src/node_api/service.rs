@@ -153,7 +153,7 @@ impl NodeService {
         let store = Arc::clone(&self.store);
         blocking(move || {
             let as_of_ms = store.as_of_ms(request.association);
-            let association = *request.association.as_bytes();
+            let association = request.association;
             let page = TreePage::of(&store.view(), association, &path, after.as_ref(), request.entries);
             page.map(|mut page| {
                 page.last_event = page.last_event.filter(|_| request.with_last_event);

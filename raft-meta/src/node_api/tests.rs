@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::registry;
 use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, ItemStream, RpcError, Security};
-use filegrid_tree::{Change, DirRow, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, root_name};
-use uuid::Uuid;
+use filegrid_tree::{
+    AssociationId, Change, DirRow, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, root_name,
+};
 
 use super::*;
 use crate::config::{Config, Listen};
@@ -15,7 +16,7 @@ use crate::server::MemberServer;
 use crate::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 
 const NODE: u64 = 7;
-const TENANT: Uuid = Uuid::from_u128(1);
+const TENANT: AssociationId = AssociationId::from_u128(1);
 
 struct World {
     directory: tempfile::TempDir,
@@ -94,7 +95,7 @@ impl World {
 
     async fn ship(&self, first: u64, as_of_ms: i64, ops: Vec<Op>) -> Reply {
         let change = Change {
-            association: *TENANT.as_bytes(),
+            association: TENANT,
             time: 0,
             protocol: Protocol::Api,
             ops,
@@ -142,7 +143,7 @@ fn root() -> Op {
         protocol: Protocol::Api,
         fields: Fields::default(),
     };
-    Op::put(ROOTS, &root_name(TENANT.as_bytes()), Row::Dir(row))
+    Op::put(ROOTS, &root_name(TENANT), Row::Dir(row))
 }
 
 fn file(name: &str, sha256: Option<[u8; 32]>, updated_at: Option<i64>) -> Op {
@@ -345,7 +346,7 @@ async fn runs_of_rows_are_compared_as_they_are_behind_one_change() {
         ranges,
     };
     let ranges = vec![
-        RowRange::single(ROOTS, &root_name(TENANT.as_bytes())),
+        RowRange::single(ROOTS, &root_name(TENANT)),
         run("", None),
         run("", Some("b")),
         run("b", None),
@@ -502,7 +503,7 @@ async fn a_registry_goes_in_parts_that_fit() {
     for number in 0..crate::limits::REGISTRY_PART_MAX_BYTES / long.len() {
         let name = format!("{number:08}{}", &long[8..]);
         let create = registry::RegistryCommand::CreateAssociation {
-            key: Uuid::new_v4(),
+            key: AssociationId::random(),
             name,
             node: None,
             created_at: None,

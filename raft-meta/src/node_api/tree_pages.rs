@@ -3,9 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use filegrid_tree::{Protocol, RowRef, TreeError, TreePath, View, keys, lookup, walk};
+use filegrid_tree::{AssociationId, Protocol, RowRef, TreeError, TreePath, View, keys, lookup, walk};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::ChangeId;
 use crate::limits::LIST_PAGE_MAX_BYTES;
@@ -14,7 +13,7 @@ use crate::limits::LIST_PAGE_MAX_BYTES;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// Path of a file or directory. The page lists it and everything below it.
     pub path: String,
     /// Last path of the previous page, after which this one begins.
@@ -123,7 +122,7 @@ impl TreePage {
     /// Returns an error if rows cannot be read.
     pub fn of(
         view: &dyn View,
-        association: [u8; 16],
+        association: AssociationId,
         path: &TreePath,
         after: Option<&TreePath>,
         most: u64,
@@ -133,10 +132,10 @@ impl TreePage {
         // After the first page, the path itself may have disappeared.
         let found = after.is_some() || lookup(view, association, path)?.is_some();
         let mut last_event = 0;
-        view.get(&keys::last_event(&association), &mut |bytes| {
+        view.get(&keys::last_event(association), &mut |bytes| {
             last_event = bytes.try_into().map_or(0, u64::from_le_bytes);
         })?;
-        let stores_events = view.get(&keys::stores_events(&association), &mut |_| {})?;
+        let stores_events = view.get(&keys::stores_events(association), &mut |_| {})?;
         let mut more = false;
         walk(view, association, path, after, &mut |path, row| {
             if left == 0 {

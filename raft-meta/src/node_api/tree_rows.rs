@@ -3,9 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use filegrid_tree::{TreeError, TreePath, View, walk};
+use filegrid_tree::{AssociationId, TreeError, TreePath, View, walk};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::RowsPage;
 use crate::limits::{COMPARE_PAGE_MAX_BYTES, TREE_ROWS_PAGE_MAX_COUNT};
@@ -18,7 +17,7 @@ use crate::limits::{COMPARE_PAGE_MAX_BYTES, TREE_ROWS_PAGE_MAX_COUNT};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeRowsRequest {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// Last path of the previous page; `None` begins with the root.
     pub after: Option<String>,
     /// True leaves out files, except for the last row of a page.
@@ -46,7 +45,7 @@ impl TreeRowsRequest {
     /// If rows cannot be read.
     pub fn page(&self, view: &dyn View) -> Result<RowsPage, TreeError> {
         let after = self.after.as_deref().map(TreePath::from_walk);
-        let association = *self.association.as_bytes();
+        let association = self.association;
         let mut page = RowsPage::default();
         let (mut bytes, mut visited, mut unreadable) = (0, 0, None);
         walk(

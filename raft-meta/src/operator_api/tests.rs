@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError as Refused};
 use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, RpcError, Security};
+use filegrid_tree::AssociationId;
 use serde::de::DeserializeOwned;
-use uuid::Uuid;
 
 use super::*;
 use crate::config::{Config, Listen};
@@ -13,7 +13,7 @@ use crate::raft::Client;
 use crate::server::MemberServer;
 use crate::store::{self, RejectedPage, Reply};
 
-const TENANT: Uuid = Uuid::from_u128(1);
+const TENANT: AssociationId = AssociationId::from_u128(1);
 const NODE: u64 = 7;
 
 struct World {
@@ -136,7 +136,7 @@ async fn producers_and_what_was_rejected_are_told() {
         })
         .await;
     let change = filegrid_tree::Change {
-        association: *TENANT.as_bytes(),
+        association: TENANT,
         time: 1,
         protocol: filegrid_tree::Protocol::Api,
         ops: vec![filegrid_tree::Op::Detach {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use filegrid_common::registry::{self, Registry, RegistryPosition, Row, RowChange};
-use filegrid_tree::{BlobId, Change, DirId, Op, Sink, apply, keys as tree_keys};
+use filegrid_tree::{AssociationId, BlobId, Change, DirId, Op, Sink, apply, keys as tree_keys};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -152,7 +152,7 @@ impl MetadataStore {
     ///
     /// Returns `None` if the association has no home node, or if that node has not sent anything yet.
     #[must_use]
-    pub fn as_of_ms(&self, association: uuid::Uuid) -> Option<i64> {
+    pub fn as_of_ms(&self, association: AssociationId) -> Option<i64> {
         let state = self.0.state();
         let node = state
             .registry
@@ -338,7 +338,7 @@ impl State {
             }
         }
         if let registry::RegistryCommand::DeleteAssociation { key } = command {
-            let root = filegrid_tree::root_name(key.as_bytes());
+            let root = filegrid_tree::root_name(*key);
             rows.push((tree_keys::row(filegrid_tree::ROOTS, &root), None));
         }
         let mut bytes = 0;
@@ -438,7 +438,7 @@ impl State {
     }
 
     fn is_home(&self, node: u64, generation: u64, change: &Change) -> Result<(), String> {
-        let key = uuid::Uuid::from_bytes(change.association);
+        let key = change.association;
         let tenant = self.registry.association_state(key);
         let tenant = tenant.ok_or_else(|| format!("there is no association {key}"))?;
         match tenant.association().home {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::limits::LOST_MAX_COUNT;
-use filegrid_tree::{DirId, Id, RowRef, View};
+use filegrid_tree::{AssociationId, DirId, Id, RowRef, View};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -29,7 +29,7 @@ pub struct LostReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostMark {
     /// Association of the entry.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// The node that lost it.
     pub node: u64,
     /// Path of the entry when the loss was found.

@@ -1,6 +1,6 @@
 //! Applies changes to rows. All decisions are taken before, in [`resolve`](crate::resolve()).
 
-use crate::{BlobId, Change, DirId, EventKind, Op, PurgedEntry, Row, TreeError, keys};
+use crate::{AssociationId, BlobId, Change, DirId, EventKind, Op, PurgedEntry, Row, TreeError, keys};
 
 /// Receiver of the effects of a change.
 pub trait Sink {
@@ -15,7 +15,7 @@ pub trait Sink {
     /// Receives an event before the operation that causes it is applied.
     fn event(&mut self, _kind: EventKind, _op: &Op) {}
     /// Receives the sequence of the association's last event, after the operations of a change with events.
-    fn events_end(&mut self, association: &[u8; 16], sequence: u64) {
+    fn events_end(&mut self, association: AssociationId, sequence: u64) {
         self.put(keys::last_event(association), sequence.to_le_bytes().to_vec());
     }
 }
@@ -27,7 +27,7 @@ pub trait Sink {
 /// None today. A later format may contain changes that this version cannot apply.
 pub fn apply(change: &Change, sink: &mut dyn Sink) -> Result<(), TreeError> {
     if change.stores_events() {
-        sink.put(keys::stores_events(&change.association), Vec::new());
+        sink.put(keys::stores_events(change.association), Vec::new());
     }
     let events = change.events();
     for (index, op) in change.ops.iter().enumerate() {
@@ -35,15 +35,15 @@ pub fn apply(change: &Change, sink: &mut dyn Sink) -> Result<(), TreeError> {
         if let Some(kind) = kind.and_then(EventKind::from_number) {
             sink.event(kind, op);
         }
-        one(&change.association, op, sink);
+        one(change.association, op, sink);
     }
     if let Some(events) = events {
-        sink.events_end(&change.association, events.last());
+        sink.events_end(change.association, events.last());
     }
     Ok(())
 }
 
-fn one(association: &[u8; 16], op: &Op, sink: &mut dyn Sink) {
+fn one(association: AssociationId, op: &Op, sink: &mut dyn Sink) {
     match op {
         Op::Put {
             directory,
@@ -95,7 +95,7 @@ fn one(association: &[u8; 16], op: &Op, sink: &mut dyn Sink) {
         }
         Op::Detach { directory, name, id } => {
             sink.delete(keys::row(*directory, name));
-            sink.put(keys::detached(*id), association.to_vec());
+            sink.put(keys::detached(*id), association.as_bytes().to_vec());
         }
         Op::Purge {
             directory,
@@ -120,7 +120,13 @@ fn put_row(directory: DirId, name: &str, row: &Row, sink: &mut dyn Sink) {
     sink.put(keys::row(directory, name), row.encode());
 }
 
-fn purge(association: &[u8; 16], directory: DirId, entries: &[PurgedEntry], done: bool, sink: &mut dyn Sink) {
+fn purge(
+    association: AssociationId,
+    directory: DirId,
+    entries: &[PurgedEntry],
+    done: bool,
+    sink: &mut dyn Sink,
+) {
     for entry in entries {
         match entry {
             PurgedEntry::File { name, released } => {
@@ -132,7 +138,7 @@ fn purge(association: &[u8; 16], directory: DirId, entries: &[PurgedEntry], done
             }
             PurgedEntry::Dir { name, id } => {
                 sink.delete(keys::row(directory, name));
-                sink.put(keys::detached(*id), association.to_vec());
+                sink.put(keys::detached(*id), association.as_bytes().to_vec());
             }
         }
     }

@@ -10,7 +10,10 @@
 
 use std::ops::ControlFlow;
 
-use crate::{Actor, DirId, ROOTS, Row, RowRef, TreeError, View, keys, list_dir, list_dir_back, root_name};
+use crate::{
+    Actor, AssociationId, DirId, ROOTS, Row, RowRef, TreeError, View, keys, list_dir, list_dir_back,
+    root_name,
+};
 
 /// Kinds of entries that go to the bin. All others are removed for good.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -77,7 +80,7 @@ pub struct BinEntry {
 
 /// Returns the name of an association's bin in [`ROOTS`].
 #[must_use]
-pub fn bin_name(association: &[u8; 16]) -> String {
+pub fn bin_name(association: AssociationId) -> String {
     root_name(association) + ".bin"
 }
 
@@ -109,7 +112,7 @@ impl Bin {
     /// # Errors
     ///
     /// Returns an error if rows cannot be read.
-    pub fn find(view: &dyn View, association: &[u8; 16]) -> Result<Option<Self>, TreeError> {
+    pub fn find(view: &dyn View, association: AssociationId) -> Result<Option<Self>, TreeError> {
         let mut row = Ok(None);
         view.get(&keys::row(ROOTS, &bin_name(association)), &mut |bytes| {
             row = Row::decode(bytes).map(Some);

@@ -4,7 +4,7 @@ use rkyv::rancor::Error as ArchiveError;
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize, access, from_bytes, to_bytes};
 
-use crate::{BlobId, ChangeEvents, DirId, Fields, Origin, Protocol, Row, TreeError};
+use crate::{AssociationId, BlobId, ChangeEvents, DirId, Fields, Origin, Protocol, Row, TreeError};
 
 /// An entry that a purge step removes.
 #[derive(Debug, Clone, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -175,8 +175,8 @@ const TRAILER_BYTES: usize = 5;
 /// with their length (4 bytes) and the byte 1.
 #[derive(Debug, Clone, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Change {
-    /// UUID of the association.
-    pub association: [u8; 16],
+    /// Association whose tree changes.
+    pub association: AssociationId,
     /// Time in Unix milliseconds, set once by the committer.
     pub time: i64,
     /// Protocol of the client.
@@ -289,10 +289,10 @@ impl Change {
 
     /// Returns the association of an encoded change without decoding the rest.
     #[must_use]
-    pub fn association_of(bytes: &[u8]) -> Option<[u8; 16]> {
+    pub fn association_of(bytes: &[u8]) -> Option<AssociationId> {
         let (archive, _) = split(bytes)?;
         let change = access::<ArchivedChange, ArchiveError>(archive).ok()?;
-        Some(change.association)
+        Some(AssociationId::from(&change.association))
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {

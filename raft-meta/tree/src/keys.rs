@@ -12,7 +12,7 @@
 //! The store of the node uses `a`, `b`, `c`, `h`, `k`, `p`, `s`, `u`, `v`, `w` and `y`, and appends the association to
 //! the value of an `x`. The rows `y` have the usage of directories.
 
-use crate::{DirId, Id};
+use crate::{AssociationId, DirId, Id};
 
 fn named(prefix: u8, directory: DirId, name: &str) -> Vec<u8> {
     let mut key = Vec::with_capacity(17 + name.len());
@@ -48,17 +48,17 @@ pub fn detached(directory: DirId) -> Vec<u8> {
 
 /// Returns the key of the sequence of an association's last event.
 #[must_use]
-pub fn last_event(association: &[u8; 16]) -> Vec<u8> {
+pub fn last_event(association: AssociationId) -> Vec<u8> {
     let mut key = vec![b'e'];
-    key.extend_from_slice(association);
+    key.extend_from_slice(association.as_bytes());
     key
 }
 
 /// Returns the key that marks an association whose events are stored.
 #[must_use]
-pub fn stores_events(association: &[u8; 16]) -> Vec<u8> {
+pub fn stores_events(association: AssociationId) -> Vec<u8> {
     let mut key = vec![b'f'];
-    key.extend_from_slice(association);
+    key.extend_from_slice(association.as_bytes());
     key
 }
 

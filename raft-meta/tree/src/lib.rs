@@ -8,6 +8,7 @@
 //! The key of a row is `(directory ID, name)`. Renaming a directory therefore moves only one row.
 
 mod apply;
+mod association;
 mod bin;
 mod change;
 mod command;
@@ -27,6 +28,7 @@ mod view;
 mod walk;
 
 pub use self::apply::{Sink, apply};
+pub use self::association::AssociationId;
 pub use self::bin::{Bin, BinEntry, BinPolicy, Deletion, bin_name};
 pub use self::change::{Change, Op, PurgedEntry};
 pub use self::command::{

@@ -164,7 +164,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::{DirRow, Fields, Id, Protocol};
+    use crate::{AssociationId, DirRow, Fields, Id, Protocol};
 
     /// In-memory rows that count the reads.
     #[derive(Default)]
@@ -194,7 +194,7 @@ mod tests {
 
     fn put(mtime: i64) -> Change {
         Change {
-            association: [0; 16],
+            association: AssociationId::NIL,
             time: 1,
             protocol: Protocol::Api,
             ops: vec![Op::Put {

@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use crate::{CHANGE_MAX_BYTES, DirId, Id, Op, PurgedEntry, Row, RowRef, TreeError, View, keys};
+use crate::{
+    AssociationId, CHANGE_MAX_BYTES, DirId, Id, Op, PurgedEntry, Row, RowRef, TreeError, View, keys,
+};
 
 /// Estimated size in bytes at which a step ends.
 ///
@@ -15,7 +17,7 @@ const OP_BYTES: usize = 160;
 const PENDING_MAX_COUNT: usize = 4096;
 
 /// Association and operations of a step.
-type PurgeOps = ([u8; 16], Vec<Op>);
+type PurgeOps = (AssociationId, Vec<Op>);
 
 /// Position of the purge.
 ///
@@ -24,7 +26,7 @@ type PurgeOps = ([u8; 16], Vec<Op>);
 #[derive(Debug, Clone, Default)]
 pub struct PurgeCursor {
     /// Association of the pending directories.
-    association: [u8; 16],
+    association: AssociationId,
     /// Directories to continue with, the next one last, each with the name of its last removed entry.
     pending: Vec<(DirId, Option<String>)>,
     /// Directory after which the search for detached ones continues.
@@ -56,7 +58,7 @@ impl PurgeCursor {
         &mut self,
         view: &dyn View,
         max: usize,
-        is_due: &dyn Fn(DirId, &[u8; 16]) -> bool,
+        is_due: &dyn Fn(DirId, AssociationId) -> bool,
     ) -> Result<Option<PurgeOps>, TreeError> {
         let mut step = PurgeStep {
             ops: Vec::new(),
@@ -75,7 +77,7 @@ impl PurgeCursor {
                 });
                 continue;
             }
-            let is_new = |directory, association: &[u8; 16]| {
+            let is_new = |directory, association: AssociationId| {
                 !step.directories.contains(&directory) && is_due(directory, association)
             };
             match find_detached(view, self.searched, &is_new)? {
@@ -152,8 +154,8 @@ impl PurgeStep {
 fn find_detached(
     view: &dyn View,
     after: Option<DirId>,
-    accepts: &dyn Fn(DirId, &[u8; 16]) -> bool,
-) -> Result<Option<(DirId, [u8; 16])>, TreeError> {
+    accepts: &dyn Fn(DirId, AssociationId) -> bool,
+) -> Result<Option<(DirId, AssociationId)>, TreeError> {
     let (mut from, to) = keys::all(b'q');
     if let Some(after) = after {
         from = keys::detached(after);
@@ -161,8 +163,9 @@ fn find_detached(
     }
     let mut found = None;
     view.scan(&from, &to, &mut |key, value| {
-        if let (Some((directory, _)), Ok(association)) = (keys::split(key), value.try_into())
-            && accepts(directory, &association)
+        if let (Some((directory, _)), Some(association)) =
+            (keys::split(key), AssociationId::from_slice(value))
+            && accepts(directory, association)
         {
             found = Some((directory, association));
             return ControlFlow::Break(());

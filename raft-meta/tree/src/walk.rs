@@ -2,21 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use crate::{DirId, ROOTS, Row, RowRef, TreeError, TreePath, View, ViewError, Visit, keys};
+use crate::{AssociationId, DirId, ROOTS, Row, RowRef, TreeError, TreePath, View, ViewError, Visit, keys};
 
 /// Returns the name of an association's root in [`ROOTS`]: its UUID in lower case.
 #[must_use]
-pub fn root_name(association: &[u8; 16]) -> String {
-    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or('0');
-    let mut name = String::with_capacity(36);
-    for (at, byte) in association.iter().enumerate() {
-        if matches!(at, 4 | 6 | 8 | 10) {
-            name.push('-');
-        }
-        name.push(digit(byte >> 4));
-        name.push(digit(byte & 15));
-    }
-    name
+pub fn root_name(association: AssociationId) -> String {
+    association.encode(&mut [0; 36]).to_owned()
 }
 
 /// Returns the row of a path; `None` if it does not exist.
@@ -24,11 +15,15 @@ pub fn root_name(association: &[u8; 16]) -> String {
 /// # Errors
 ///
 /// Returns an error if rows cannot be read.
-pub fn lookup(view: &dyn View, association: [u8; 16], path: &TreePath) -> Result<Option<Row>, TreeError> {
+pub fn lookup(
+    view: &dyn View,
+    association: AssociationId,
+    path: &TreePath,
+) -> Result<Option<Row>, TreeError> {
     let Some((name, above)) = path.components().split_last() else {
-        return row(view, ROOTS, &root_name(&association));
+        return row(view, ROOTS, &root_name(association));
     };
-    let Some(mut at) = directory(view, ROOTS, &root_name(&association))? else {
+    let Some(mut at) = directory(view, ROOTS, &root_name(association))? else {
         return Ok(None);
     };
     for name in above {
@@ -121,7 +116,7 @@ fn visit_rows(
 /// Returns an error if rows cannot be read.
 pub fn walk(
     view: &dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     path: &TreePath,
     after: Option<&TreePath>,
     visit: &mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,

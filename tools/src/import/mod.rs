@@ -19,9 +19,9 @@ use std::path::{Component, Path};
 use filegrid_common::limits::ACCOUNT_KEYS_MAX_COUNT;
 use filegrid_common::registry::{Access, Limits, LimitsChange, NewAccount, Registry, RegistryCommand};
 use filegrid_common::{imported_hash, public_keys, text_file};
+use filegrid_tree::AssociationId;
 use serde::Serialize;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 pub use self::passwd::{read_proftpd, read_system_users};
 use self::rights::access_name;
@@ -271,7 +271,7 @@ impl AdminClient {
     /// Message with the cause, if the node refuses an account that follows the rules or does not reply.
     pub fn import_accounts(
         &self,
-        association: Uuid,
+        association: AssociationId,
         accounts: Vec<OldAccount>,
         options: &ImportOptions,
     ) -> Result<CommandOutput, String> {
@@ -332,11 +332,11 @@ impl AdminClient {
 /// Rules of the registry, applied to the accounts of an import before any of them is created.
 struct AccountRules {
     registry: Registry,
-    association: Uuid,
+    association: AssociationId,
 }
 
 impl AccountRules {
-    fn new(association: Uuid) -> Self {
+    fn new(association: AssociationId) -> Self {
         let mut registry = Registry::default();
         let create = RegistryCommand::CreateAssociation {
             key: association,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use filegrid_common::registry::RegistryCommand;
 use filegrid_meta::store::StoreCommand;
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{TestCluster, ids, refusal};
 
@@ -22,7 +22,7 @@ fn a_cluster_begins_anew_from_its_backup() {
             created_by: None,
         }));
     };
-    let [early, late] = [1, 2].map(Uuid::from_u128);
+    let [early, late] = [1, 2].map(AssociationId::from_u128);
     create(&world, early);
     let file = world.of("backup");
     let file = file.to_str().unwrap().to_owned();

@@ -1,6 +1,7 @@
 //! Membership, state and alarms of a cluster.
 
 use filegrid_meta::store::StoreCommand;
+use filegrid_tree::AssociationId;
 use serde_json::Value;
 
 use super::{TestCluster, call, ids};
@@ -90,7 +91,7 @@ fn rejected_changes_are_an_alarm_with_reasons() {
     assert_eq!(quiet["nodes"][0]["applied"], 0);
     assert_eq!(quiet["alarms"], serde_json::json!([]));
     let change = Change {
-        association: [9; 16],
+        association: AssociationId::from_bytes([9; 16]),
         time: 1,
         protocol: Protocol::Api,
         ops: vec![Op::Detach {

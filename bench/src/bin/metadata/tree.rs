@@ -13,11 +13,11 @@ use filegrid_meta::raft::Client;
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_tree::{
-    Change, DirRow, Extent, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, TreePath, root_name, walk,
+    AssociationId, Change, DirRow, Extent, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, TreePath,
+    root_name, walk,
 };
-use uuid::Uuid;
 
-const ASSOCIATION: Uuid = Uuid::from_u128(1);
+const ASSOCIATION: AssociationId = AssociationId::from_u128(1);
 const NODE: u64 = 7;
 /// Number of files per directory.
 const FILES: u64 = 1000;
@@ -58,16 +58,10 @@ pub(crate) async fn measure(data: &Path, files: u64, rounds: usize) -> Result<()
     for _ in 0..rounds {
         let (begun, mut entries) = (clock(), 0_u64);
         let view = store.view();
-        walk(
-            &view,
-            *ASSOCIATION.as_bytes(),
-            &TreePath::root(),
-            None,
-            &mut |_, _| {
-                entries += 1;
-                std::ops::ControlFlow::Continue(())
-            },
-        )
+        walk(&view, ASSOCIATION, &TreePath::root(), None, &mut |_, _| {
+            entries += 1;
+            std::ops::ControlFlow::Continue(())
+        })
         .map_err(|error| error.to_string())?;
         show("walked in the member", entries, begun, 0);
     }
@@ -122,7 +116,7 @@ async fn ship_all(client: &Client, files: u64) -> Result<(), String> {
 fn changes(files: u64) -> impl Iterator<Item = Vec<u8>> {
     let root = put(
         ROOTS,
-        &root_name(ASSOCIATION.as_bytes()),
+        &root_name(ASSOCIATION),
         directory(Id(*ASSOCIATION.as_bytes())),
     );
     let files = (0..files).flat_map(|file| {
@@ -139,7 +133,7 @@ fn changes(files: u64) -> impl Iterator<Item = Vec<u8>> {
 
 fn put(at: Id, name: &str, row: Row) -> Vec<u8> {
     let change = Change {
-        association: *ASSOCIATION.as_bytes(),
+        association: ASSOCIATION,
         time: 1,
         protocol: Protocol::Api,
         ops: vec![Op::put(at, name, row)],

@@ -13,9 +13,8 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{Access, Account, Edit, Limits, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
-use filegrid_tree::{PathError, TreePath};
+use filegrid_tree::{AssociationId, PathError, TreePath};
 use serde::Serialize;
-use uuid::Uuid;
 
 use self::request::{AccountRequest, missing_field};
 use crate::request::body;
@@ -46,7 +45,7 @@ struct AccountJson<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Details<'a> {
-    association_key: Uuid,
+    association_key: AssociationId,
     rsa_key: Option<&'a str>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     publish_unconfirmed: bool,
@@ -58,7 +57,7 @@ impl Api {
         exchange: &mut Exchange,
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
-        let association = Uuid::from_bytes(principal.association);
+        let association = principal.association;
         let mut request: AccountRequest = body::read(exchange).await?;
         if let Some(access) = request.access_rights {
             check_rights(&principal, access)?;
@@ -82,11 +81,11 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let association = registry.association_state(Uuid::from_bytes(principal.association));
+        let association = registry.association_state(principal.association);
         let accounts = association.into_iter().flat_map(|state| state.accounts());
         let prefix = root_prefix(&principal);
         let mut array = JsonArray::start(self, exchange).await?;
-        let party = Party::of(&principal.association);
+        let party = Party::Association(principal.association);
         let mut slice = Slice::begin(party).await;
         for account in accounts {
             if sees_root(&principal, &account.chroot) {
@@ -160,7 +159,7 @@ impl Api {
     /// Returns an account, if the API user may see it.
     fn visible_account(&self, principal: &Principal, id: u64) -> Result<Arc<Account>, Error> {
         let registry = self.registrar.current();
-        let account = registry.account(Uuid::from_bytes(principal.association), id);
+        let account = registry.account(principal.association, id);
         account
             .filter(|account| sees_root(principal, &account.chroot))
             .cloned()

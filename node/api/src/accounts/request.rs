@@ -8,9 +8,9 @@ use filegrid_common::public_keys;
 use filegrid_common::registry::{
     Access, AccountChange, Edit, Limits, LimitsChange, NewAccount, Outcome, RegistryCommand,
 };
+use filegrid_tree::AssociationId;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use uuid::Uuid;
 
 use crate::request::body;
 
@@ -64,7 +64,7 @@ impl AccountRequest {
     pub(crate) async fn hash_password(
         &mut self,
         registrar: &RegistryWriter,
-        association: Uuid,
+        association: AssociationId,
     ) -> Result<Edit, Error> {
         if self.password_hash.is_some() {
             return Err(Error::BadRequest(
@@ -81,7 +81,7 @@ impl AccountRequest {
     pub(crate) async fn create(
         self,
         registrar: &RegistryWriter,
-        association: Uuid,
+        association: AssociationId,
         password_hash: Edit,
         created_by: &str,
     ) -> Result<u64, Error> {
@@ -140,7 +140,11 @@ fn edit_of_keys(value: Option<Option<String>>) -> Result<Edit, Error> {
 }
 
 /// Hashes the new password of an account.
-async fn hash(registrar: &RegistryWriter, association: Uuid, password: String) -> Result<String, Error> {
+async fn hash(
+    registrar: &RegistryWriter,
+    association: AssociationId,
+    password: String,
+) -> Result<String, Error> {
     if password.len() > PASSWORD_MAX_BYTES {
         return Err(Error::BadRequest(format!(
             "Password: longer than {PASSWORD_MAX_BYTES} bytes"

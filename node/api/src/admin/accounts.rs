@@ -7,8 +7,8 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::imported_hash;
 use filegrid_common::registry::{Access, Account, Edit, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
-use uuid::Uuid;
 
 use super::usage::{LimitsJson, UsageJson};
 use super::{Admin, association_key, find_association, operator_of};
@@ -138,7 +138,7 @@ impl Admin {
         &self,
         exchange: &mut Exchange,
         status: u16,
-        association: Uuid,
+        association: AssociationId,
         id: u64,
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
@@ -162,7 +162,7 @@ impl Admin {
 }
 
 /// Returns the key of the association and the ID of the account in the path of a request.
-fn account_key(exchange: &Exchange) -> Result<(Uuid, u64), Error> {
+fn account_key(exchange: &Exchange) -> Result<(AssociationId, u64), Error> {
     let id = exchange.parameter(1);
     let number = id.parse();
     let number =

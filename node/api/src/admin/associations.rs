@@ -12,10 +12,9 @@ use filegrid_common::registry::{
     stored_creator,
 };
 use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
-use filegrid_tree::{Command as TreeCommand, Protocol, TreePath};
+use filegrid_tree::{AssociationId, Command as TreeCommand, Protocol, TreePath};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::nodes::parse_node;
 use super::usage::{LimitsJson, UsageJson, usage_json};
@@ -36,7 +35,7 @@ struct CreateRequest {
     #[serde(alias = "Name")]
     name: String,
     /// By default a random one.
-    association_key: Option<Uuid>,
+    association_key: Option<AssociationId>,
     /// ID of the home node, by default this node.
     home: Option<String>,
 }
@@ -93,8 +92,8 @@ struct UpdateRequest {
 #[serde(rename_all = "camelCase")]
 struct AssociationJson<'a> {
     /// The same as `association_key`.
-    id: Uuid,
-    association_key: Uuid,
+    id: AssociationId,
+    association_key: AssociationId,
     name: &'a str,
     enabled: bool,
     /// True until the home node has deleted the files.
@@ -140,7 +139,7 @@ impl Admin {
                 )));
             }
         }
-        let key = request.association_key.unwrap_or_else(Uuid::new_v4);
+        let key = request.association_key.unwrap_or_else(AssociationId::random);
         let create = RegistryCommand::CreateAssociation {
             key,
             name: request.name,
@@ -153,7 +152,7 @@ impl Admin {
             // If the node stops here, its next start creates the root.
             let root = TreeCommand::CreateRoot;
             self.store
-                .commit(*key.as_bytes(), Protocol::Api, root, Vec::new(), Vec::new())
+                .commit(key, Protocol::Api, root, Vec::new(), Vec::new())
                 .await?;
         }
         self.reply_association(exchange, 201, key, None).await
@@ -162,14 +161,16 @@ impl Admin {
     pub(super) async fn list_associations(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let registry = self.registrar.current();
         let request = PageRequest::parse(exchange.head())?;
-        let first = request.after::<Uuid>()?.map_or(Bound::Unbounded, Bound::Excluded);
+        let first = request
+            .after::<AssociationId>()?
+            .map_or(Bound::Unbounded, Bound::Excluded);
         let associations = registry.associations_from(first);
         let associations = associations.map(|association| describe(&registry, association));
         let mut page = request.page(associations, |association| {
             association.association_key.to_string()
         });
         // The operator takes turns with the associations.
-        let party = Party::Association(Uuid::nil());
+        let party = Party::Association(AssociationId::NIL);
         let mut slice = Slice::begin(party).await;
         for association in &mut page.items {
             slice.renew(party).await;
@@ -197,7 +198,7 @@ impl Admin {
         &self,
         exchange: &mut Exchange,
         status: u16,
-        key: Uuid,
+        key: AssociationId,
         is_ready: Option<bool>,
     ) -> Result<(), Error> {
         let registry = self.registrar.current();
@@ -285,7 +286,7 @@ impl Admin {
     /// Waits until the home node has created the root of an association, or has deleted an association.
     ///
     /// Returns false after the timeout. Checks at least once.
-    async fn wait_for_home_node(&self, key: Uuid, timeout: Duration) -> bool {
+    async fn wait_for_home_node(&self, key: AssociationId, timeout: Duration) -> bool {
         let deadline = clock::monotonic() + timeout;
         loop {
             if self.is_settled(key).await {
@@ -299,7 +300,7 @@ impl Admin {
     }
 
     /// Returns true if the home node has nothing left to create or delete.
-    async fn is_settled(&self, key: Uuid) -> bool {
+    async fn is_settled(&self, key: AssociationId) -> bool {
         let registry = self.registrar.current();
         match registry.association_state(key) {
             None => true,
@@ -310,14 +311,18 @@ impl Admin {
     }
 
     /// Returns true if the metadata cluster has received the root of an association from its home node.
-    async fn has_root(&self, key: Uuid) -> Result<bool, Error> {
-        let log = self.store.log_of(key.as_bytes());
+    async fn has_root(&self, key: AssociationId) -> Result<bool, Error> {
+        let log = self.store.log_of(key);
         let tree = self.cluster.tree(key, log, None).await?;
         Ok(tree.page(&TreePath::root(), None, 1).await?.found)
     }
 
     /// Returns the usage of an association, or of its account with an ID and root directory.
-    pub(super) fn usage(&self, association: Uuid, account: Option<(u64, &str)>) -> Option<UsageJson> {
+    pub(super) fn usage(
+        &self,
+        association: AssociationId,
+        account: Option<(u64, &str)>,
+    ) -> Option<UsageJson> {
         usage_json(&self.store, self.registrar.registry(), association, account)
     }
 }

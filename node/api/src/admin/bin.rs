@@ -7,9 +7,8 @@ use std::sync::Arc;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 use filegrid_store::ChangeSource;
-use filegrid_tree::{Actor, Command, Protocol, TreePath};
+use filegrid_tree::{Actor, AssociationId, Command, Protocol, TreePath};
 use serde_json::json;
-use uuid::Uuid;
 
 use super::{Admin, association_key};
 use crate::changes::bin::{RestoreRequest, VisibleBin};
@@ -53,23 +52,26 @@ impl Admin {
         self.no_content(exchange).await
     }
 
-    fn bin<'a>(&'a self, key: Uuid, root: &'a TreePath) -> VisibleBin<'a> {
+    fn bin<'a>(&'a self, key: AssociationId, root: &'a TreePath) -> VisibleBin<'a> {
         VisibleBin {
             store: &self.store,
-            association: key.into_bytes(),
+            association: key,
             root,
             since_ms: i64::MIN,
         }
     }
 
-    async fn change_bin(&self, exchange: &mut Exchange, key: Uuid, command: Command) -> Result<(), Error> {
+    async fn change_bin(
+        &self,
+        exchange: &mut Exchange,
+        key: AssociationId,
+        command: Command,
+    ) -> Result<(), Error> {
         let source = ChangeSource {
             origin: Some(Arc::new(origin_of(exchange, Actor::Operator))),
             ..Protocol::Api.into()
         };
-        let changed = self
-            .store
-            .commit(key.into_bytes(), source, command, Vec::new(), Vec::new());
+        let changed = self.store.commit(key, source, command, Vec::new(), Vec::new());
         changed.await.map(drop).map_err(Error::from)
     }
 }

@@ -5,8 +5,8 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::urlencoded::pairs;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
-use uuid::Uuid;
 
 use super::Admin;
 use crate::request::pages::invalid_cursor;
@@ -23,7 +23,7 @@ struct LostPage<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Entry {
-    association_key: Uuid,
+    association_key: AssociationId,
     node: String,
     path: String,
     is_dir: bool,

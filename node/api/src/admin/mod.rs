@@ -29,8 +29,8 @@ use filegrid_common::registry::{AssociationState, Registry};
 use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead, Service};
 use filegrid_http::problem;
 use filegrid_store::Store;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
-use uuid::Uuid;
 
 use crate::Engines;
 use crate::response::{empty, to_json};
@@ -131,12 +131,13 @@ pub(crate) fn operator_of(exchange: &Exchange) -> String {
 }
 
 /// Returns the key of the association in the path of a request.
-fn association_key(exchange: &Exchange) -> Result<Uuid, Error> {
+fn association_key(exchange: &Exchange) -> Result<AssociationId, Error> {
     let text = exchange.parameter(0);
-    Uuid::try_parse(text).map_err(|_| Error::BadRequest(format!("{text} is no AssociationKey: it is a UUID")))
+    text.parse::<AssociationId>()
+        .map_err(|_| Error::BadRequest(format!("{text} is no AssociationKey: it is a UUID")))
 }
 
-fn find_association(registry: &Registry, key: Uuid) -> Result<&AssociationState, Error> {
+fn find_association(registry: &Registry, key: AssociationId) -> Result<&AssociationState, Error> {
     let found = registry.association_state(key);
     found.ok_or_else(|| Error::NotFound(format!("the association {key} does not exist")))
 }

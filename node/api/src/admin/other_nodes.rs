@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse, relay_request, remote_home};
+use filegrid_tree::AssociationId;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::Admin;
 use crate::internal;
@@ -75,9 +75,9 @@ impl Admin {
     pub(crate) async fn relay_to_home_node(
         &self,
         exchange: &mut Exchange,
-        association: Uuid,
+        association: AssociationId,
     ) -> Result<bool, Error> {
-        match remote_home(self.registrar.registry(), exchange, association.as_bytes())? {
+        match remote_home(self.registrar.registry(), exchange, association)? {
             None => Ok(false),
             Some(node) => relay_request(&self.node_pool, node, exchange)
                 .await
@@ -92,7 +92,7 @@ impl Admin {
         &self,
         exchange: &mut Exchange,
         body: &impl Serialize,
-        associations: impl IntoIterator<Item = Uuid>,
+        associations: impl IntoIterator<Item = AssociationId>,
         fields: &[&str],
     ) -> Result<(), Error> {
         let registry = self.registrar.current();

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{AssociationState, Registry};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -20,7 +21,7 @@ use crate::request::pages::{PageRequest, describe_existing, pair_cursor};
 pub(crate) struct OverviewJson<J, S> {
     #[serde(flatten)]
     job: J,
-    association_key: Uuid,
+    association_key: AssociationId,
     /// Home node, which has the status.
     node: Option<String>,
     /// Null if another node has it, until that node has replied.
@@ -31,7 +32,7 @@ impl Admin {
     /// Describes a job of an association. Calls `status` only on the home node.
     pub(crate) fn overview_of<J, S>(
         &self,
-        association: Uuid,
+        association: AssociationId,
         job: J,
         status: impl FnOnce() -> Result<S, Error>,
     ) -> Result<OverviewJson<J, S>, Error> {
@@ -53,7 +54,7 @@ impl Admin {
         exchange: &mut Exchange,
         registry: &'r Registry,
         jobs_of: impl Fn(&'r AssociationState) -> I,
-        key_of: impl Fn(&T) -> (Uuid, Uuid),
+        key_of: impl Fn(&T) -> (AssociationId, Uuid),
         describe: impl Fn(&'r T) -> Result<J, Error>,
     ) -> Result<(), Error> {
         let request = PageRequest::parse(exchange.head())?.with_limit(OVERVIEW_PAGE_COUNT);

@@ -6,9 +6,9 @@ use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
 use filegrid_base::open_sessions::{self, OpenSession};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::Admin;
 use super::other_nodes::ClusterPage;
@@ -22,7 +22,7 @@ struct SessionJson<'a> {
     /// ID of the node that has the files.
     node: &'a str,
     protocol: &'static str,
-    association_key: Option<Uuid>,
+    association_key: Option<AssociationId>,
     user: &'a str,
     client_address: IpAddr,
     started_at: i64,
@@ -83,7 +83,7 @@ fn to_json(session: &OpenSession, node: &str) -> Value {
         id: client.id,
         node,
         protocol: client.protocol.name(),
-        association_key: client.association.map(Uuid::from_bytes),
+        association_key: client.association,
         user: &client.user,
         client_address: client.address,
         started_at: session.started_ms,

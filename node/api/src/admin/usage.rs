@@ -4,9 +4,8 @@ use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Limits;
 use filegrid_store::Store;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::Serialize;
-use uuid::Uuid;
 
 use crate::internal;
 
@@ -57,20 +56,20 @@ pub(crate) struct UsageJson {
 pub(crate) fn usage_json(
     store: &Store,
     registry: &RegistryCache,
-    association: Uuid,
+    association: AssociationId,
     account: Option<(u64, &str)>,
 ) -> Option<UsageJson> {
-    registry.check_home(association.as_bytes()).ok()?;
+    registry.check_home(association).ok()?;
     let usage = match account {
-        None => association_usage(store, association.as_bytes()),
-        Some((id, root)) => account_usage(store, association.as_bytes(), id, root),
+        None => association_usage(store, association),
+        Some((id, root)) => account_usage(store, association, id, root),
     };
     usage
         .inspect_err(|error| tracing::warn!(%association, %error, "cannot read the usage"))
         .ok()
 }
 
-fn association_usage(store: &Store, association: &[u8; 16]) -> Result<UsageJson, Error> {
+fn association_usage(store: &Store, association: AssociationId) -> Result<UsageJson, Error> {
     let usage = store.usage(association)?;
     Ok(UsageJson {
         bytes: usage.files.bytes,
@@ -81,7 +80,7 @@ fn association_usage(store: &Store, association: &[u8; 16]) -> Result<UsageJson,
     })
 }
 
-fn account_usage(store: &Store, association: &[u8; 16], id: u64, root: &str) -> Result<UsageJson, Error> {
+fn account_usage(store: &Store, association: AssociationId, id: u64, root: &str) -> Result<UsageJson, Error> {
     let root = TreePath::parse(root).map_err(internal)?;
     let usage = store.usage_of(association, &root)?;
     Ok(UsageJson {

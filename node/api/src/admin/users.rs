@@ -6,9 +6,9 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{ApiUser, FIRST_OPERATOR, Registry, RegistryCommand, Scopes, UserChange};
 use filegrid_http::exchange::Exchange;
+use filegrid_tree::AssociationId;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::{Admin, ChangedJson, association_key, find_association, operator_of};
 use crate::request::body;
@@ -75,7 +75,7 @@ struct UserJson<'a> {
 struct NewUserJson<'a> {
     #[serde(flatten)]
     user: UserJson<'a>,
-    association_key: Uuid,
+    association_key: AssociationId,
     secret_key: &'a str,
 }
 
@@ -83,7 +83,7 @@ struct NewUserJson<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct KeysJson<'a> {
-    association_key: Uuid,
+    association_key: AssociationId,
     access_key: &'a str,
     secret_key: &'a str,
 }
@@ -182,7 +182,7 @@ impl Admin {
 
 fn find_user<'r>(
     registry: &'r Registry,
-    association: Uuid,
+    association: AssociationId,
     access_key: &str,
 ) -> Result<&'r Arc<ApiUser>, Error> {
     let user = registry.user(association, access_key);

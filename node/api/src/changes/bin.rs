@@ -8,7 +8,7 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::page::Page;
 use filegrid_http::exchange::{Exchange, Response};
 use filegrid_store::{DeletedEntry, Store};
-use filegrid_tree::{BinEntry, Command, Deletion, Row, TreePath, lookup};
+use filegrid_tree::{AssociationId, BinEntry, Command, Deletion, Row, TreePath, lookup};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -62,7 +62,7 @@ impl RestoreRequest {
 /// Bin as a user sees it: what was deleted below the root of the user.
 pub(crate) struct VisibleBin<'a> {
     pub(crate) store: &'a Store,
-    pub(crate) association: [u8; 16],
+    pub(crate) association: AssociationId,
     pub(crate) root: &'a TreePath,
     /// Time from which on the user sees deletions, in Unix milliseconds.
     pub(crate) since_ms: i64,
@@ -85,7 +85,7 @@ impl VisibleBin<'_> {
     ///
     /// [`Error::NotFound`], also if the user does not see it.
     pub(crate) fn find(&self, id: &str) -> Result<(BinEntry, TreePath), Error> {
-        let entry = self.store.find_in_bin(&self.association, id)?;
+        let entry = self.store.find_in_bin(self.association, id)?;
         let visible = entry.and_then(|entry| {
             let path = self.path_of(&entry.deletion)?;
             Some((entry, path))
@@ -137,8 +137,8 @@ impl VisibleBin<'_> {
     ///
     /// Other associations have their turns before.
     async fn read(&self, last: &mut Option<String>, max: usize) -> Result<Vec<DeletedEntry>, Error> {
-        Slice::begin(Party::of(&self.association)).await;
-        let entries = self.store.list_bin(&self.association, last.as_deref(), max)?;
+        Slice::begin(Party::Association(self.association)).await;
+        let entries = self.store.list_bin(self.association, last.as_deref(), max)?;
         if let Some(deleted) = entries.last() {
             *last = Some(deleted.entry.id.clone());
         }

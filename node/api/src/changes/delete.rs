@@ -30,7 +30,7 @@ impl Api {
         let (mut paths, mut deleted) = (Vec::new(), Subtrees::default());
         let (count, mut slice) = (request.paths.iter().len(), Slice::first());
         for (index, text) in request.paths.iter().enumerate() {
-            slice.renew(Party::of(&principal.association)).await;
+            slice.renew(Party::Association(principal.association)).await;
             let path = path_of(&principal, text)?;
             if index == 0 {
                 let log = exchange.log();

@@ -57,7 +57,7 @@ impl PathPair {
         check_count(list.len())?;
         let (mut pairs, mut slice) = (Vec::new(), Slice::first());
         for pair in list {
-            slice.renew(Party::of(&principal.association)).await;
+            slice.renew(Party::Association(principal.association)).await;
             let (from, to) = pair.paths(principal)?;
             memory.reserve(&from)?;
             memory.reserve(&to)?;

@@ -10,7 +10,7 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
 use filegrid_store::{PinnedFile, StoreError};
-use filegrid_tree::{FileRow, Row, TreeError, TreePath, walk};
+use filegrid_tree::{AssociationId, FileRow, Row, TreeError, TreePath, walk};
 
 use super::prepared_downloads::{ActiveDownload, DownloadBuilder};
 use crate::limits::PREPARE_STEP_ENTRIES;
@@ -72,7 +72,7 @@ impl Api {
                 self.add_path(principal, &path, &mut builder, &mut refusal)
                     .await?;
             } else {
-                slice.renew(Party::of(&principal.association)).await;
+                slice.renew(Party::Association(principal.association)).await;
             }
         }
         refusal.map_or(Ok(builder), |error| Err(error.into()))
@@ -104,7 +104,7 @@ impl Api {
         // The last entry, if it was a directory. It is empty unless the next entry is below it.
         let mut last_dir: Option<(String, i64)> = None;
         loop {
-            let _slice = Slice::begin(Party::of(&principal.association)).await;
+            let _slice = Slice::begin(Party::Association(principal.association)).await;
             let mut entries = Vec::new();
             let mut last = None;
             let is_found = walk(
@@ -142,11 +142,11 @@ impl Api {
                         continue;
                     }
                 };
-                match self.pin_entry(&principal.association, &entry, row)? {
+                match self.pin_entry(principal.association, &entry, row)? {
                     Some(file) => {
                         if file.row.is_remote() {
                             let at = TreePath::from_walk(&entry);
-                            let checked = self.store.check_archived(&principal.association, &at, &file.row);
+                            let checked = self.store.check_archived(principal.association, &at, &file.row);
                             *refusal = refusal.take().or(checked.err());
                         }
                         builder.add_file(name_of(&entry), file)?;
@@ -167,7 +167,7 @@ impl Api {
     /// Pins the file of an entry from an earlier view. Returns `None` if it was deleted meanwhile.
     fn pin_entry(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         entry: &str,
         row: FileRow,
     ) -> Result<Option<PinnedFile>, Error> {

@@ -12,7 +12,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_http::zip::{ArchiveEntry, Layout};
 use filegrid_store::PinnedFile;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ const _: () = assert!(2 * (size_of::<PinnedFile>() + size_of::<ArchiveEntry>()) 
 /// API user or account that a download was prepared for. It loses access if its root changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Owner {
-    association: [u8; 16],
+    association: AssociationId,
     access_key: String,
     account: Option<u64>,
     root: TreePath,
@@ -57,8 +57,8 @@ pub(crate) struct Download {
 
 impl Download {
     /// Returns the association of the files.
-    pub(crate) fn association(&self) -> &[u8; 16] {
-        &self.owner.association
+    pub(crate) fn association(&self) -> AssociationId {
+        self.owner.association
     }
 
     /// Returns the file of a download that has only one. It is sent without an archive.

@@ -163,7 +163,7 @@ impl Api {
         let last = self.events.enable(association).await?;
         let skips_expired = request.start == FeedStart::Oldest;
         let cursor = match request.start {
-            FeedStart::Oldest => oldest(&self.events, &association)?,
+            FeedStart::Oldest => oldest(&self.events, association)?,
             FeedStart::Now => EventCursor::after(last),
             FeedStart::After(cursor) => cursor,
         };
@@ -243,9 +243,9 @@ impl FeedResponse<'_> {
 
     /// Reads the next events. Returns `None` if the client was so slow that they are no longer stored.
     async fn read(&mut self) -> Result<Option<Vec<ClientEvent>>, Error> {
-        let association = &self.principal.association;
+        let association = self.principal.association;
         // Other associations have their turns between two reads.
-        let _slice = Slice::begin(Party::of(association)).await;
+        let _slice = Slice::begin(Party::Association(association)).await;
         let max = self.left.min(BATCH_MAX_COUNT);
         let batch = next_events(&self.api.events, association, &self.filter, &self.cursor, max)?;
         let skips_expired = std::mem::take(&mut self.skips_expired);

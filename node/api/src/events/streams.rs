@@ -18,6 +18,7 @@ use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
 use filegrid_http::exchange::Exchange;
 use filegrid_net::Drain;
 use filegrid_store::EventInterests;
+use filegrid_tree::AssociationId;
 use futures::StreamExt;
 use futures::future::{Either, select};
 
@@ -32,7 +33,7 @@ type Streams = HashMap<u64, Rc<StreamState>>;
 /// only the requests of its association.
 #[derive(Default)]
 pub struct EventStreams {
-    open: RefCell<HashMap<[u8; 16], Streams>>,
+    open: RefCell<HashMap<AssociationId, Streams>>,
     /// Associations with open requests: the events of others do not wake the shard.
     interests: OnceCell<EventInterests>,
     /// Number of the next request.
@@ -95,7 +96,7 @@ impl Drop for OpenStream {
             if streams.is_empty() {
                 open.remove(&association);
                 if let Some(interests) = self.streams.interests.get() {
-                    interests.remove(&association);
+                    interests.remove(association);
                 }
             }
         }
@@ -134,9 +135,9 @@ impl EventStreams {
         }
     }
 
-    fn wake(&self, association: &[u8; 16]) {
+    fn wake(&self, association: AssociationId) {
         let open = self.open.borrow();
-        for state in open.get(association).into_iter().flat_map(HashMap::values) {
+        for state in open.get(&association).into_iter().flat_map(HashMap::values) {
             state.wake(&state.has_changed);
         }
     }
@@ -160,7 +161,7 @@ impl Api {
         let _ = streams.interests.set(interests);
         uring::spawn(async move {
             while let Some(association) = changes.next().await {
-                streams.wake(&association);
+                streams.wake(association);
             }
         });
         let streams = Rc::clone(&api.event_streams);
@@ -223,7 +224,7 @@ impl Api {
     /// Checks that an API user may still read events on this node.
     pub(crate) fn check_event_rights(&self, principal: &Principal) -> Result<(), Error> {
         self.authenticator.recheck(principal, Scope::EventRead)?;
-        match self.registrar.registry().remote_home(&principal.association)? {
+        match self.registrar.registry().remote_home(principal.association)? {
             None => Ok(()),
             Some(_) => Err(unavailable(
                 "the files of this association were moved to another node: try again",

@@ -36,7 +36,7 @@ impl Api {
         let prefix = root_prefix(&principal);
         let top = path.to_string();
         let mut after: Option<TreePath> = None;
-        let party = Party::of(&principal.association);
+        let party = Party::Association(principal.association);
         loop {
             let mut last = None;
             let slice = Slice::begin(party).await;

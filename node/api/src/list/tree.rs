@@ -13,7 +13,6 @@ use filegrid_http::exchange::{BodyLength, Exchange};
 use filegrid_meta::node_api::{ChangeId, TreeEntry, TreePage};
 use filegrid_tree::{RowRef, TreeError, TreePath};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use crate::request::body;
 use crate::{Api, path_of, root_prefix, strip_root};
@@ -70,7 +69,7 @@ impl Api {
             .map(|cursor| parse_cursor(&principal, &cursor))
             .transpose()?;
         let change = request.change.as_deref().map(parse_change).transpose()?;
-        let association = Uuid::from_bytes(principal.association);
+        let association = principal.association;
         // Only the first page has the position from which the change feed continues the listing.
         let has_position = after.is_none() && principal.scopes.has(Scope::EventRead);
         let own_event = if has_position && self.cluster.is_home(association) {
@@ -79,7 +78,7 @@ impl Api {
         } else {
             None
         };
-        let log = self.store.log_of(&principal.association);
+        let log = self.store.log_of(principal.association);
         let tree = self.cluster.tree(association, log, change).await?;
         let mut page = tree.page(&path, after.as_ref(), left).await?;
         if has_position && !page.stores_events && own_event.is_none() {
@@ -108,7 +107,7 @@ impl Api {
             // or no longer. Without a lag the page contains all events that have expired.
             (Some(own), Some(known)) => {
                 let expired = if lag_ms == 0 {
-                    oldest(&self.events, &principal.association)?.sequence
+                    oldest(&self.events, principal.association)?.sequence
                 } else {
                     0
                 };

@@ -8,7 +8,6 @@ use filegrid_base::metrics;
 use filegrid_common::registry::Scopes;
 use filegrid_http::exchange::{Caller, Exchange};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::{require_tls, session};
 use crate::Api;
@@ -37,7 +36,7 @@ impl Api {
     pub(crate) async fn login(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let credentials: Credentials = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
         exchange.log().caller = Caller::Named {
-            association: credentials.association().map(Uuid::into_bytes),
+            association: credentials.association(),
             name: credentials.access_key.clone(),
         };
         let client = exchange.client().ip();

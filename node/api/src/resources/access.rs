@@ -8,7 +8,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange};
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use uuid::Uuid;
 
 use super::json::{
@@ -49,9 +49,8 @@ impl<'a> ResourceAccess<'a> {
     }
 
     /// Returns the association whose resources may be changed; nil for those of the operator.
-    fn association(&self) -> Uuid {
-        self.principal
-            .map_or(Uuid::nil(), |user| Uuid::from_bytes(user.association))
+    fn association(&self) -> AssociationId {
+        self.principal.map_or(AssociationId::NIL, |user| user.association)
     }
 
     fn require(&self, scopes: &[Scope]) -> Result<(), Error> {
@@ -76,7 +75,7 @@ impl<'a> ResourceAccess<'a> {
         let own = registry.resources_of(self.association(), S::KIND);
         let shared = self
             .principal
-            .map(|_| registry.resources_of(Uuid::nil(), S::KIND));
+            .map(|_| registry.resources_of(AssociationId::NIL, S::KIND));
         let all = own.chain(shared.into_iter().flatten());
         let mut found: Vec<_> = all.filter(|resource| self.sees::<S>(resource)).cloned().collect();
         found.sort_by_key(|resource| (resource.created_at, resource.id));

@@ -4,7 +4,7 @@ use filegrid_auth::{Principal, RegistryWriter, Scope};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,7 +55,11 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     }
 
     /// Adapts a request before it is applied to a resource of an association.
-    async fn prepare(_: &RegistryWriter, _association: Uuid, _: &mut ResourceRequest) -> Result<(), Error> {
+    async fn prepare(
+        _: &RegistryWriter,
+        _association: AssociationId,
+        _: &mut ResourceRequest,
+    ) -> Result<(), Error> {
         Ok(())
     }
 
@@ -142,7 +146,7 @@ pub(crate) struct SettingsContext<'a, C> {
     /// ID of the resource.
     pub(crate) id: Uuid,
     /// AssociationKey; nil for a resource of the operator.
-    pub(crate) association: Uuid,
+    pub(crate) association: AssociationId,
     /// Root directory of the resource.
     pub(crate) root: &'a TreePath,
     /// Credentials after the change.

@@ -12,8 +12,8 @@ use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
 use filegrid_lifecycle::mirrors::check_target_change;
 use filegrid_targets::{ObjectPlace, TargetCredentials, TargetSettings};
+use filegrid_tree::AssociationId;
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::admin::Admin;
@@ -75,7 +75,7 @@ impl ResourceSettings for TargetSettings {
             let (context, changed) = (&admin.engines.storage.context, changed.transpose()?);
             return check_target_change(context, old, changed.as_ref(), RELAYED_CHECK_TIMEOUT).await;
         }
-        let place = |target| ObjectPlace::of_target(target, Uuid::nil());
+        let place = |target| ObjectPlace::of_target(target, AssociationId::NIL);
         if new.is_some_and(|new| place(old) == place(new)) {
             return Ok(());
         }
@@ -96,7 +96,7 @@ async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> R
     let resources = api.resources(&principal);
     let target = resources.find::<TargetSettings>(exchange.parameter(0))?;
     let is_shared = target.association.is_nil();
-    let association = Uuid::from_bytes(principal.association);
+    let association = principal.association;
     let mut result = api.engines.targets.test(association, target).await?;
     if is_shared {
         // It would identify the operator's server.
@@ -108,7 +108,7 @@ async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> R
 /// Tests a target as the operator sees it, without the directory of an association.
 async fn test_for_operator(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
     let target = admin.resources().find::<TargetSettings>(exchange.parameter(0))?;
-    let result = admin.engines.targets.test(Uuid::nil(), target).await?;
+    let result = admin.engines.targets.test(AssociationId::NIL, target).await?;
     admin.json_of(exchange, &result).await
 }
 

@@ -9,6 +9,7 @@ use filegrid_auth::{
 };
 use filegrid_base::error::Error;
 use filegrid_common::registry::{FIRST_OPERATOR, Outcome, RegistryCommand, ResourceKind, Scopes, UserChange};
+use filegrid_tree::AssociationId;
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -102,7 +103,7 @@ impl RegistryBackend for OwnRegistry {
 struct World {
     registrar: Arc<RegistryWriter>,
     login: Arc<Login>,
-    association: Uuid,
+    association: AssociationId,
     _data: tempfile::TempDir,
 }
 

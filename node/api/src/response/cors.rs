@@ -2,7 +2,6 @@
 
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Caller, Exchange, ResponseHead};
-use uuid::Uuid;
 
 use super::empty;
 use super::secret_urls::is_secret_url;
@@ -26,7 +25,7 @@ impl Api {
             let Caller::User(principal) = exchange.caller() else {
                 return registry.has_cors_origin(origin);
             };
-            let state = registry.association_state(Uuid::from_bytes(principal.association));
+            let state = registry.association_state(principal.association);
             let allowed = state.map(|state| &state.association().cors_origins);
             allowed.is_some_and(|allowed| allowed.iter().any(|known| known == origin))
         };

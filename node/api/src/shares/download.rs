@@ -128,7 +128,7 @@ impl Api {
         if share.settings.max_downloads.is_none() {
             return;
         }
-        let association = &share.principal.association;
+        let association = share.principal.association;
         let row = self.share_visits.row(association, visitor);
         if let Err(error) = self.events.write(association, vec![row]).await {
             // The download can still continue until a restart.

@@ -14,7 +14,7 @@ use filegrid_dav::basic_credentials;
 use filegrid_http::exchange::{Caller, Exchange, RequestHead};
 use filegrid_http::relay;
 use filegrid_store::{ShareLimits, UploadLink, check_link, uses_forgotten_at};
-use filegrid_tree::{Row, TreePath, lookup};
+use filegrid_tree::{AssociationId, Row, TreePath, lookup};
 use uuid::Uuid;
 
 use super::settings::{ShareCredentials, ShareSettings};
@@ -125,7 +125,7 @@ impl Api {
             .or(settings.max_uploads)
             .or(settings.max_bytes)
             .is_some();
-        let association = share.association.as_bytes();
+        let association = share.association;
         if has_limit && share.created_at < uses_forgotten_at(self.store.view().as_ref(), association)? {
             return Err(ended(
                 "the server was restored, and cannot know how much of its limits is used",
@@ -140,9 +140,9 @@ impl Api {
         let creator = (share.created_by.as_str(), share.account);
         let mut rights = None;
         for scope in settings.scopes() {
-            let found =
-                self.authenticator
-                    .rights_of_creator(share.association.as_bytes(), creator, *scope, &paths);
+            let found = self
+                .authenticator
+                .rights_of_creator(share.association, creator, *scope, &paths);
             rights = Some(found.map_err(|error| match error {
                 Error::Forbidden(_) => ended("its creator has lost the right to it"),
                 other => other,
@@ -174,13 +174,13 @@ impl Api {
         operation: &'static str,
     ) -> Result<Option<(OpenShare, Arc<Resource>)>, Error> {
         let resource = self.find_share(exchange)?;
-        let association = *resource.association.as_bytes();
+        let association = resource.association;
         exchange.log().operation = operation;
         exchange.log().caller = Caller::Named {
             association: Some(association),
             name: resource.created_by.clone(),
         };
-        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, &association)? {
+        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association)? {
             return self.relay(exchange, node).await.map(|()| None);
         }
         let (settings, mut rights, paths) = self.check_share(&resource)?;
@@ -198,7 +198,7 @@ impl Api {
             _ => None,
         };
         let direction = Direction::of_request(operation, exchange.head().method());
-        let limited = exchange.apply_limits(&self.limits, (&association, rights.account), direction);
+        let limited = exchange.apply_limits(&self.limits, (association, rights.account), direction);
         limited
             .await
             .map_err(|error| without_token(error, missing_share))?;
@@ -294,7 +294,11 @@ impl Api {
     /// # Errors
     ///
     /// [`Error::Gone`].
-    pub(crate) fn check_upload_link(&self, association: &[u8; 16], link: &UploadLink) -> Result<(), Error> {
+    pub(crate) fn check_upload_link(
+        &self,
+        association: AssociationId,
+        link: &UploadLink,
+    ) -> Result<(), Error> {
         if link.share.is_none() {
             return Ok(check_link(self.store.view().as_ref(), association, &link.id)?);
         }

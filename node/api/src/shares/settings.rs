@@ -9,10 +9,9 @@ use filegrid_common::limits::DESCRIPTION_MAX_BYTES;
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_store::{ShareUsage, forgotten_share_row, share_usage};
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
-use uuid::Uuid;
 
 use crate::limits::{SHARE_LIFETIME_MS, SHARE_MAX_BYTES, SHARE_PATHS_MAX_COUNT};
 use crate::request::body;
@@ -163,7 +162,7 @@ impl ResourceSettings for ShareSettings {
     /// Hashes the password.
     async fn prepare(
         registrar: &RegistryWriter,
-        association: Uuid,
+        association: AssociationId,
         request: &mut ResourceRequest,
     ) -> Result<(), Error> {
         request
@@ -219,7 +218,7 @@ impl ResourceSettings for ShareSettings {
     }
 
     async fn forget(api: &Api, share: &Resource) {
-        let association = share.association.as_bytes();
+        let association = share.association;
         let row = forgotten_share_row(association, &share.id.to_string());
         if let Err(error) = api.events.write(association, vec![row]).await {
             // The link is deleted all the same, and only its numbers stay.
@@ -239,7 +238,7 @@ impl ResourceSettings for ShareSettings {
         let may_use = settings.scopes().iter().all(|scope| principal.scopes.has(*scope));
         let url = may_use.then(|| api.share_url(&api.base_url(exchange)?, share.id));
         let url = url.transpose()?;
-        let (association, id) = (share.association.as_bytes(), share.id.to_string());
+        let (association, id) = (share.association, share.id.to_string());
         let usage = share_usage(api.store.view().as_ref(), association, &id)?;
         let ended_reason = match api.check_share(share) {
             Ok(_) => settings.used_up_reason(&usage).map(str::to_owned),

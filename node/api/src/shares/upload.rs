@@ -56,7 +56,7 @@ impl Api {
             }
             check_space(exchange, &self.store).await?;
             // The rest of `stored` pins the received blob until the file is published.
-            let stored = receive_body(exchange, &self.store, &association, limit).await?;
+            let stored = receive_body(exchange, &self.store, association, limit).await?;
             let linked = ReceivedFiles {
                 files: vec![new_file(&path, stored.content)?],
                 inline_blobs: stored.inline_blobs,
@@ -64,7 +64,7 @@ impl Api {
             };
             return self.publish_by_link(exchange, principal, &link, linked).await;
         }
-        let mut form = self.receive_form(exchange, &association, limit).await?;
+        let mut form = self.receive_form(exchange, association, limit).await?;
         let files = form.take_linked_files()?.into_iter();
         let files = files.map(|file| new_file(&file.path, file.content));
         let linked = form.take_blobs_for(files.collect::<Result<_, _>>()?);
@@ -73,7 +73,7 @@ impl Api {
 
     /// Refuses a body for which the link has no use left, before it arrives.
     fn check_uses_left(&self, share: &OpenShare) -> Result<(), Error> {
-        let (view, association) = (self.store.view(), &share.principal.association);
+        let (view, association) = (self.store.view(), share.principal.association);
         let usage = share_usage(view.as_ref(), association, &share.id.to_string())?;
         if share.settings.max_uploads.is_some_and(|max| usage.uploads >= max) {
             return Err(StoreError::ShareUsedUp("files").into());

@@ -80,7 +80,7 @@ impl Api {
             }
             Err(error) => return Err(error),
         }
-        let (view, association) = (self.store.view(), &share.principal.association);
+        let (view, association) = (self.store.view(), share.principal.association);
         let usage = share_usage(view.as_ref(), association, &share.id.to_string())?;
         if let Some(reason) = share.settings.used_up_reason(&usage) {
             return Err(Error::Gone(reason.to_owned()));

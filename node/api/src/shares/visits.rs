@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use std::ops::ControlFlow;
 
 use filegrid_store::{CONSUMER, Committer, StoreError};
-use filegrid_tree::View;
+use filegrid_tree::{AssociationId, View};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -42,11 +42,11 @@ pub(super) struct Visitor {
 }
 
 impl Visitor {
-    fn key(&self, association: &[u8; 16]) -> Vec<u8> {
+    fn key(&self, association: AssociationId) -> Vec<u8> {
         let text = format!("{} {}", self.client, self.etag);
         [
             &[CONSUMER, VISIT][..],
-            association,
+            association.as_bytes(),
             self.share.as_bytes(),
             text.as_bytes(),
         ]
@@ -131,7 +131,7 @@ impl ShareVisits {
     }
 
     /// Returns the current row of a visitor. It has a value only if a counted download can continue.
-    pub(super) fn row(&self, association: &[u8; 16], visitor: &Visitor) -> (Vec<u8>, Option<Vec<u8>>) {
+    pub(super) fn row(&self, association: AssociationId, visitor: &Visitor) -> (Vec<u8>, Option<Vec<u8>>) {
         let visits = self.lock();
         let visit = visits.get(visitor).filter(|visit| visit.is_counted);
         (visitor.key(association), visit.map(Visit::encode))
@@ -277,7 +277,7 @@ mod tests {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         visits.begin(&one, false, 0);
         visits.end(&one, 60, 100, 5);
-        let (key, value) = visits.row(&[7; 16], &one);
+        let (key, value) = visits.row(AssociationId::from_bytes([7; 16]), &one);
         assert_eq!(Visitor::of_key(&key), Some(one));
         let sent_bytes =
             |now_ms| Visit::decode(value.as_ref().unwrap(), now_ms).map(|visit| visit.sent_bytes);
@@ -291,7 +291,7 @@ mod tests {
     fn the_rest_of_a_download_after_a_crash_is_no_preview() {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         visits.begin(&one, false, 0);
-        let (_, value) = visits.row(&[7; 16], &one);
+        let (_, value) = visits.row(AssociationId::from_bytes([7; 16]), &one);
         let loaded = Visit::decode(&value.unwrap(), 0).unwrap();
         visits.lock().insert(one.clone(), loaded);
         assert!(visits.join(&one, 100));

@@ -16,7 +16,6 @@ use filegrid_http::relay;
 use filegrid_store::{check_link, ended_link_row, uses_forgotten_at};
 use filegrid_tree::TreePath;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use crate::limits::{LINK_LIFETIME_MAX_S, LINK_REFERENCE_MAX_BYTES, TUS_UPLOAD_LIFETIME_MS};
 use crate::request::body;
@@ -82,14 +81,14 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let (id, association) = (exchange.parameter(0), principal.association);
-        let facts = LinkId::unseal(&self.secrets, Uuid::from_bytes(association), id)?;
+        let facts = LinkId::unseal(&self.secrets, association, id)?;
         if facts.root.strip_prefix(&principal.root).is_none() {
             return Err(missing_link());
         }
         let until_ms = uploads_end_ms(facts.expires_at);
         if until_ms > clock::now_ms() {
-            let row = ended_link_row(&association, id, until_ms);
-            self.events.write(&association, vec![row]).await?;
+            let row = ended_link_row(association, id, until_ms);
+            self.events.write(association, vec![row]).await?;
         }
         self.no_content(exchange).await
     }
@@ -97,7 +96,7 @@ impl Api {
     /// Serves a request to the URL of a link.
     pub(super) async fn serve_link(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let link = SignedLink::open(&self.secrets, exchange.parameter(0))?;
-        let association = link.association.into_bytes();
+        let association = link.association;
         exchange.log().operation = match link.method {
             LinkMethod::Upload => "upload",
             LinkMethod::Download | LinkMethod::Zip => "download",
@@ -106,7 +105,7 @@ impl Api {
             association: Some(association),
             name: link.creator.clone(),
         };
-        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, &association)? {
+        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association)? {
             return self.relay(exchange, node).await;
         }
         let paths: Vec<_> = link.paths.iter().map(|path| TreePath::from_walk(path)).collect();
@@ -114,7 +113,7 @@ impl Api {
         let principal = Rc::new(self.rights_of_link(&link, &paths)?);
         exchange.log().caller = Caller::User(Rc::clone(&principal));
         let direction = Direction::of_request(exchange.log().operation, exchange.head().method());
-        let limited = exchange.apply_limits(&self.limits, (&association, principal.account), direction);
+        let limited = exchange.apply_limits(&self.limits, (association, principal.account), direction);
         limited
             .await
             .map_err(|error| without_token(error, missing_link))?;
@@ -138,7 +137,7 @@ impl Api {
         if link.expires_at <= clock::now_ms() {
             return Err(Error::Gone("the link has expired".to_owned()));
         }
-        let association = link.association.as_bytes();
+        let association = link.association;
         let view = self.store.view();
         check_link(view.as_ref(), association, &link.id)?;
         if link.created_at < uses_forgotten_at(view.as_ref(), association)? {
@@ -260,7 +259,7 @@ fn new_link(request: LinkRequest, principal: &Principal, now_ms: i64) -> Result<
     }
     Ok(SignedLink {
         id: String::new(),
-        association: Uuid::from_bytes(principal.association),
+        association: principal.association,
         method,
         paths,
         creator: principal.access_key.clone(),

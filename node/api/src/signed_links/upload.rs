@@ -41,7 +41,7 @@ impl Api {
         }
         if exchange.head().method() == "POST" {
             let limit = link_limit(link, files.room_for_any()?);
-            let mut form = self.receive_form(exchange, &association, limit).await?;
+            let mut form = self.receive_form(exchange, association, limit).await?;
             let Ok([file]) = <[_; 1]>::try_from(form.take_linked_files()?) else {
                 let detail = "the form has several files, and a link stores one";
                 return Err(Error::BadRequest(detail.to_owned()));
@@ -63,7 +63,7 @@ impl Api {
         check_space(exchange, &self.store).await?;
         // The rest of `stored` pins the received blob until the file is published.
         let limit = link_limit(link, files.check_room(&path, exchange.body_remaining())?);
-        let stored = receive_body(exchange, &self.store, &association, limit).await?;
+        let stored = receive_body(exchange, &self.store, association, limit).await?;
         let linked = ReceivedFiles {
             files: vec![new_file(path, stored.content)],
             inline_blobs: stored.inline_blobs,
@@ -86,8 +86,8 @@ impl Api {
         let paths: Vec<_> = linked.files.iter().map(|file| file.path.clone()).collect();
         // The upload may have taken hours.
         self.authenticator
-            .rights_of_creator(&association, creator, Scope::FileCreate, &paths)?;
-        self.check_upload_link(&association, link)?;
+            .rights_of_creator(association, creator, Scope::FileCreate, &paths)?;
+        self.check_upload_link(association, link)?;
         let user = UserFiles {
             // The link decides what happens to an existing name, also if a write-only account has created it.
             own_uploads: None,

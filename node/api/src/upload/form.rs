@@ -9,7 +9,7 @@ use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::multipart::boundary_of;
 use filegrid_http::upload_body::{BodyLimit, check_space};
-use filegrid_tree::{NewFile, Precondition, TreePath};
+use filegrid_tree::{AssociationId, NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
 use super::multipart::{MultipartUpload, UploadedFile};
@@ -64,7 +64,7 @@ impl Api {
         }
         let association = principal.association;
         let room = self.files(&principal).room_for_any()?;
-        let mut upload = self.receive_form(exchange, &association, room.into()).await?;
+        let mut upload = self.receive_form(exchange, association, room.into()).await?;
         // The upload may have taken hours.
         self.authenticator.recheck(&principal, Scope::FileCreate)?;
         let files = new_files(&principal, &mut upload)?;
@@ -76,7 +76,7 @@ impl Api {
     pub(crate) async fn receive_form(
         &self,
         exchange: &mut Exchange,
-        association: &[u8; 16],
+        association: AssociationId,
         limit: BodyLimit,
     ) -> Result<MultipartUpload, Error> {
         if exchange.head().framing() == Framing::None {
@@ -87,7 +87,7 @@ impl Api {
         let declared = exchange.body_remaining().unwrap_or(0);
         limit.check(declared.saturating_sub(FORM_HEADS_MAX_BYTES))?;
         check_space(exchange, &self.store).await?;
-        let share = (association, self.memory.share(*association));
+        let share = (association, self.memory.share(association));
         MultipartUpload::receive(exchange, &self.store, share, &boundary, limit).await
     }
 }

@@ -33,7 +33,7 @@ impl Api {
         let change = user
             .commit(publish, received.inline_blobs, received.staged)
             .await?;
-        if let Some(shard) = self.store.shard_of(&user.association) {
+        if let Some(shard) = self.store.shard_of(user.association) {
             exchange.prefer_shard(shard);
         }
         self.done(exchange, &change).await

@@ -159,6 +159,8 @@ pub(super) struct SecretJson<'a> {
 
 #[cfg(test)]
 mod tests {
+    use filegrid_tree::AssociationId;
+
     use super::*;
 
     fn change(body: &str) -> Result<WebhookChange, Error> {
@@ -192,7 +194,7 @@ mod tests {
     #[test]
     fn a_reply_can_be_sent_back() {
         let webhook = Webhook {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(2),
             url: "https://example.com/a".to_owned(),
             types: vec!["file.created".to_owned()],

@@ -69,7 +69,7 @@ impl Api {
         let id = Uuid::new_v4();
         let (secret, sealed) = self.new_secret(id)?;
         let mut webhook = Webhook {
-            association: Uuid::from_bytes(principal.association),
+            association: principal.association,
             id,
             url: values.url.ok_or_else(missing_url)?,
             types: values.types.unwrap_or_default(),
@@ -107,7 +107,7 @@ impl Api {
 
     async fn list_webhooks(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let association = registry.association_state(Uuid::from_bytes(principal.association));
+        let association = registry.association_state(principal.association);
         let webhooks = association.into_iter().flat_map(|state| state.webhooks());
         let mut webhooks: Vec<_> = webhooks
             .filter(|webhook| sees_root(&principal, &webhook.root))
@@ -217,7 +217,7 @@ impl Api {
     fn visible_webhook(&self, exchange: &Exchange, principal: &Principal) -> Result<Arc<Webhook>, Error> {
         let id = exchange.parameter(0);
         let registry = self.registrar.current();
-        let association = Uuid::from_bytes(principal.association);
+        let association = principal.association;
         let webhook = Uuid::try_parse(id)
             .ok()
             .and_then(|id| registry.webhook(association, id));

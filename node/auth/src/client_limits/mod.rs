@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring;
+use filegrid_tree::AssociationId;
 
 use self::session_count::SessionCounts;
 use self::throttle::SharedRates;
@@ -37,13 +38,13 @@ const ADMISSION_RETRY: Duration = Duration::from_millis(10);
 const ADMISSION_TRIES_COUNT: usize = 10;
 
 /// Association, and the ID of one of its accounts; `None` for all users of the association together.
-type LimitOwner = ([u8; 16], Option<u64>);
+type LimitOwner = (AssociationId, Option<u64>);
 
 /// User whose limits apply to a session or request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LimitedUser {
     /// Key of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// ID of the account; `None` for an API user.
     pub account: Option<u64>,
     /// Address of the client, behind trusted proxies and relays too.
@@ -162,7 +163,7 @@ impl ClientLimits {
     }
 
     fn limits_of(&self, user: &LimitedUser) -> Arc<UserLimits> {
-        self.registry.user_limits(&user.association, user.account)
+        self.registry.user_limits(user.association, user.account)
     }
 }
 

@@ -86,12 +86,13 @@ fn too_many(owner: &str, max_count: u32) -> Error {
 #[cfg(test)]
 mod tests {
     use filegrid_common::registry::Limits;
+    use filegrid_tree::AssociationId;
 
     use super::*;
 
     fn user(account: Option<u64>) -> LimitedUser {
         LimitedUser {
-            association: [1; 16],
+            association: AssociationId::from_bytes([1; 16]),
             account,
             client: [192, 0, 2, 1].into(),
         }

@@ -324,6 +324,8 @@ async fn wait(pause: Duration) {
 
 #[cfg(test)]
 mod tests {
+    use filegrid_tree::AssociationId;
+
     use super::*;
 
     /// Transfer in a simulation: the time of its next step, and the bytes that a step transfers at most.
@@ -415,7 +417,15 @@ mod tests {
         let (mut at, mut files) = (start, 0);
         while at < start + Duration::from_secs(10) {
             // No transfer uses the rate between two files.
-            let mut turns = Turns::new(rates.get(([1; 16], None), Direction::Upload, 100_000, at), at);
+            let mut turns = Turns::new(
+                rates.get(
+                    (AssociationId::from_bytes([1; 16]), None),
+                    Direction::Upload,
+                    100_000,
+                    at,
+                ),
+                at,
+            );
             while let Turn::After(pause) = turns.next(at) {
                 at += pause;
             }
@@ -431,7 +441,12 @@ mod tests {
         let start = clock::monotonic();
         for number in 0..10_000 {
             let now = start + Duration::from_millis(number);
-            let rate = rates.get(([1; 16], Some(number)), Direction::Download, 1_000_000, now);
+            let rate = rates.get(
+                (AssociationId::from_bytes([1; 16]), Some(number)),
+                Direction::Download,
+                1_000_000,
+                now,
+            );
             // Reserves 100 milliseconds.
             assert_eq!(rate.reserve(100_000, now), now);
         }

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
-use uuid::Uuid;
 
 use super::{Entry, RequestId};
 use crate::clock;
@@ -33,7 +33,7 @@ pub struct RecentFailure {
     /// See [`Entry::operation`].
     pub operation: String,
     /// See [`Entry::association`].
-    pub association_key: Option<Uuid>,
+    pub association_key: Option<AssociationId>,
     /// See [`Entry::user`].
     pub user: String,
     /// See [`Entry::client`].
@@ -93,7 +93,7 @@ impl KeptFailures {
             request_id: entry.request_id,
             protocol: entry.protocol.name(),
             operation: entry.operation.to_owned(),
-            association_key: entry.association.map(Uuid::from_bytes),
+            association_key: entry.association,
             user: cut(entry.user),
             client_address: entry.client,
             path: cut(entry.path),

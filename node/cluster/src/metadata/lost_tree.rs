@@ -6,10 +6,9 @@ use std::sync::Arc;
 use filegrid_base::error::Error;
 use filegrid_meta::node_api::{ListRequest, RowsPage, TreePage, TreeRowsRequest};
 use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use uuid::Uuid;
 
 use super::row_diff_client::RowRequest;
 use super::session::{NodeAdmission, Session, unexpected};
@@ -19,19 +18,19 @@ use crate::limits::LOST_CHANGES_GAP;
 /// Associations with entries that were marked lost, until the recovery takes them.
 #[derive(Default)]
 pub(super) struct Losses {
-    associations: Mutex<BTreeSet<Uuid>>,
+    associations: Mutex<BTreeSet<AssociationId>>,
     found: Notify,
 }
 
 impl Losses {
-    pub(super) fn add(&self, associations: BTreeSet<Uuid>) {
+    pub(super) fn add(&self, associations: BTreeSet<AssociationId>) {
         let mut all = self.associations.lock();
         all.extend(associations);
         drop(all);
         self.found.notify_one();
     }
 
-    fn take(&self) -> BTreeSet<Uuid> {
+    fn take(&self) -> BTreeSet<AssociationId> {
         let mut all = self.associations.lock();
         std::mem::take(&mut all)
     }
@@ -64,7 +63,7 @@ impl MetadataClient {
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`] if no member can be reached.
-    pub async fn last_shipped(&self, association: Uuid) -> Result<Option<LastShipped>, Error> {
+    pub async fn last_shipped(&self, association: AssociationId) -> Result<Option<LastShipped>, Error> {
         let page = self.list_one(association, "/".to_owned()).await?;
         Ok(page.found.then(|| LastShipped {
             event: page.last_event.unwrap_or(0),
@@ -77,11 +76,11 @@ impl MetadataClient {
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`] if no member can be reached.
-    pub async fn has_entry(&self, association: Uuid, path: &TreePath) -> Result<bool, Error> {
+    pub async fn has_entry(&self, association: AssociationId, path: &TreePath) -> Result<bool, Error> {
         Ok(self.list_one(association, path.to_string()).await?.found)
     }
 
-    async fn list_one(&self, association: Uuid, path: String) -> Result<TreePage, Error> {
+    async fn list_one(&self, association: AssociationId, path: String) -> Result<TreePage, Error> {
         let request = ListRequest {
             association,
             path,
@@ -98,7 +97,7 @@ impl MetadataClient {
     }
 
     /// Waits until entries are marked lost, and returns their associations.
-    pub async fn wait_for_losses(&self) -> BTreeSet<Uuid> {
+    pub async fn wait_for_losses(&self) -> BTreeSet<AssociationId> {
         loop {
             let found = self.losses.take();
             if !found.is_empty() {

@@ -37,6 +37,7 @@ use filegrid_meta::raft::Client;
 use filegrid_meta::server::MemberServer;
 use filegrid_meta::store::{MetadataStore, Start};
 use filegrid_store::ShipProgress;
+use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
@@ -308,11 +309,10 @@ impl MetadataClient {
 
     /// Returns the associations whose home node is this node.
     #[must_use]
-    pub fn associations(&self) -> Vec<[u8; 16]> {
+    pub fn associations(&self) -> Vec<AssociationId> {
         let registry = self.registry.current();
         let keys = registry.associations().map(|tenant| tenant.association().key);
         keys.filter(|key| registry.is_home_node(*key, self.node))
-            .map(|key| *key.as_bytes())
             .collect()
     }
 

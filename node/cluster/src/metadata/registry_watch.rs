@@ -13,8 +13,8 @@ use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use filegrid_meta::raft::Client;
 use filegrid_meta::store::{self, MetadataStore, Registered, RegistryDelta, Reply};
+use filegrid_tree::AssociationId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use uuid::Uuid;
 
 use super::backend::{MetadataBackend, unreadable};
 use super::session::{Session, unexpected};
@@ -265,7 +265,7 @@ async fn take_over_piece(
 }
 
 /// Returns the association of a row, or the nil ID if it has none.
-fn association_of(row: &Row) -> Uuid {
+fn association_of(row: &Row) -> AssociationId {
     match row {
         Row::Association(association) => association.key,
         Row::User(user) => user.association,
@@ -280,6 +280,6 @@ fn association_of(row: &Row) -> Uuid {
         | Row::NamedOperator(_)
         | Row::TakenOver(_)
         | Row::Node(_)
-        | Row::Compare { .. } => Uuid::nil(),
+        | Row::Compare { .. } => AssociationId::NIL,
     }
 }

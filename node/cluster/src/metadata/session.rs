@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use filegrid_meta::store::{self, Reply, Start, StoreCommand};
-use filegrid_tree::Change;
+use filegrid_tree::{AssociationId, Change};
 use tokio::sync::{Mutex, watch};
-use uuid::Uuid;
 
 use super::backend::MetadataBackend;
 use super::{Batch, EpochGrant, Request, SessionContext, ShipOutcome, synced_epoch, unavailable};
@@ -231,8 +230,7 @@ impl Session {
     /// Adds the generation of the home node to a change.
     fn at_home(&self, change: Vec<u8>) -> store::ShippedChange {
         store::ShippedChange {
-            generation: Change::association_of(&change)
-                .map_or(0, |key| self.generation_of(Uuid::from_bytes(key))),
+            generation: Change::association_of(&change).map_or(0, |key| self.generation_of(key)),
             change,
         }
     }
@@ -271,7 +269,7 @@ impl Session {
     }
 
     /// Returns the generation of this node as the home node of an association, or 0 if it is another node.
-    fn generation_of(&self, association: Uuid) -> u64 {
+    fn generation_of(&self, association: AssociationId) -> u64 {
         let registry = self.us.registry.current();
         let home = registry
             .association_state(association)

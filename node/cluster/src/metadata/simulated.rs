@@ -67,7 +67,7 @@ impl SimulatedMember {
     pub(super) fn list(&self, request: &ListRequest) -> TreePage {
         let (path, association) = (TreePath::from_walk(&request.path), request.association);
         let after = request.after.as_deref().map(TreePath::from_walk);
-        let (view, key) = (self.0.view(), association.into_bytes());
+        let (view, key) = (self.0.view(), association);
         let page = TreePage::of(&view, key, &path, after.as_ref(), request.entries).unwrap();
         page.as_of(self.0.as_of_ms(association))
     }

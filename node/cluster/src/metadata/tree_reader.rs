@@ -7,16 +7,15 @@ use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_meta::node_api::{ChangeId, ListRequest, TreePage};
 use filegrid_meta::store::{MetadataStore, TreeView};
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use futures::future::select;
-use uuid::Uuid;
 
 use super::{MetadataClient, Request, unavailable};
 use crate::limits::{LIST_AFTER_TIMEOUT_MS, LIST_SHIPPED_TIMEOUT_MS};
 
 /// Tree of one association as the cluster knows it.
 pub struct TreeReader {
-    association: Uuid,
+    association: AssociationId,
     from: TreeSource,
     /// Maximum delay of this node's own changes, in milliseconds.
     own_lag_ms: u64,
@@ -40,7 +39,7 @@ impl MetadataClient {
     /// Returns [`Error::Unavailable`] if `after` is not applied in time.
     pub async fn tree(
         self: &Arc<Self>,
-        association: Uuid,
+        association: AssociationId,
         log: u8,
         after: Option<ChangeId>,
     ) -> Result<TreeReader, Error> {
@@ -61,7 +60,7 @@ impl MetadataClient {
 
     /// Returns true if this node is the home node of the association.
     #[must_use]
-    pub fn is_home(&self, association: Uuid) -> bool {
+    pub fn is_home(&self, association: AssociationId) -> bool {
         self.registry.current().is_home_node(association, self.node)
     }
 
@@ -133,8 +132,8 @@ impl TreeReader {
     ) -> Result<TreePage, Error> {
         match &self.from {
             TreeSource::Embedded(view) => {
-                let association = self.association.as_bytes();
-                Ok(TreePage::of(&**view, *association, path, after, most)?)
+                let association = self.association;
+                Ok(TreePage::of(&**view, association, path, after, most)?)
             }
             TreeSource::External(cluster, shows) => {
                 let request = ListRequest {

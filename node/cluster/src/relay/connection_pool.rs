@@ -17,6 +17,7 @@ use filegrid_net::tls::NodeTls;
 use filegrid_net::{
     ConnectionTimer, Phase, Stream, StreamReader, StreamWriter, TimeoutSweeper, Timeouts, connect_tls,
 };
+use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
 
 use super::relay_address;
@@ -133,7 +134,7 @@ impl NodeConnectionPool {
     ///
     /// It has no timeout if the bandwidth of the user is limited: the node then reads them slowly.
     #[must_use]
-    pub fn phase_after_upload(&self, association: &[u8; 16], account: Option<u64>) -> Phase {
+    pub fn phase_after_upload(&self, association: AssociationId, account: Option<u64>) -> Phase {
         if has_rate(&self.registry.user_limits(association, account)) {
             Phase::Busy
         } else {

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use filegrid_base::{clock, metrics};
 use filegrid_meta::node_api::RowRange;
 use filegrid_meta::store::{CompareResult, LostReport};
-use filegrid_tree::{Id, Op, View};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, Id, Op, View};
 
 use super::full_sync::{last_event, putting};
 use super::row_diff::{DirectoryRef, Round, Run, differences, split};
@@ -43,7 +42,7 @@ struct Found {
     /// Path of one lost entry.
     example: Option<String>,
     /// Associations with differences. The cluster may have the wrong number of their last event, too.
-    associations: BTreeSet<[u8; 16]>,
+    associations: BTreeSet<AssociationId>,
 }
 
 impl Rounds {
@@ -223,12 +222,10 @@ impl LogShipper {
     }
 
     /// Returns the associations of this log for which this node is the home node.
-    fn at_home(&self) -> Vec<[u8; 16]> {
+    fn at_home(&self) -> Vec<AssociationId> {
         let all = self.cluster.associations().into_iter();
-        all.filter(|association| {
-            self.committer.owns(association) && self.cluster.is_home(Uuid::from_bytes(*association))
-        })
-        .collect()
+        all.filter(|association| self.committer.owns(*association) && self.cluster.is_home(*association))
+            .collect()
     }
 
     /// Repairs the rows of a range in the cluster.
@@ -265,7 +262,7 @@ impl LogShipper {
     }
 
     /// Sends rows that the cluster lacks. Returns false if it is at another sequence.
-    async fn put(&mut self, association: [u8; 16], mut ops: Vec<Op>) -> Result<bool, StopReason> {
+    async fn put(&mut self, association: AssociationId, mut ops: Vec<Op>) -> Result<bool, StopReason> {
         self.rounds.found.put += ops.len();
         while !ops.is_empty() {
             let rest = ops.split_off(ops.len().min(SHIP_ROWS_MAX_COUNT));
@@ -306,7 +303,7 @@ impl LogShipper {
             mark,
         } in &lost
         {
-            let (association, directory) = (mark.association.into_bytes(), Id(directory.into_bytes()));
+            let (association, directory) = (mark.association, Id(directory.into_bytes()));
             self.committer.note_lost(association, &mark.path, directory, name);
         }
         for some in lost.chunks(MARK_LOST_MAX_COUNT) {

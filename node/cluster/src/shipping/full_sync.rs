@@ -3,8 +3,8 @@
 //! They replace changes that the cluster lacks and the log no longer has.
 
 use filegrid_tree::{
-    Change, ChangeEvents, EventKind, Fields, Op, Protocol, ROOTS, Row, TreeError, TreePath, View, keys,
-    lookup, root_name,
+    AssociationId, Change, ChangeEvents, EventKind, Fields, Op, Protocol, ROOTS, Row, TreeError, TreePath,
+    View, keys, lookup, root_name,
 };
 
 use super::row_ranges::Walk;
@@ -16,7 +16,7 @@ pub(super) struct FullSync {
 }
 
 impl FullSync {
-    pub(super) fn new(association: [u8; 16]) -> Self {
+    pub(super) fn new(association: AssociationId) -> Self {
         Self {
             rows: Walk::new(association),
             has_last_event: false,
@@ -62,16 +62,16 @@ impl FullSync {
 /// # Errors
 ///
 /// Fails if rows cannot be read.
-pub(super) fn last_event(view: &dyn View, association: [u8; 16]) -> Result<Option<Change>, TreeError> {
+pub(super) fn last_event(view: &dyn View, association: AssociationId) -> Result<Option<Change>, TreeError> {
     let mut first = 0;
-    view.get(&keys::last_event(&association), &mut |bytes| {
+    view.get(&keys::last_event(association), &mut |bytes| {
         first = bytes.try_into().map_or(0, u64::from_le_bytes);
     })?;
     let root = lookup(view, association, &TreePath::root())?;
     let Some(root) = root.filter(|_| first > 0) else {
         return Ok(None);
     };
-    let mut change = putting(association, vec![Op::put(ROOTS, &root_name(&association), root)]);
+    let mut change = putting(association, vec![Op::put(ROOTS, &root_name(association), root)]);
     // The cluster reads only the sequence.
     let kinds = &[EventKind::DirectoryCreated as u8];
     change.set_events(&ChangeEvents { first, kinds });
@@ -79,7 +79,7 @@ pub(super) fn last_event(view: &dyn View, association: [u8; 16]) -> Result<Optio
 }
 
 /// Creates a change that is not in the log, and so has no time.
-pub(super) fn putting(association: [u8; 16], ops: Vec<Op>) -> Change {
+pub(super) fn putting(association: AssociationId, ops: Vec<Op>) -> Change {
     Change {
         association,
         time: 0,
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
     use crate::shipping::test_rows::{self, file};
 
-    const TENANT: [u8; 16] = [1; 16];
+    const TENANT: AssociationId = AssociationId::from_bytes([1; 16]);
 
     #[derive(Debug, Default, PartialEq)]
     struct Rows(BTreeMap<Vec<u8>, Vec<u8>>);
@@ -133,9 +133,9 @@ mod tests {
     }
 
     fn directory(number: usize) -> Row {
-        let mut id = TENANT;
+        let mut id = *TENANT.as_bytes();
         id[..8].copy_from_slice(&number.to_be_bytes());
-        test_rows::directory(Id(if number == 0 { TENANT } else { id }))
+        test_rows::directory(Id(if number == 0 { *TENANT.as_bytes() } else { id }))
     }
 
     proptest! {
@@ -157,8 +157,8 @@ mod tests {
                 };
                 apply(&change, &mut rows).unwrap();
             };
-            change(ROOTS, &root_name(&TENANT), &made[0]);
-            change(ROOTS, &bin_name(&TENANT), &made[1]);
+            change(ROOTS, &root_name(TENANT), &made[0]);
+            change(ROOTS, &bin_name(TENANT), &made[1]);
             for (number, (at, is_directory)) in entries.iter().enumerate() {
                 let Row::Dir(above) = at.get(&made).clone() else { unreachable!() };
                 let row = if *is_directory { directory(number + 1) } else { file(number as u64) };
@@ -183,10 +183,10 @@ mod tests {
     #[test]
     fn the_last_event_follows_the_rows() {
         let mut rows = Rows::default();
-        let root = keys::row(ROOTS, &root_name(&TENANT));
+        let root = keys::row(ROOTS, &root_name(TENANT));
         rows.0.insert(root, directory(0).encode());
         let last = 42_u64.to_le_bytes().to_vec();
-        rows.0.insert(keys::last_event(&TENANT), last);
+        rows.0.insert(keys::last_event(TENANT), last);
         let mut copy = FullSync::new(TENANT);
         let mut next = || copy.next(&rows, 10).unwrap();
         let events = |change: Change| change.events().map(|events| events.last());

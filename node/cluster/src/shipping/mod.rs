@@ -187,10 +187,10 @@ impl LogShipper {
     /// Ends the links whose uses and revocations this log may have lost with its changes.
     async fn end_links(&self) {
         let mut associations = self.cluster.associations();
-        associations.retain(|association| self.committer.owns(association));
+        associations.retain(|association| self.committer.owns(*association));
         let rows = associations
             .iter()
-            .map(|association| forgotten_uses_row(association, clock::now_ms()));
+            .map(|association| forgotten_uses_row(*association, clock::now_ms()));
         if let Err(error) = self.committer.write_consumer_rows(rows.collect()).await {
             tracing::error!(log = self.log, %error, "cannot end the links whose uses this node has lost");
         }
@@ -321,7 +321,7 @@ impl LogShipper {
         let mut rows = 0;
         for association in self.cluster.associations() {
             let mut copy = FullSync::new(association);
-            while self.committer.owns(&association)
+            while self.committer.owns(association)
                 && let Some(change) = copy
                     .next(view.as_ref(), SHIP_ROWS_MAX_COUNT)
                     .map_err(|error| StopReason::Store(error.into()))?

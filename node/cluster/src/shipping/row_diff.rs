@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use filegrid_meta::node_api::{Digest, Digester, RowRange, next_name};
 use filegrid_meta::store::{LostMark, LostReport};
-use filegrid_tree::{DirId, Id, Op, Row, TreeError, View};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, DirId, Id, Op, Row, TreeError, View};
 
 use super::row_ranges::Walk;
 use crate::limits::{COMPARE_DIGEST_ROWS, COMPARE_STEP_ROWS};
@@ -17,14 +16,14 @@ use crate::limits::{COMPARE_DIGEST_ROWS, COMPARE_STEP_ROWS};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Round {
     /// Associations that are still to be compared.
-    associations: Vec<[u8; 16]>,
+    associations: Vec<AssociationId>,
     walk: Option<Walk>,
 }
 
 /// Range of rows, with its digest on this node.
 #[derive(Debug)]
 pub(super) struct Run {
-    pub(super) association: [u8; 16],
+    pub(super) association: AssociationId,
     /// Path of the directory; `None` for the row of the root.
     pub(super) path: Option<String>,
     /// True for rows of the bin, and for that of the bin itself.
@@ -34,7 +33,7 @@ pub(super) struct Run {
 }
 
 impl Round {
-    pub(super) fn through(associations: Vec<[u8; 16]>) -> Self {
+    pub(super) fn through(associations: Vec<AssociationId>) -> Self {
         Self {
             associations,
             walk: None,
@@ -110,7 +109,7 @@ impl Differences {
 /// Node and directory of the compared rows.
 pub(super) struct DirectoryRef<'p> {
     pub(super) node: u64,
-    pub(super) association: [u8; 16],
+    pub(super) association: AssociationId,
     /// Path of the directory; `None` for the row of the root.
     pub(super) path: Option<&'p str>,
 }
@@ -129,7 +128,7 @@ pub(super) fn differences(
     let mut found = Differences::default();
     for (name, their_row) in theirs {
         let mark = || LostMark {
-            association: Uuid::from_bytes(whose.association),
+            association: whose.association,
             node: whose.node,
             path: whose.path_of(&name),
         };
@@ -181,6 +180,7 @@ pub(super) fn split(span: RowRange, last: Option<&str>) -> (RowRange, Option<Row
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use uuid::Uuid;
 
     use super::*;
     use crate::shipping::test_rows::{self, file};
@@ -188,7 +188,7 @@ mod tests {
     const DIRECTORY: DirId = Id([1; 16]);
     const WHOSE: DirectoryRef<'_> = DirectoryRef {
         node: 3,
-        association: [9; 16],
+        association: AssociationId::from_bytes([9; 16]),
         path: Some("/above"),
     };
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use filegrid_meta::node_api::{RowRange, next_name};
-use filegrid_tree::{DirId, ROOTS, RowRef, TreeError, View, bin_name, root_name};
+use filegrid_tree::{AssociationId, DirId, ROOTS, RowRef, TreeError, View, bin_name, root_name};
 
 /// Iterator over the rows of an association, and then over those of its bin.
 ///
@@ -11,7 +11,7 @@ use filegrid_tree::{DirId, ROOTS, RowRef, TreeError, View, bin_name, root_name};
 /// only the cluster has are found too.
 #[derive(Debug, Clone)]
 pub(super) struct Walk {
-    association: [u8; 16],
+    association: AssociationId,
     /// Directories from the root to the current one.
     levels: Vec<Level>,
     /// Names in [`ROOTS`] that follow, the next one last.
@@ -31,15 +31,15 @@ struct Level {
 pub(super) type WithRow<'a> = dyn FnMut(DirId, &str, &[u8]) -> Result<(), TreeError> + 'a;
 
 impl Walk {
-    pub(super) fn new(association: [u8; 16]) -> Self {
+    pub(super) fn new(association: AssociationId) -> Self {
         Self {
             association,
             levels: Vec::new(),
-            roots: vec![bin_name(&association), root_name(&association)],
+            roots: vec![bin_name(association), root_name(association)],
         }
     }
 
-    pub(super) fn association(&self) -> [u8; 16] {
+    pub(super) fn association(&self) -> AssociationId {
         self.association
     }
 

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use filegrid_common::calendar;
 use filegrid_store::StoredEvent;
+use filegrid_tree::AssociationId;
 use serde::{Serialize, Serializer};
-use uuid::Uuid;
 
 use super::cursor::EventCursor;
 use super::filter::VisibleEvent;
@@ -104,7 +104,7 @@ pub(super) struct FileVersion {
 impl ClientEvent {
     /// Creates an event. `file` is the content that it shows.
     pub(super) fn new(
-        association: &[u8; 16],
+        association: AssociationId,
         stored: &StoredEvent,
         id: String,
         visible: VisibleEvent,
@@ -115,7 +115,7 @@ impl ClientEvent {
         Self {
             specversion: "1.0",
             id,
-            source: format!("/associations/{}", Uuid::from_bytes(*association)),
+            source: format!("/associations/{association}"),
             r#type: visible.kind.name(),
             subject: visible.path.clone(),
             timestamp: time.clone(),

@@ -6,7 +6,7 @@ use std::time::Instant;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{EventLog, EventPage, StoredEvent};
-use filegrid_tree::{FileRow, Id, ROOTS, Row, TreeError, TreePath, View, keys, lookup, walk};
+use filegrid_tree::{AssociationId, FileRow, Id, ROOTS, Row, TreeError, TreePath, View, keys, lookup, walk};
 
 use super::client_event::{ClientEvent, FileVersion};
 use super::cursor::EventCursor;
@@ -52,7 +52,7 @@ pub enum ChecksumState {
 /// If the tree cannot be read.
 pub fn next_events(
     log: &EventLog,
-    association: &[u8; 16],
+    association: AssociationId,
     filter: &EventFilter,
     cursor: &EventCursor,
     max: usize,
@@ -67,7 +67,7 @@ pub fn next_events(
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn oldest(log: &EventLog, association: &[u8; 16]) -> Result<EventCursor, Error> {
+pub fn oldest(log: &EventLog, association: AssociationId) -> Result<EventCursor, Error> {
     Ok(EventCursor::after(log.after(association, 0, 1)?.expired))
 }
 
@@ -78,7 +78,7 @@ pub fn oldest(log: &EventLog, association: &[u8; 16]) -> Result<EventCursor, Err
 /// If the tree cannot be read.
 pub fn checksum_of(
     log: &EventLog,
-    association: &[u8; 16],
+    association: AssociationId,
     event: &ClientEvent,
 ) -> Result<ChecksumState, Error> {
     match (&event.data.checksum, &event.file) {
@@ -93,7 +93,7 @@ pub fn checksum_of(
 /// The page begins after the cursor, and the tree is not older than the page.
 pub(super) fn read(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     filter: &EventFilter,
     cursor: &EventCursor,
     page: &EventPage,
@@ -139,7 +139,7 @@ pub(super) fn read(
 /// Collects the events of a batch.
 struct BatchBuilder<'a> {
     view: &'a dyn View,
-    association: &'a [u8; 16],
+    association: AssociationId,
     filter: &'a EventFilter,
     max: usize,
     /// Number of entries in moved directories that may still be read.
@@ -230,7 +230,7 @@ impl BatchBuilder<'_> {
         let after = TreePath::from_walk(&format!("{directory}{inside}"));
         let (view, mut is_complete, mut failed) = (self.view, true, None);
         let top = TreePath::from_walk(&directory);
-        walk(view, *self.association, &top, Some(&after), &mut |path, row| {
+        walk(view, self.association, &top, Some(&after), &mut |path, row| {
             if self.is_full() {
                 is_complete = false;
                 return ControlFlow::Break(());
@@ -339,7 +339,7 @@ impl BatchBuilder<'_> {
 /// If the tree cannot be read.
 pub fn directory_path(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     directory: [u8; 16],
 ) -> Result<Option<String>, Error> {
     let (mut names, mut at) = (Vec::new(), Id(directory));
@@ -362,7 +362,7 @@ pub fn directory_path(
         .iter()
         .rev()
         .fold(String::new(), |path, name| path + "/" + name);
-    let row = lookup(view, *association, &TreePath::from_walk(&path))?;
+    let row = lookup(view, association, &TreePath::from_walk(&path))?;
     let is_there = matches!(row, Some(Row::Dir(row)) if row.id.0 == directory);
     Ok(Some(path).filter(|_| is_there))
 }
@@ -385,10 +385,10 @@ fn has_content(kind: EventType) -> bool {
 
 fn find_checksum(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     file: &FileVersion,
 ) -> Result<ChecksumState, Error> {
-    let row = lookup(view, *association, &TreePath::from_walk(&file.path))?;
+    let row = lookup(view, association, &TreePath::from_walk(&file.path))?;
     Ok(match row {
         Some(Row::File(row)) if row.version == file.version => match &row.sha256 {
             Some(sha256) => ChecksumState::Known(StoredEvent::checksum_text(sha256)),

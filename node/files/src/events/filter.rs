@@ -401,6 +401,8 @@ fn shown(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use filegrid_tree::AssociationId;
+
     use super::*;
 
     fn filter(root: &str, types: &[&str], paths: &[&str], exclude: Option<&[&str]>) -> EventFilter {
@@ -440,7 +442,7 @@ mod tests {
     #[test]
     fn notices_go_to_consumers_that_name_their_type() {
         let notice = |directory: Option<&str>| Notice {
-            association: [1; 16],
+            association: AssociationId::from_bytes([1; 16]),
             id: "a".to_owned(),
             kind: QUOTA_REACHED,
             directory: directory.map(str::to_owned),

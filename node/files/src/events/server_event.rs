@@ -2,8 +2,8 @@
 
 use filegrid_common::calendar;
 use filegrid_store::Notice;
+use filegrid_tree::AssociationId;
 use serde::Serialize;
-use uuid::Uuid;
 
 /// Event without a file. Its JSON is a CloudEvents 1.0 object and a Standard Webhooks payload.
 #[derive(Debug, Serialize)]
@@ -20,7 +20,7 @@ pub struct ServerEvent<'a, T> {
 impl<'a, T> ServerEvent<'a, T> {
     /// Creates an event of an association. `time_ms` is in Unix milliseconds.
     #[must_use]
-    pub fn new(association: Uuid, id: &'a str, kind: &'a str, time_ms: i64, data: T) -> Self {
+    pub fn new(association: AssociationId, id: &'a str, kind: &'a str, time_ms: i64, data: T) -> Self {
         let time = calendar::rfc3339(time_ms);
         Self {
             specversion: "1.0",
@@ -38,7 +38,7 @@ impl<'a> ServerEvent<'a, &'a serde_json::Value> {
     /// Returns an event without a sequence as clients see it.
     #[must_use]
     pub fn of(notice: &'a Notice) -> Self {
-        let association = Uuid::from_bytes(notice.association);
+        let association = notice.association;
         Self::new(association, &notice.id, notice.kind, notice.time_ms, &notice.data)
     }
 }

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use filegrid_store::{EventPage, StoredEvent};
 use filegrid_tree::{
-    BinPolicy, BlobId, Command, DirId, EventKind, FileContent, Id, IdGenerator, NewFile, Op, Origin,
-    Precondition, Protocol, ROOTS, Row, Sink, Stamp, TreePath, View, ViewError, Visit, apply, keys, resolve,
-    walk,
+    AssociationId, BinPolicy, BlobId, Command, DirId, EventKind, FileContent, Id, IdGenerator, NewFile, Op,
+    Origin, Precondition, Protocol, ROOTS, Row, Sink, Stamp, TreePath, View, ViewError, Visit, apply, keys,
+    resolve, walk,
 };
 use proptest::prelude::*;
 
 use super::feed::read;
 use super::{ClientEvent, EventBatch, EventCursor, EventFilter};
 
-const ASSOCIATION: [u8; 16] = [7; 16];
+const ASSOCIATION: AssociationId = AssociationId::from_bytes([7; 16]);
 
 /// Tree of an association in memory, with its events.
 struct World {
@@ -215,7 +215,7 @@ impl World {
             expired: 0,
             last: self.events.len() as u64,
         };
-        read(self, &ASSOCIATION, filter, cursor, &page, max).unwrap()
+        read(self, ASSOCIATION, filter, cursor, &page, max).unwrap()
     }
 
     /// Reads all events after a position, in batches of `max`, and moves the position.

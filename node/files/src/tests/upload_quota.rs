@@ -89,19 +89,19 @@ fn an_unfinished_upload_counts_once() {
         ActiveUpload::create(&store, key, source.clone(), info).unwrap()
     };
     let first = life.pool.run_until(receive(create("/a"), 1000, 600)).unwrap();
-    assert_eq!(store.usage(&key).unwrap().upload_bytes, 600);
-    assert_eq!(store.upload_bytes_of(&key, 5).unwrap(), 600);
+    assert_eq!(store.usage(key).unwrap().upload_bytes, 600);
+    assert_eq!(store.upload_bytes_of(key, 5).unwrap(), 600);
     audit_uploads(&rows);
     assert!(is_refused(&mut life, &source, 401));
     let second = life.pool.run_until(receive(create("/c"), 1000, 401));
     assert!(matches!(second, Err(Error::QuotaExceeded(_))));
-    let state = store.upload_state(&key, first.id().unwrap()).unwrap();
+    let state = store.upload_state(key, first.id().unwrap()).unwrap();
     let Some(UploadState::Unfinished(open)) = state else {
         panic!("the upload has ended")
     };
     let resumed = ActiveUpload::resume(&store, source.clone(), *open);
     life.pool.run_until(receive(resumed, 1000, 400)).unwrap();
-    let stored = store.usage(&key).unwrap();
+    let stored = store.usage(key).unwrap();
     assert_eq!((stored.files.bytes, stored.upload_bytes), (1000, 0));
     assert!(is_refused(&mut life, &source, 1));
     audit(&rows);

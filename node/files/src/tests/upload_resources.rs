@@ -11,7 +11,7 @@ use filegrid_store::log::LogOptions;
 use filegrid_store::simulation::audit::audit_uploads;
 use filegrid_store::simulation::life::{self, Life, association, read};
 use filegrid_store::{ChangeSource, Store, UploadInfo, UploadState, collect_garbage, sweep};
-use filegrid_tree::{Id, Protocol, Row, TreePath, lookup};
+use filegrid_tree::{AssociationId, Id, Protocol, Row, TreePath, lookup};
 
 use super::Bytes;
 use crate::{ActiveUpload, end_upload};
@@ -118,7 +118,7 @@ async fn take(store: &Store, step: &Step) -> Result<Id, Error> {
             };
             (ActiveUpload::create(store, key, source, info)?, bytes, is_last)
         }
-        Step::Append(id, bytes, is_last) => match store.upload_state(&key, *id)? {
+        Step::Append(id, bytes, is_last) => match store.upload_state(key, *id)? {
             Some(UploadState::Unfinished(upload)) => {
                 (ActiveUpload::resume(store, source, *upload), bytes, is_last)
             }
@@ -144,16 +144,16 @@ async fn take(store: &Store, step: &Step) -> Result<Id, Error> {
 async fn observed(store: &Store, known: &Model) -> Model {
     let key = association(LOG);
     let mut model = Model {
-        last_event: store.event_log().last(&key).unwrap(),
+        last_event: store.event_log().last(key).unwrap(),
         ..Model::default()
     };
     for path in PATHS {
-        if let Ok(opened) = store.open(&key, &TreePath::parse(path).unwrap()) {
+        if let Ok(opened) = store.open(key, &TreePath::parse(path).unwrap()) {
             model.files.insert(path.to_owned(), read(&opened.content).await);
         }
     }
     for id in known.uploads.keys().chain(known.published.keys()) {
-        match store.upload_state(&key, *id).unwrap() {
+        match store.upload_state(key, *id).unwrap() {
             Some(UploadState::Unfinished(upload)) => {
                 let (bytes, resource) = (read(&upload.content).await, upload.resource);
                 assert_eq!(resource.row.size, bytes.len() as u64);
@@ -169,14 +169,14 @@ async fn observed(store: &Store, known: &Model) -> Model {
 
 /// Stores events from now on, and creates the directories, so that each publication causes one event.
 fn prepare(life: &mut Life) -> Model {
-    let (key, store) = (association(LOG), life.store_of(&association(LOG)).clone());
+    let (key, store) = (association(LOG), life.store_of(association(LOG)).clone());
     life.pool.run_until(store.event_log().enable(key)).unwrap();
     let mut model = Model::default();
     for path in ["/d/first", "/e/first"] {
         let step = Step::Create(path.to_owned(), Vec::new(), true);
         life.pool.run_until(take(&store, &step)).unwrap();
     }
-    model.last_event = store.event_log().last(&key).unwrap();
+    model.last_event = store.event_log().last(key).unwrap();
     model
 }
 
@@ -187,7 +187,7 @@ fn play(seed: u64) {
     let mut life = Life::open_with(&disk, &rows, OPTIONS).unwrap();
     let mut model = prepare(&mut life);
     for _ in 0..4 {
-        let store = life.store_of(&association(LOG)).clone();
+        let store = life.store_of(association(LOG)).clone();
         let committer = Rc::clone(&life.committers[usize::from(LOG)]);
         let swept = sweep(&life.shared, &life.disk, LOG, 0);
         life.pool.run_until(swept).unwrap();
@@ -230,7 +230,7 @@ fn play(seed: u64) {
         let keep = random.next_u64();
         rows = rows.power_cut(|batches| usize::try_from(keep % (batches as u64 + 1)).unwrap());
         life = Life::open_with(&disk, &rows, OPTIONS).unwrap();
-        let store = life.store_of(&association(LOG)).clone();
+        let store = life.store_of(association(LOG)).clone();
         let known = next.as_ref().unwrap_or(&model);
         let found = life.pool.run_until(observed(&store, known));
         let is_done = next.as_ref() == Some(&found);
@@ -252,11 +252,11 @@ fn uploads_continue_after_power_cuts_and_publish_with_one_event() {
 fn only_the_request_that_knows_the_length_changes_an_upload() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open_with(&disk, &rows, OPTIONS).unwrap();
-    let (key, store) = (association(LOG), life.store_of(&association(LOG)).clone());
+    let (key, store) = (association(LOG), life.store_of(association(LOG)).clone());
     life.pool.run_until(async {
         let create = Step::Create("/a".to_owned(), vec![1; 10], false);
         let id = take(&store, &create).await.unwrap();
-        let open = || match store.upload_state(&key, id).unwrap() {
+        let open = || match store.upload_state(key, id).unwrap() {
             Some(UploadState::Unfinished(upload)) => {
                 ActiveUpload::resume(&store, ChangeSource::from(Protocol::Api), *upload)
             }
@@ -281,7 +281,7 @@ fn only_the_request_that_knows_the_length_changes_an_upload() {
 fn uploads_end_in_time_and_published_ones_are_forgotten() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open_with(&disk, &rows, OPTIONS).unwrap();
-    let store = life.store_of(&association(LOG)).clone();
+    let store = life.store_of(association(LOG)).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let count = |prefix: u8| rows.dump().keys().filter(|key| key[0] == prefix).count();
     life.pool.run_until(async {
@@ -294,7 +294,7 @@ fn uploads_end_in_time_and_published_ones_are_forgotten() {
         assert_eq!((count(b'u'), count(b'c')), (3, 3));
         let now_ms = filegrid_base::clock::now_ms();
         for (oldest_ms, left) in [(now_ms - 60_000, 3), (now_ms + 60_000, 0)] {
-            let is_over = |_: &[u8; 16], last_byte_ms: i64| last_byte_ms < oldest_ms;
+            let is_over = |_: AssociationId, last_byte_ms: i64| last_byte_ms < oldest_ms;
             assert!(!committer.end_upload_resources(&is_over).await.unwrap());
             let mut cursor = Vec::new();
             committer
@@ -314,7 +314,7 @@ fn uploads_end_in_time_and_published_ones_are_forgotten() {
 fn appended_parts_continue_the_same_blob_file() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open_with(&disk, &rows, OPTIONS).unwrap();
-    let (key, store) = (association(LOG), life.store_of(&association(LOG)).clone());
+    let (key, store) = (association(LOG), life.store_of(association(LOG)).clone());
     let blob_bytes = || {
         let blobs = disk.files(|path| path.components().any(|part| part.as_os_str() == "blobs"));
         blobs.iter().map(|(_, bytes)| *bytes).collect::<Vec<_>>()
@@ -329,7 +329,7 @@ fn appended_parts_continue_the_same_blob_file() {
                 .await
                 .unwrap();
         }
-        let extents = |store: &Store| match store.upload_state(&key, id).unwrap() {
+        let extents = |store: &Store| match store.upload_state(key, id).unwrap() {
             Some(UploadState::Unfinished(upload)) => upload.resource.row.extents.len(),
             _ => panic!("the upload is missing"),
         };

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use filegrid_auth::client_limits::{ClientLimits, Direction, LimitedUser};
 use filegrid_base::error::Error;
+use filegrid_tree::AssociationId;
 
 use super::Exchange;
 
@@ -20,11 +21,11 @@ impl Exchange {
     pub async fn apply_limits(
         &mut self,
         limits: &Rc<ClientLimits>,
-        (association, account): (&[u8; 16], Option<u64>),
+        (association, account): (AssociationId, Option<u64>),
         direction: Option<Direction>,
     ) -> Result<(), Error> {
         let user = LimitedUser {
-            association: *association,
+            association: association,
             account,
             client: self.client.ip(),
         };

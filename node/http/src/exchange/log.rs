@@ -10,7 +10,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::SessionClient;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 
 /// Sender of a request.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub enum Caller {
     /// Operator, or the name that a login has tried.
     Named {
         /// Association that the request concerns.
-        association: Option<[u8; 16]>,
+        association: Option<AssociationId>,
         /// Name as it was sent.
         name: String,
     },
@@ -86,7 +86,7 @@ impl RequestLog {
     }
 
     /// Returns the association and the name of the sender, as far as they are known.
-    fn user(&self) -> (Option<[u8; 16]>, &str) {
+    fn user(&self) -> (Option<AssociationId>, &str) {
         match &self.caller {
             Caller::Unknown => (None, ""),
             Caller::User(principal) => (Some(principal.association), principal.access_key.as_str()),

@@ -12,6 +12,7 @@ use filegrid_base::metrics;
 use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
 use filegrid_net::{Phase, RelayHeader, RelayPayload, StreamReader, StreamWriter};
+use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
 
 use crate::exchange::{
@@ -52,7 +53,7 @@ enum BodyError {
 pub fn remote_home(
     registry: &RegistryCache,
     exchange: &Exchange,
-    association: &[u8; 16],
+    association: AssociationId,
 ) -> Result<Option<u64>, Error> {
     let node = registry.remote_home(association)?;
     if node.is_some() && exchange.is_relayed() {
@@ -124,7 +125,7 @@ async fn relay(pool: &NodeConnectionPool, node: u64, exchange: &mut Exchange) ->
         Caller::Unknown => None,
     };
     let last_phase = user.map_or(Phase::Head, |(association, account)| {
-        pool.phase_after_upload(&association, account)
+        pool.phase_after_upload(association, account)
     });
     let (response, is_all_sent) = send_request_body(&mut connection, exchange, expects_continue, last_phase)
         .await?

@@ -4,8 +4,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::ResourceKind;
 use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
-use filegrid_tree::FileRow;
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, FileRow};
 
 use super::holders::{awaits_search, has_lost_tree, search_key};
 use super::metadata::ObjectInfo;
@@ -76,7 +75,7 @@ impl Mirror {
 
     /// Ends the links whose use an older `DATA` has forgotten.
     fn end_links(&mut self) -> Result<(), Error> {
-        let association = self.key.association.as_bytes();
+        let association = self.key.association;
         let started_ms = i64::try_from(self.context.jobs.started / 1000).unwrap_or(i64::MAX);
         if uses_forgotten_at(self.context.client.view().as_ref(), association)? < started_ms {
             let (key, value) = forgotten_uses_row(association, started_ms);
@@ -165,7 +164,10 @@ impl Mirror {
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn older_data_reason(context: &StorageContext, association: Uuid) -> Result<Option<String>, Error> {
+pub fn older_data_reason(
+    context: &StorageContext,
+    association: AssociationId,
+) -> Result<Option<String>, Error> {
     let view = context.client.view();
     if has_lost_tree(view.as_ref(), association)? {
         return Ok(Some("the node is recovering its lost files".to_owned()));
@@ -183,7 +185,7 @@ pub fn older_data_reason(context: &StorageContext, association: Uuid) -> Result<
 
 /// Returns true after a start, until the mirrors have shown if it was from a backup.
 #[must_use]
-pub fn is_checking_age(context: &StorageContext, association: Uuid) -> bool {
+pub fn is_checking_age(context: &StorageContext, association: AssociationId) -> bool {
     let (view, started) = (context.client.view(), context.jobs.started);
     let is_checked = |key| {
         let progress = read_progress(view.as_ref(), key).ok().flatten();
@@ -193,7 +195,7 @@ pub fn is_checking_age(context: &StorageContext, association: Uuid) -> bool {
         && !running_mirrors(context, association).into_iter().all(is_checked)
 }
 
-fn running_mirrors(context: &StorageContext, association: Uuid) -> Vec<MirrorKey> {
+fn running_mirrors(context: &StorageContext, association: AssociationId) -> Vec<MirrorKey> {
     let registry = context.registrar.current();
     let mirrors = registry.resources_of(association, ResourceKind::Mirror);
     let running = mirrors.filter(|mirror| stopped_reason(&registry, mirror).is_none());

@@ -18,7 +18,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, ResourceKind};
 use filegrid_store::{RemoteFile, RemoteFileScan};
 use filegrid_targets::ObjectPlace;
-use filegrid_tree::{RemoteContent, TreePath, View};
+use filegrid_tree::{AssociationId, RemoteContent, TreePath, View};
 use tokio::task::yield_now;
 use uuid::Uuid;
 
@@ -81,7 +81,7 @@ impl fmt::Display for Holder {
 /// If the tree or the metadata cluster cannot be read.
 pub(super) async fn find_holder(
     context: &StorageContext,
-    association: Uuid,
+    association: AssociationId,
     wanted: AtTarget<'_>,
 ) -> Result<Option<Holder>, Error> {
     // A search that ends before the view is taken has its files in it.
@@ -90,18 +90,13 @@ pub(super) async fn find_holder(
     let view = context.client.view();
     let (is_searched, scans) = match wanted {
         AtTarget::All(target) => {
-            let scan = RemoteFileScan::of_target(association.as_bytes(), target.as_bytes());
+            let scan = RemoteFileScan::of_target(association, target.as_bytes());
             let is_searched = is_searching || has_lost_tree(view.as_ref(), association)?;
             (is_searched, vec![(scan, None)])
         }
         AtTarget::Object { files, key, .. } => {
             let names = names_of_object(&context.registrar.current(), files, key).into_iter();
-            let scan = |name| {
-                (
-                    RemoteFileScan::of_object(association.as_bytes(), &name),
-                    Some(name),
-                )
-            };
+            let scan = |name| (RemoteFileScan::of_object(association, &name), Some(name));
             let is_searched = awaits_search(view.as_ref(), association, files.mirror)?;
             (is_searched, names.map(scan).collect())
         }
@@ -147,7 +142,7 @@ fn names_of_object(registry: &Registry, files: &MirroredFiles, key: &str) -> Vec
         key,
     };
     let mut names = vec![name(files.target, key.to_owned())];
-    let owners = [association, Uuid::nil()].into_iter();
+    let owners = [association, AssociationId::NIL].into_iter();
     let targets = owners.flat_map(|owner| registry.resources_of(owner, ResourceKind::Target));
     let (own, others): (Vec<_>, Vec<_>) = targets.partition(|target| target.id == files.target);
     let own = own.first().filter(|_| !others.is_empty());
@@ -168,19 +163,23 @@ fn names_of_object(registry: &Registry, files: &MirroredFiles, key: &str) -> Vec
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn has_lost_tree(view: &dyn View, association: Uuid) -> Result<bool, Error> {
+pub fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
     let key = [LOST_TREE, association.as_bytes()].concat();
     view.get(&key, &mut |_| {}).map_err(unreadable)
 }
 
 /// Returns the key of the request to search a mirror, or the archive of a target.
 #[must_use]
-pub fn search_key(association: Uuid, id: Uuid) -> Vec<u8> {
+pub fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
     [SEARCH, association.as_bytes(), id.as_bytes()].concat()
 }
 
 /// Returns true if the recovery has to search a mirror before that may change anything.
-pub(super) fn awaits_search(view: &dyn View, association: Uuid, mirror: Uuid) -> Result<bool, Error> {
+pub(super) fn awaits_search(
+    view: &dyn View,
+    association: AssociationId,
+    mirror: Uuid,
+) -> Result<bool, Error> {
     let is_requested = view.get(&search_key(association, mirror), &mut |_| {});
     Ok(is_requested.map_err(unreadable)? || has_lost_tree(view, association)?)
 }

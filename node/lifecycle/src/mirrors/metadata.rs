@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 
 use filegrid_base::clock;
 use filegrid_targets::{MTIME_ATTRIBUTE, OpenTarget, TargetError};
-use filegrid_tree::FileRow;
+use filegrid_tree::{AssociationId, FileRow};
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, GetOptions};
 use uuid::Uuid;
@@ -34,7 +34,7 @@ const MTIME_PRECISION_MS: u64 = 2000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ObjectOwner {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// ID of the mirror; `None` for the archive.
     pub mirror: Option<Uuid>,
 }
@@ -44,7 +44,7 @@ impl ObjectOwner {
     fn parse(text: &str) -> Self {
         let (association, role) = text.split_once('/').unwrap_or_default();
         Self {
-            association: Uuid::try_parse(association).unwrap_or_default(),
+            association: association.parse().unwrap_or_default(),
             mirror: role
                 .strip_prefix("mirror/")
                 .and_then(|id| Uuid::try_parse(id).ok()),
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn owners_read_back() {
         for mirror in [None, Some(Uuid::from_u128(2))] {
-            let association = Uuid::from_u128(1);
+            let association = AssociationId::from_u128(1);
             let owner = ObjectOwner { association, mirror };
             assert_eq!(ObjectOwner::parse(&owner.to_string()), owner);
         }

@@ -17,6 +17,7 @@ use filegrid_common::registry::Registry;
 use filegrid_files::events::RowBuffer;
 use filegrid_store::{StoreError, log_of};
 use filegrid_targets::TargetSettings;
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, pending};
 use futures::stream::BoxStream;
@@ -112,7 +113,7 @@ impl Mirror {
         let (resource, home) = (Arc::clone(&state.started.resource), state.started.home);
         let key = MirrorKey::of(&resource);
         let (files, settings) = (MirroredFiles::new(&resource)?, settings_of(&resource)?);
-        let association = key.association.as_bytes();
+        let association = key.association;
         // The log has noted this start then.
         context.wait_for_log(key.association).await?;
         let history = DataHistory::read(context.client.view().as_ref(), log_of(association, context.logs))?;
@@ -136,7 +137,7 @@ impl Mirror {
             progress.relocated_start = context.jobs.started;
         }
         if progress.settings.is_none() {
-            progress.cursor = context.events.enable(*association).await?;
+            progress.cursor = context.events.enable(association).await?;
             progress.begin_listing(false);
         } else if progress.home != home || !has_same_address {
             // Another node may have changed the objects, or the target has others now.
@@ -361,7 +362,7 @@ impl Mirror {
         let rows = self.rows.take(usize::MAX);
         if !rows.is_empty() {
             let (events, association) = (self.context.events.clone(), self.key.association);
-            let write = async move { events.write(association.as_bytes(), rows).await };
+            let write = async move { events.write(association, rows).await };
             self.write = Some(Box::pin(write));
             self.next_write = now + WRITE_INTERVAL;
         }
@@ -441,7 +442,7 @@ fn encode(value: &impl serde::Serialize) -> Result<Vec<u8>, Error> {
 }
 
 /// Returns the settings of a target, if it exists.
-fn target_settings(registry: &Registry, association: Uuid, target: Uuid) -> Option<TargetSettings> {
+fn target_settings(registry: &Registry, association: AssociationId, target: Uuid) -> Option<TargetSettings> {
     let resource = registry.usable_resource(association, target)?;
     serde_json::from_str(&resource.settings).ok()
 }
@@ -483,6 +484,6 @@ pub(super) async fn remove_rows(context: &StorageContext, key: MirrorKey) -> Res
         };
         after = Some(last.clone());
         let removed = rows.into_iter().map(|row| (row, None)).collect();
-        context.events.write(key.association.as_bytes(), removed).await?;
+        context.events.write(key.association, removed).await?;
     }
 }

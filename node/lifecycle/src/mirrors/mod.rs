@@ -53,6 +53,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_common::registry::Resource;
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -100,7 +101,7 @@ impl Mirrors {
     /// # Errors
     ///
     /// [`Error::NotFound`], or if the tree cannot be read.
-    pub fn status(&self, association: Uuid, id: Uuid) -> Result<MirrorStatus, Error> {
+    pub fn status(&self, association: AssociationId, id: Uuid) -> Result<MirrorStatus, Error> {
         let (registry, key) = (self.context.registrar.current(), MirrorKey { association, id });
         let mirror = registry.resource(association, id);
         let mirror = mirror.ok_or_else(|| Error::NotFound(format!("the mirror {id} does not exist")))?;
@@ -121,7 +122,7 @@ impl Mirrors {
                 ..Snapshot::default()
             },
         };
-        let last_event = self.context.events.last(association.as_bytes())?;
+        let last_event = self.context.events.last(association)?;
         let mut status = snapshot.status(stopped_reason(&registry, mirror), last_event, clock::now_ms());
         status.is_current &= is_valid;
         Ok(status)
@@ -184,20 +185,20 @@ impl Mirrors {
     /// # Errors
     ///
     /// [`Error::Conflict`] if the mirror is stopped.
-    pub fn request(&self, association: Uuid, id: Uuid, request: MirrorRequest) -> Result<(), Error> {
+    pub fn request(&self, association: AssociationId, id: Uuid, request: MirrorRequest) -> Result<(), Error> {
         self.find_running(association, id)?.request(request);
         Ok(())
     }
 
     /// Lets the mirrors of an association compare all files, because recovered ones have no events.
-    pub fn note_recovered(&self, association: Uuid) {
+    pub fn note_recovered(&self, association: AssociationId) {
         self.for_each_of(association, |state| {
             state.recoveries.fetch_add(1, Ordering::AcqRel);
             state.wake.notify_one();
         });
     }
 
-    fn find_running(&self, association: Uuid, id: Uuid) -> Result<Arc<SharedState>, Error> {
+    fn find_running(&self, association: AssociationId, id: Uuid) -> Result<Arc<SharedState>, Error> {
         let running = self.running().get(&MirrorKey { association, id }).cloned();
         running.ok_or_else(|| {
             let registry = self.context.registrar.current();
@@ -209,11 +210,11 @@ impl Mirrors {
     }
 
     /// Wakes the mirrors of an association, because it has new events.
-    fn wake(&self, association: Uuid) {
+    fn wake(&self, association: AssociationId) {
         self.for_each_of(association, |state| state.wake.notify_one());
     }
 
-    fn for_each_of(&self, association: Uuid, visit: impl Fn(&SharedState)) {
+    fn for_each_of(&self, association: AssociationId, visit: impl Fn(&SharedState)) {
         let key = |id| MirrorKey { association, id };
         for (_, state) in self.running().range(key(Uuid::nil())..=key(Uuid::max())) {
             visit(state);

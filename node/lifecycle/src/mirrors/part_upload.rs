@@ -16,6 +16,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{CONSUMER, FileStream, StoreError};
 use filegrid_targets::{OpenTarget, PartSize, TargetError};
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use object_store::multipart::PartId;
 use object_store::path::Path;
@@ -57,10 +58,10 @@ struct StoredPart {
     crc32: u32,
 }
 
-fn upload_row(association: &[u8; 16], target: Uuid, key: &str) -> Vec<u8> {
+fn upload_row(association: AssociationId, target: Uuid, key: &str) -> Vec<u8> {
     [
         &[CONSUMER, UPLOAD][..],
-        association,
+        association.as_bytes(),
         target.as_bytes(),
         key.as_bytes(),
     ]
@@ -86,7 +87,7 @@ impl<'a> PartUpload<'a> {
         location: Path,
         part_bytes: u64,
     ) -> Result<Self, TransferError> {
-        let row = upload_row(file.owner.association.as_bytes(), target.id, location.as_ref());
+        let row = upload_row(file.owner.association, target.id, location.as_ref());
         let mut upload = Self {
             context,
             target,
@@ -249,7 +250,7 @@ impl<'a> PartUpload<'a> {
     }
 
     async fn write(&self, row: Option<Vec<u8>>) -> Result<(), TransferError> {
-        let association = self.file.owner.association.as_bytes();
+        let association = self.file.owner.association;
         let key = upload_row(association, self.target.id, self.location.as_ref());
         Ok(self.context.events.write(association, vec![(key, row)]).await?)
     }
@@ -336,7 +337,7 @@ pub(super) async fn abort_abandoned(context: &StorageContext) -> Result<(), Erro
                 tracing::debug!(%error, "cannot remove an abandoned upload yet");
                 continue;
             }
-            context.events.write(&association, vec![(key, None)]).await?;
+            context.events.write(association, vec![(key, None)]).await?;
         }
         match last {
             Some(last) => after = last,
@@ -348,12 +349,12 @@ pub(super) async fn abort_abandoned(context: &StorageContext) -> Result<(), Erro
 /// Removes an upload from its target, unless that was deleted.
 async fn abort(
     context: &StorageContext,
-    association: [u8; 16],
+    association: AssociationId,
     target: Uuid,
     location: &str,
     upload: &StoredUpload,
 ) -> Result<(), TransferError> {
-    let (association, registry) = (Uuid::from_bytes(association), context.registrar.current());
+    let registry = context.registrar.current();
     if registry.usable_resource(association, target).is_none() {
         return Ok(());
     }
@@ -390,7 +391,7 @@ fn read_abandoned(context: &StorageContext, after: &[u8]) -> Result<(UploadRows,
 }
 
 /// Returns the association, the target and the key of an object from the key of its row.
-fn split_row(row: &[u8]) -> ([u8; 16], Uuid, String) {
+fn split_row(row: &[u8]) -> (AssociationId, Uuid, String) {
     let id = |at: usize| {
         row.get(at..)
             .and_then(|rest| rest.first_chunk())
@@ -399,7 +400,7 @@ fn split_row(row: &[u8]) -> ([u8; 16], Uuid, String) {
     };
     let key = row.get(34..).unwrap_or_default();
     (
-        id(2),
+        AssociationId::from_bytes(id(2)),
         Uuid::from_bytes(id(18)),
         String::from_utf8_lossy(key).into_owned(),
     )

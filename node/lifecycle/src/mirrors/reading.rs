@@ -50,7 +50,7 @@ impl Mirror {
     }
 
     fn read_events(&mut self) -> Result<bool, Error> {
-        let (association, cursor) = (self.key.association.as_bytes(), self.progress.cursor);
+        let (association, cursor) = (self.key.association, self.progress.cursor);
         let page = self
             .context
             .events
@@ -204,7 +204,7 @@ impl Mirror {
 
     /// Returns the present path of a directory; `None` if it is gone, or outside of the mirror.
     fn present_path(&self, view: &dyn View, directory: Uuid) -> Result<Option<String>, Error> {
-        let path = directory_path(view, self.key.association.as_bytes(), *directory.as_bytes())?;
+        let path = directory_path(view, self.key.association, *directory.as_bytes())?;
         Ok(path.and_then(|path| self.files.below(&path).map(str::to_owned)))
     }
 
@@ -235,7 +235,7 @@ impl Mirror {
         let full_path = |path: &str| TreePath::from_walk(&self.files.full_path(path));
         let (mut page, mut count, mut bytes) = (Page::default(), 0, 0);
         let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
-        let (association, after) = (*self.key.association.as_bytes(), after.map(full_path));
+        let (association, after) = (self.key.association, after.map(full_path));
         let walked = walk(
             view,
             association,
@@ -266,7 +266,7 @@ impl Mirror {
     /// Returns the file of a path in the tree, if the mirror copies it.
     pub(super) fn mirrored_row(&self, view: &dyn View, full_path: &str) -> Result<Option<FileRow>, Error> {
         let path = TreePath::from_walk(full_path);
-        let row = lookup(view, *self.key.association.as_bytes(), &path).map_err(StoreError::from)?;
+        let row = lookup(view, self.key.association, &path).map_err(StoreError::from)?;
         Ok(match row {
             Some(Row::File(row)) if self.files.shows_file(full_path, row.is_placeholder()) => Some(row),
             _ => None,

@@ -22,7 +22,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
 use filegrid_files::events::RowBuffer;
 use filegrid_store::{CONSUMER, StoreError};
-use filegrid_tree::{View, ViewError};
+use filegrid_tree::{AssociationId, View, ViewError};
 use object_store::ObjectMeta;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -45,7 +45,7 @@ const PREFIX_BYTES: usize = 2 + 16 + 16;
 /// A mirror with its association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct MirrorKey {
-    pub association: Uuid,
+    pub association: AssociationId,
     pub id: Uuid,
 }
 
@@ -84,10 +84,10 @@ impl MirrorKey {
 
     /// Reads the mirror from the key of one of its rows.
     fn of_row(row: &[u8]) -> Option<Self> {
-        let (association, rest) = row.get(2..)?.split_first_chunk()?;
+        let (association, rest) = AssociationId::split_from(row.get(2..)?)?;
         let id = rest.first_chunk()?;
         Some(Self {
-            association: Uuid::from_bytes(*association),
+            association,
             id: Uuid::from_bytes(*id),
         })
     }
@@ -405,7 +405,7 @@ mod tests {
 
     fn key(id: u128) -> MirrorKey {
         MirrorKey {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         }
     }

@@ -5,7 +5,7 @@ use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::{Registry, Resource, ResourceKind, Scope};
 use filegrid_files::events::EventFilter;
 use filegrid_targets::ObjectPlace;
-use filegrid_tree::TreePath;
+use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -56,7 +56,7 @@ pub enum MirrorMode {
 #[derive(Debug, Clone)]
 pub struct MirroredFiles {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// ID of the mirror.
     pub mirror: Uuid,
     /// ID of the target.
@@ -87,7 +87,7 @@ impl MirroredFiles {
     ///
     /// [`Error::BadRequest`], which names the field.
     pub fn with_settings(
-        association: Uuid,
+        association: AssociationId,
         mirror: Uuid,
         root: &TreePath,
         settings: &MirrorSettings,
@@ -197,7 +197,7 @@ pub(super) fn settings_of(resource: &Resource) -> Result<MirrorSettings, Error> 
 /// `changed` is a target that the registry does not have so yet.
 fn place_of(
     registry: &Registry,
-    association: Uuid,
+    association: AssociationId,
     settings: &MirrorSettings,
     changed: Option<&Resource>,
 ) -> Option<ObjectPlace> {
@@ -228,7 +228,7 @@ fn place_of_mirror(
 #[must_use]
 pub fn find_overlap(
     registry: &Registry,
-    association: Uuid,
+    association: AssociationId,
     id: Uuid,
     settings: &MirrorSettings,
 ) -> Option<Uuid> {
@@ -250,7 +250,7 @@ pub(super) fn find_overlap_at(registry: &Registry, mirror: &Resource, changed: &
 
 fn find_new_overlap(
     registry: &Registry,
-    (association, id): (Uuid, Uuid),
+    (association, id): (AssociationId, Uuid),
     settings: &MirrorSettings,
     changed: Option<&Resource>,
 ) -> Option<Uuid> {
@@ -306,7 +306,7 @@ pub(super) fn test_files(root: &str, settings: serde_json::Value) -> Result<Mirr
         fields[name] = value.clone();
     }
     let settings = serde_json::from_value(fields).unwrap();
-    let (association, mirror) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let (association, mirror) = (AssociationId::from_u128(1), Uuid::from_u128(2));
     MirroredFiles::with_settings(association, mirror, &TreePath::parse(root).unwrap(), &settings)
 }
 

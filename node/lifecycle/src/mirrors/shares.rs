@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
-use uuid::Uuid;
 
 /// Requests of all mirrors in flight.
 const REQUESTS_MAX_COUNT: usize = 512;
@@ -25,7 +25,7 @@ struct Amount {
 #[derive(Debug, Default)]
 struct Used {
     all: Amount,
-    by_association: HashMap<Uuid, Amount>,
+    by_association: HashMap<AssociationId, Amount>,
 }
 
 /// Limits of all mirrors of this node.
@@ -51,7 +51,7 @@ impl Shares {
     /// Takes the share of a request; `None` if the association has to wait for others.
     ///
     /// Each association may always have one request.
-    pub(super) fn take(self: &Arc<Self>, association: Uuid, bytes: usize) -> Option<Share> {
+    pub(super) fn take(self: &Arc<Self>, association: AssociationId, bytes: usize) -> Option<Share> {
         let mut used = self.used();
         let own = used.by_association.get(&association).copied().unwrap_or_default();
         let free_requests = REQUESTS_MAX_COUNT.saturating_sub(used.all.requests + 1);
@@ -81,7 +81,7 @@ impl Shares {
 #[derive(Debug)]
 pub(super) struct Share {
     shares: Arc<Shares>,
-    association: Uuid,
+    association: AssociationId,
     bytes: usize,
 }
 
@@ -108,7 +108,7 @@ mod tests {
 
     /// Takes shares until there is no further one.
     fn take_all(shares: &Arc<Shares>, association: u128, bytes: usize) -> Vec<Share> {
-        std::iter::from_fn(|| shares.take(Uuid::from_u128(association), bytes)).collect()
+        std::iter::from_fn(|| shares.take(AssociationId::from_u128(association), bytes)).collect()
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
     async fn the_end_of_a_request_is_noticed_even_before_the_wait() {
         let shares = Shares::new();
         let mut freed = shares.freed();
-        drop(shares.take(Uuid::nil(), 1));
+        drop(shares.take(AssociationId::NIL, 1));
         freed.changed().await.unwrap();
         assert!(!freed.has_changed().unwrap());
     }

@@ -10,7 +10,6 @@ use filegrid_base::metrics::MirrorHealth;
 use futures::StreamExt as _;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{MissedTickBehavior, interval};
-use uuid::Uuid;
 
 use super::Mirrors;
 use super::mirror::{Mirror, remove_rows};
@@ -79,7 +78,7 @@ impl Supervisor {
                 () = stop.stopped() => break,
                 _ = ticks.tick() => self.tick(),
                 Some(ended) = self.tasks.join_next() => self.note_ended(ended),
-                Some(association) = changes.next() => self.mirrors.wake(Uuid::from_bytes(association)),
+                Some(association) = changes.next() => self.mirrors.wake(association),
             }
         }
         self.running.values().for_each(|running| running.stop.stop());

@@ -182,7 +182,7 @@ async fn check_associations(context: &StorageContext, old: &Resource, new: Optio
             (Some(Holder::File | Holder::BinEntry), Some(new)) => {
                 let target = context.targets.open_changed(association, new);
                 let target = Arc::new(target.map_err(|error| lacks(&error))?);
-                let mut scan = RemoteFileScan::of_target(association.as_bytes(), old.id.as_bytes());
+                let mut scan = RemoteFileScan::of_target(association, old.id.as_bytes());
                 let view = context.client.view();
                 while let Some(files) = scan
                     .step(view.as_ref())

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use filegrid_base::clock;
 use filegrid_targets::{ObjectPlace, OpenTarget};
+use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -22,7 +23,7 @@ pub(super) enum Work {
     /// A change of the target with this ID.
     Change(Uuid),
     /// A search for the lost files of this association.
-    Search(Uuid),
+    Search(AssociationId),
 }
 
 /// Running jobs of the storage thread.
@@ -32,7 +33,7 @@ pub struct TargetJobs {
     pub(super) started: u64,
     running: Mutex<BTreeMap<Work, usize>>,
     /// Associations for which a search has begun since the start.
-    searched: Mutex<BTreeSet<Uuid>>,
+    searched: Mutex<BTreeSet<AssociationId>>,
     /// Last checked change of each target.
     pub(super) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
 }
@@ -51,19 +52,19 @@ impl TargetJobs {
 
     /// Notes a search for the lost files of an association, during which its targets stay as they are.
     #[must_use]
-    pub fn begin_search(self: &Arc<Self>, association: Uuid) -> JobGuard {
+    pub fn begin_search(self: &Arc<Self>, association: AssociationId) -> JobGuard {
         self.searched.lock().insert(association);
         self.begin(Work::Search(association))
     }
 
     /// Returns true if such a search has begun since the start of the node.
-    pub(super) fn has_searched(&self, association: Uuid) -> bool {
+    pub(super) fn has_searched(&self, association: AssociationId) -> bool {
         self.searched.lock().contains(&association)
     }
 
     /// Returns true during such a search.
     #[must_use]
-    pub fn is_searching(&self, association: Uuid) -> bool {
+    pub fn is_searching(&self, association: AssociationId) -> bool {
         self.is_running(Work::Search(association))
     }
 
@@ -108,7 +109,7 @@ impl StorageContext {
     ///
     /// Returns `None` if readers would look for these objects at another place, or if the target is being changed.
     #[must_use]
-    pub fn refer_to(&self, association: Uuid, target: &OpenTarget) -> Option<JobGuard> {
+    pub fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<JobGuard> {
         let guard = self.jobs.begin(Work::Commit(target.id));
         if self.jobs.is_running(Work::Change(target.id)) {
             return None;

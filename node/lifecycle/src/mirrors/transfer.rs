@@ -191,7 +191,7 @@ impl Transfer {
             None => false,
         };
         let (context, files) = (&self.context, &self.files);
-        let log = log_of(files.association.as_bytes(), context.logs);
+        let log = log_of(files.association, context.logs);
         let history = DataHistory::read(context.client.view().as_ref(), log).map_err(unavailable)?;
         let mut history = history.unwrap_or_default();
         history.fill_until(self.searched_until);

@@ -38,12 +38,7 @@ impl FileToUpload<'_> {
         offset: u64,
     ) -> Result<FileStream, TransferError> {
         let (row, client) = (self.row, &context.client);
-        let stream = client.read(
-            self.owner.association.into_bytes(),
-            self.path,
-            row.version,
-            offset..row.size,
-        );
+        let stream = client.read(self.owner.association, self.path, row.version, offset..row.size);
         stream.await?.ok_or(TransferError::Changed)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use filegrid_store::RemoteFile;
+use filegrid_tree::AssociationId;
 
 /// Size from which a file counts as large.
 const LARGE_FILE_BYTES: u64 = 8 << 20;
@@ -20,7 +21,7 @@ pub(super) struct RecalledFile {
 }
 
 /// Association and version of a file.
-type FileKey = ([u8; 16], u64);
+type FileKey = (AssociationId, u64);
 
 impl RecalledFile {
     fn key(&self) -> FileKey {
@@ -54,11 +55,11 @@ const LARGE_SLOTS: Slots = Slots {
 struct Lane {
     slots: Slots,
     /// Files by association. Those that clients have read come first, then the oldest.
-    waiting: HashMap<[u8; 16], BTreeMap<(bool, u64), RecalledFile>>,
+    waiting: HashMap<AssociationId, BTreeMap<(bool, u64), RecalledFile>>,
     /// Associations with waiting files, the next one first.
-    order: VecDeque<[u8; 16]>,
+    order: VecDeque<AssociationId>,
     /// Number of running transfers by association.
-    active: HashMap<[u8; 16], usize>,
+    active: HashMap<AssociationId, usize>,
 }
 
 impl Lane {
@@ -71,8 +72,8 @@ impl Lane {
         }
     }
 
-    fn count(&self, association: &[u8; 16]) -> usize {
-        self.waiting.get(association).map_or(0, BTreeMap::len)
+    fn count(&self, association: AssociationId) -> usize {
+        self.waiting.get(&association).map_or(0, BTreeMap::len)
     }
 
     fn push(&mut self, number: u64, file: RecalledFile) {
@@ -88,7 +89,7 @@ impl Lane {
         if self.active.values().sum::<usize>() >= self.slots.all {
             return None;
         }
-        let has_slot = |association: &[u8; 16]| {
+        let has_slot = |association: &AssociationId| {
             self.active.get(association).copied().unwrap_or(0) < self.slots.association
         };
         let next = self.order.iter().position(has_slot)?;
@@ -104,7 +105,7 @@ impl Lane {
         Some(file)
     }
 
-    fn end(&mut self, association: [u8; 16]) {
+    fn end(&mut self, association: AssociationId) {
         if let Some(count) = self.active.get_mut(&association) {
             *count -= 1;
             if *count == 0 {
@@ -146,7 +147,7 @@ impl RecallQueue {
 
     /// Adds a file, unless it is there already, or too many files of its association wait.
     pub(super) fn add(&mut self, file: RecalledFile) {
-        let count = self.lane(&file).count(&file.file.association);
+        let count = self.lane(&file).count(file.file.association);
         if count >= WAITING_MAX_COUNT || !self.known.insert(file.key()) {
             return;
         }
@@ -196,7 +197,7 @@ mod tests {
         };
         RecalledFile {
             file: RemoteFile {
-                association: [association; 16],
+                association: AssociationId::from_bytes([association; 16]),
                 directory: ROOTS,
                 name: String::new(),
                 path: None,
@@ -213,7 +214,7 @@ mod tests {
 
     fn versions(queue: &mut RecallQueue, count: usize) -> Vec<(u8, u64)> {
         let next = std::iter::from_fn(|| queue.next()).take(count);
-        next.map(|file| (file.file.association[0], file.file.row.version))
+        next.map(|file| (file.file.association.as_bytes()[0], file.file.row.version))
             .collect()
     }
 

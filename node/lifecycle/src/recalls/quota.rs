@@ -4,7 +4,6 @@
 
 use filegrid_store::{QuotaCheck, RemoteFile, StoreError};
 use filegrid_tree::TreePath;
-use uuid::Uuid;
 
 use crate::context::StorageContext;
 use crate::mirrors::parse_archive_key;
@@ -29,9 +28,9 @@ pub(super) fn find_room(context: &StorageContext, file: &RemoteFile) -> Result<R
     else {
         return Ok(Room::Enough(None));
     };
-    let (association, row) = (&file.association, &file.row);
+    let (association, row) = (file.association, &file.row);
     let (client, registry) = (&context.client, context.registrar.current());
-    let Some(state) = registry.association_state(Uuid::from_bytes(*association)) else {
+    let Some(state) = registry.association_state(association) else {
         return Ok(Room::Exceeded);
     };
     let limits = &state.association().limits;

@@ -24,6 +24,7 @@ use filegrid_meta::backup::{applied_entries, write_store};
 use filegrid_meta::store::MetadataStore;
 use filegrid_store::RemoteFileScan;
 use filegrid_targets::{OpenTarget, TargetError};
+use filegrid_tree::AssociationId;
 use futures::TryStreamExt as _;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
@@ -83,7 +84,7 @@ pub(super) struct Manifest {
 }
 
 /// Owner and ID of a target.
-type TargetKey = (Uuid, Uuid);
+type TargetKey = (AssociationId, Uuid);
 
 /// Next backup at a target.
 struct Schedule {
@@ -137,7 +138,7 @@ async fn backup_targets(context: &StorageContext, registry: &Registry) -> BTreeS
     let is_alone = registry.associations().len() == 1;
     let users = registry.resources().filter(|resource| resource.enabled);
     let used: BTreeSet<_> = users.flat_map(|resource| &resource.uses).collect();
-    let operators = registry.resources_of(Uuid::nil(), ResourceKind::Target);
+    let operators = registry.resources_of(AssociationId::NIL, ResourceKind::Target);
     let own = registry
         .resources()
         .filter(|resource| is_alone && resource.kind == ResourceKind::Target);
@@ -153,7 +154,7 @@ async fn backup_targets(context: &StorageContext, registry: &Registry) -> BTreeS
 /// Returns true if files have their only content at a target, although its rule may be gone.
 async fn has_content(context: &StorageContext, registry: &Registry, target: Uuid) -> bool {
     for state in registry.associations() {
-        let mut scan = RemoteFileScan::of_target(state.association().key.as_bytes(), target.as_bytes());
+        let mut scan = RemoteFileScan::of_target(state.association().key, target.as_bytes());
         while let Ok(Some(files)) = scan.step(context.client.view().as_ref()) {
             if !files.is_empty() {
                 return true;

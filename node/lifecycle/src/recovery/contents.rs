@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_store::{RemoteFile, RemoteFileScan, recovering_associations};
+use filegrid_tree::AssociationId;
 use tokio::time::{Instant, sleep};
-use uuid::Uuid;
 
 use crate::context::StorageContext;
 use crate::mirrors::has_lost_tree;
@@ -43,14 +43,14 @@ struct Fetch {
 /// `searched` receives the associations for which a search has ended.
 pub(super) async fn fetch_contents(
     context: &StorageContext,
-    searched: &RefCell<BTreeSet<Uuid>>,
+    searched: &RefCell<BTreeSet<AssociationId>>,
 ) -> Infallible {
-    let mut fetches: BTreeMap<Uuid, Fetch> = BTreeMap::new();
+    let mut fetches: BTreeMap<AssociationId, Fetch> = BTreeMap::new();
     loop {
         match recovering_associations(context.client.view().as_ref()) {
             Ok(found) => {
-                fetches.retain(|key, fetch| fetch.found_before.is_some() || found.contains(key.as_bytes()));
-                for association in found.into_iter().map(Uuid::from_bytes) {
+                fetches.retain(|key, fetch| fetch.found_before.is_some() || found.contains(key));
+                for association in found {
                     fetches
                         .entry(association)
                         .or_insert_with(|| Fetch::new(association));
@@ -81,9 +81,9 @@ pub(super) async fn fetch_contents(
 }
 
 impl Fetch {
-    fn new(association: Uuid) -> Self {
+    fn new(association: AssociationId) -> Self {
         Self {
-            scan: RemoteFileScan::of_mirrors(association.as_bytes()),
+            scan: RemoteFileScan::of_mirrors(association),
             found: 0,
             found_before: Some(0),
             awaited: None,
@@ -93,7 +93,11 @@ impl Fetch {
     }
 
     /// Requests the next files, or reports that none is left.
-    async fn request_some(&mut self, context: &StorageContext, association: Uuid) -> Result<(), Error> {
+    async fn request_some(
+        &mut self,
+        context: &StorageContext,
+        association: AssociationId,
+    ) -> Result<(), Error> {
         if let Some((file, until)) = &self.awaited
             && *until > Instant::now()
             && file.is_unchanged(context.client.view().as_ref())?
@@ -139,10 +143,10 @@ impl Fetch {
     }
 
     /// Gives the requested files time to arrive.
-    fn end_round(&mut self, association: Uuid) {
+    fn end_round(&mut self, association: AssociationId) {
         self.next = Instant::now() + self.pause;
         self.pause = (self.pause * 2).min(RETRY_MAX);
-        self.scan = RemoteFileScan::of_mirrors(association.as_bytes());
+        self.scan = RemoteFileScan::of_mirrors(association);
         self.found = 0;
         self.awaited = None;
     }
@@ -151,11 +155,8 @@ impl Fetch {
 /// Returns true if no file refers to a mirror, and no search is about to find some.
 ///
 /// Reads one view: a file that moves meanwhile cannot be overlooked.
-async fn is_complete(context: &StorageContext, association: Uuid) -> Result<bool, Error> {
-    let (view, mut scan) = (
-        context.client.view(),
-        RemoteFileScan::of_mirrors(association.as_bytes()),
-    );
+async fn is_complete(context: &StorageContext, association: AssociationId) -> Result<bool, Error> {
+    let (view, mut scan) = (context.client.view(), RemoteFileScan::of_mirrors(association));
     if context.jobs.is_searching(association) || has_lost_tree(view.as_ref(), association)? {
         return Ok(false);
     }

@@ -141,7 +141,7 @@ pub(super) fn file_of(object: &ObjectInfo, path: TreePath, location: RemoteConte
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
+    use filegrid_tree::AssociationId;
 
     use super::*;
     use crate::mirrors::ObjectOwner;
@@ -173,7 +173,7 @@ mod tests {
         ObjectInfo {
             version: Some(version.unsigned_abs() * 1_000_000),
             owner: Some(ObjectOwner {
-                association: Uuid::nil(),
+                association: AssociationId::NIL,
                 mirror: None,
             }),
             created_at: Some(created * 1000),

@@ -121,7 +121,7 @@ impl TreeRecovery<'_> {
     ///
     /// Users can store objects at their targets, and then request them.
     async fn room(&self, source: &Source) -> Result<QuotaRoom, RecoveryError> {
-        let (client, association) = (&self.context.client, self.association.as_bytes());
+        let (client, association) = (&self.context.client, self.association);
         let registry = self.context.registrar.current();
         let state = registry
             .association_state(self.association)
@@ -168,7 +168,7 @@ impl TreeRecovery<'_> {
         let Some(path) = path.or(version.map(|version| source.lost_and_found(version))) else {
             return Ok(None);
         };
-        let row = match lookup(view, self.association.into_bytes(), &path).map_err(StoreError::from)? {
+        let row = match lookup(view, self.association, &path).map_err(StoreError::from)? {
             Some(Row::File(row)) => Some(row),
             Some(Row::Dir(_)) | None => None,
         };
@@ -255,7 +255,7 @@ impl TreeRecovery<'_> {
     /// Returns true if a path is a directory, or below a file. The lost changes may have swapped the two.
     fn is_blocked(&self, path: &TreePath) -> bool {
         let view = self.context.client.view();
-        let row = |path: &TreePath| lookup(view.as_ref(), self.association.into_bytes(), path).ok()?;
+        let row = |path: &TreePath| lookup(view.as_ref(), self.association, path).ok()?;
         let mut paths = std::iter::successors(Some(path.clone()), TreePath::parent).enumerate();
         paths
             .find_map(|(height, path)| Some(matches!(row(&path)?, Row::Dir(_)) == (height == 0)))

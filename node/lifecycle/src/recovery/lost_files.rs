@@ -10,7 +10,8 @@ use filegrid_base::clock;
 use filegrid_meta::node_api::{RowsPage, TreeRowsRequest};
 use filegrid_store::{ChangeSource, StoreError};
 use filegrid_tree::{
-    BinPolicy, Command, FileRow, Protocol, RecoveredDirectory, RecoveredFile, Row, TreePath, View, lookup,
+    AssociationId, BinPolicy, Command, FileRow, Protocol, RecoveredDirectory, RecoveredFile, Row, TreePath,
+    View, lookup,
 };
 use futures::{StreamExt as _, stream};
 use uuid::Uuid;
@@ -91,7 +92,7 @@ impl MissingContents {
 pub(super) struct TreeRecovery<'a> {
     pub(super) context: &'a StorageContext,
     pub(super) mirrors: &'a Mirrors,
-    pub(super) association: Uuid,
+    pub(super) association: AssociationId,
     /// Mirrors first, then archives.
     pub(super) sources: &'a [Source],
     pub(super) history: DataHistory,
@@ -175,7 +176,7 @@ impl TreeRecovery<'_> {
         for rows in page.rows.chunks(STEP_ROWS) {
             for (path, row) in rows {
                 let path = TreePath::from_walk(path);
-                if lookup(view, self.association.into_bytes(), &path)?.is_some() {
+                if lookup(view, self.association, &path)?.is_some() {
                     continue;
                 }
                 match Row::decode(row)? {
@@ -322,10 +323,7 @@ impl TreeRecovery<'_> {
             },
             ..Protocol::Api.into()
         };
-        let (association, recover) = (
-            self.association.into_bytes(),
-            Command::Recover { files, directories },
-        );
+        let (association, recover) = (self.association, Command::Recover { files, directories });
         self.context.client.commit(association, source, recover).await?;
         self.mirrors.note_recovered(self.association);
         let summary = &self.summary;

@@ -20,9 +20,8 @@ use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
 use filegrid_store::{Committer, PinSet, StoreError, forgotten_uses_row};
-use filegrid_tree::{Command, Protocol, RecoveredDirectory, Row, TreePath, View};
+use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View};
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::found_object::LostPeriod;
 use crate::mirrors::{DataHistory, LOST_TREE};
@@ -55,18 +54,18 @@ impl LostTree {
 }
 
 /// Returns the row of a lost tree, or the one that removes it.
-pub(super) fn row_of(association: Uuid, lost: Option<&LostTree>) -> (Vec<u8>, Option<Vec<u8>>) {
+pub(super) fn row_of(association: AssociationId, lost: Option<&LostTree>) -> (Vec<u8>, Option<Vec<u8>>) {
     let key = [LOST_TREE, association.as_bytes()].concat();
     // The type always serialises.
     (key, lost.map(|lost| serde_json::to_vec(lost).unwrap_or_default()))
 }
 
 /// Reads the lost trees.
-pub(super) fn lost_trees(view: &dyn View) -> Result<BTreeMap<Uuid, LostTree>, Error> {
+pub(super) fn lost_trees(view: &dyn View) -> Result<BTreeMap<AssociationId, LostTree>, Error> {
     let mut found = BTreeMap::new();
     view.scan(LOST_TREE, KEY_END, &mut |key, value| {
         if let (Some(association), Ok(lost)) = (key.last_chunk(), serde_json::from_slice(value)) {
-            found.insert(Uuid::from_bytes(*association), lost);
+            found.insert(AssociationId::from_bytes(*association), lost);
         }
         ControlFlow::Continue(())
     })
@@ -119,7 +118,7 @@ pub async fn continue_lost_logs(
         sequences.push(granted.map_or(0, |granted| granted.applied));
     }
     let mut lost = KvBatch::default();
-    for association in cluster.associations().into_iter().map(Uuid::from_bytes) {
+    for association in cluster.associations() {
         let Some(last) = cluster.last_shipped(association).await? else {
             continue;
         };
@@ -151,7 +150,7 @@ pub async fn prepare_log(
 ) -> Result<(), Error> {
     let (view, _) = committer.snapshot_with_sequence();
     let mut lost = lost_trees(view.as_ref())?;
-    lost.retain(|association, _| committer.owns(association.as_bytes()));
+    lost.retain(|association, _| committer.owns(*association));
     let history = DataHistory::read(view.as_ref(), committer.number())?;
     drop(view);
     note_start(committer, history, &lost).await?;
@@ -165,7 +164,7 @@ pub async fn prepare_log(
             has_directories: true,
             ..tree
         };
-        let links = forgotten_uses_row(association.as_bytes(), tree.lost_at_ms);
+        let links = forgotten_uses_row(association, tree.lost_at_ms);
         let rows = vec![row_of(association, Some(&restored)), links];
         committer.write_consumer_rows(rows).await?;
     }
@@ -176,7 +175,7 @@ pub async fn prepare_log(
 async fn note_start(
     committer: &Committer,
     history: Option<DataHistory>,
-    lost: &BTreeMap<Uuid, LostTree>,
+    lost: &BTreeMap<AssociationId, LostTree>,
 ) -> Result<(), StoreError> {
     let (latest, now) = (committer.latest_version(), clock::now_us());
     let history = match history {
@@ -203,7 +202,7 @@ async fn note_start(
 async fn restore_tree(
     committer: &Committer,
     cluster: &MetadataClient,
-    association: Uuid,
+    association: AssociationId,
     last_event: u64,
 ) -> Result<(), Error> {
     let mut after = None;
@@ -239,10 +238,14 @@ async fn restore_tree(
     }
 }
 
-async fn commit(committer: &Committer, association: Uuid, command: Command) -> Result<(), StoreError> {
+async fn commit(
+    committer: &Committer,
+    association: AssociationId,
+    command: Command,
+) -> Result<(), StoreError> {
     let source = Protocol::Api.into();
     let committed = committer.commit(
-        association.into_bytes(),
+        association,
         source,
         command,
         Vec::new(),
@@ -260,7 +263,7 @@ mod tests {
 
     #[test]
     fn lost_trees_read_back() {
-        let (store, association) = (MemoryStore::default(), Uuid::from_u128(7));
+        let (store, association) = (MemoryStore::default(), AssociationId::from_u128(7));
         let tree = LostTree {
             last_event: 1,
             known_until_ms: 2,

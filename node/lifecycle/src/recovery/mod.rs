@@ -32,6 +32,7 @@ use filegrid_base::error::Error;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_store::{StoreError, log_of};
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -127,8 +128,8 @@ impl Recovery {
     }
 
     /// Searches lost files after the loss of a log, when anti-entropy has found some, and on request.
-    async fn recover_files(&self, searched: &RefCell<BTreeSet<Uuid>>) -> Infallible {
-        let mut searches: BTreeMap<Uuid, Search> = BTreeMap::new();
+    async fn recover_files(&self, searched: &RefCell<BTreeSet<AssociationId>>) -> Infallible {
+        let mut searches: BTreeMap<AssociationId, Search> = BTreeMap::new();
         let (mut running, mut ticks) = (FuturesUnordered::new(), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -170,7 +171,7 @@ impl Recovery {
     }
 
     /// Makes the searches due that have a new cause.
-    fn find_causes(&self, searches: &mut BTreeMap<Uuid, Search>) -> Result<(), RecoveryError> {
+    fn find_causes(&self, searches: &mut BTreeMap<AssociationId, Search>) -> Result<(), RecoveryError> {
         let view = self.context.client.view();
         let mut requests = search_requests(view.as_ref())?;
         let lost = lost_trees(view.as_ref())?;
@@ -197,14 +198,14 @@ impl Recovery {
         Ok(())
     }
 
-    fn sources(&self, association: Uuid) -> Vec<(Uuid, u64)> {
+    fn sources(&self, association: AssociationId) -> Vec<(Uuid, u64)> {
         let registry = self.context.registrar.current();
         let sources = sources_of(&registry, association);
         sources.map(|source| (source.id, source.revision)).collect()
     }
 
     /// Recovers the lost files of an association, and logs the result.
-    async fn recover(&self, association: Uuid) -> Result<Searched, RecoveryError> {
+    async fn recover(&self, association: AssociationId) -> Result<Searched, RecoveryError> {
         let context = &self.context;
         let _search = context.jobs.begin_search(association);
         // The log has noted this start then.
@@ -214,7 +215,7 @@ impl Recovery {
         let mut requests = search_requests(view.as_ref())?
             .remove(&association)
             .unwrap_or_default();
-        let history = DataHistory::read(view.as_ref(), log_of(association.as_bytes(), context.logs))?;
+        let history = DataHistory::read(view.as_ref(), log_of(association, context.logs))?;
         drop(view);
         let loss = lost.as_ref().map(LostTree::period);
         let (mut sources, mut is_incomplete) = (Vec::new(), false);
@@ -255,7 +256,7 @@ impl Recovery {
         }
         rows.extend(requests.into_keys().map(|id| (search_key(association, id), None)));
         if !rows.is_empty() {
-            context.events.write(association.as_bytes(), rows).await?;
+            context.events.write(association, rows).await?;
         }
         report(association, &summary, lost.as_ref());
         if summary.directories.get() > 0 {
@@ -286,7 +287,7 @@ impl Default for Search {
 
 impl Search {
     /// Plans the next search after the end of one.
-    fn end(&mut self, association: Uuid, result: Result<Searched, RecoveryError>) {
+    fn end(&mut self, association: AssociationId, result: Result<Searched, RecoveryError>) {
         self.is_running = false;
         let searched = result.inspect_err(|error| {
             tracing::warn!(%association, %error, "cannot recover lost files; trying again");
@@ -310,7 +311,7 @@ impl Search {
     }
 }
 
-fn report(association: Uuid, summary: &Summary, lost: Option<&LostTree>) {
+fn report(association: AssociationId, summary: &Summary, lost: Option<&LostTree>) {
     let (files, bytes) = (summary.files.get(), summary.bytes.get());
     if files > 0 {
         tracing::info!(

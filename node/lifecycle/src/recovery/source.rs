@@ -13,7 +13,7 @@ use std::sync::Arc;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_store::StoreError;
 use filegrid_targets::{OpenTarget, TargetError};
-use filegrid_tree::{FileRow, RemoteContent, TreePath, View};
+use filegrid_tree::{AssociationId, FileRow, RemoteContent, TreePath, View};
 use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ use crate::mirrors::{
 };
 
 /// Searches that have to be made, by association and ID of the source.
-pub(super) type SearchRequests = BTreeMap<Uuid, BTreeMap<Uuid, Option<LostPeriod>>>;
+pub(super) type SearchRequests = BTreeMap<AssociationId, BTreeMap<Uuid, Option<LostPeriod>>>;
 
 /// Reads the searches that have to be made.
 pub(super) fn search_requests(view: &dyn View) -> Result<SearchRequests, StoreError> {
@@ -34,7 +34,9 @@ pub(super) fn search_requests(view: &dyn View) -> Result<SearchRequests, StoreEr
         if let Some((association, id)) = ids
             && let Ok(id) = Uuid::from_slice(id)
         {
-            let of_association = requests.entry(Uuid::from_bytes(*association)).or_default();
+            let of_association = requests
+                .entry(AssociationId::from_bytes(*association))
+                .or_default();
             of_association.insert(id, serde_json::from_slice(value).ok());
         }
         ControlFlow::Continue(())
@@ -43,8 +45,11 @@ pub(super) fn search_requests(view: &dyn View) -> Result<SearchRequests, StoreEr
 }
 
 /// Returns the mirrors of an association, also disabled ones, and then its possible archives.
-pub(super) fn sources_of(registry: &Registry, association: Uuid) -> impl Iterator<Item = &Arc<Resource>> {
-    let owners = [association, Uuid::nil()].into_iter();
+pub(super) fn sources_of(
+    registry: &Registry,
+    association: AssociationId,
+) -> impl Iterator<Item = &Arc<Resource>> {
+    let owners = [association, AssociationId::NIL].into_iter();
     let targets = owners.flat_map(|owner| registry.resources_of(owner, ResourceKind::Target));
     registry
         .resources_of(association, ResourceKind::Mirror)
@@ -55,7 +60,7 @@ pub(super) fn sources_of(registry: &Registry, association: Uuid) -> impl Iterato
 pub(super) struct Source {
     /// ID of the mirror, or of the target of the archive.
     pub(super) id: Uuid,
-    association: Uuid,
+    association: AssociationId,
     /// Files of the mirror; `None` for an archive.
     pub(super) mirror: Option<MirroredFiles>,
     pub(super) target: Arc<OpenTarget>,
@@ -81,7 +86,11 @@ pub(super) struct Source {
 
 impl Source {
     /// Opens a mirror, or the archive of a target. Logs the cause if that fails.
-    pub(super) fn open(context: &StorageContext, association: Uuid, resource: &Resource) -> Option<Self> {
+    pub(super) fn open(
+        context: &StorageContext,
+        association: AssociationId,
+        resource: &Resource,
+    ) -> Option<Self> {
         let open = || {
             let is_mirror = resource.kind == ResourceKind::Mirror;
             let mirror = is_mirror.then(|| MirroredFiles::new(resource)).transpose();

@@ -5,7 +5,7 @@
 use aws_lc_rs::digest;
 use filegrid_base::error::Error;
 use filegrid_targets::{OpenTarget, S3Target, TargetError, TargetKind, UploadChecksum};
-use filegrid_tree::{FileRow, OffloadedFile, RemoteContent, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, FileRow, OffloadedFile, RemoteContent, Row, TreePath, View, lookup};
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
@@ -31,7 +31,7 @@ const PARTS_IN_MEMORY: usize = 2;
 /// Storage target of an archive. Each file goes to the place that it has at that moment.
 pub(super) struct Archive<'c> {
     context: &'c StorageContext,
-    association: Uuid,
+    association: AssociationId,
     target: Uuid,
     failures: Mutex<Failures>,
 }
@@ -103,7 +103,7 @@ impl<'c> Archive<'c> {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
-        let (client, association) = (&self.context.client, self.association.into_bytes());
+        let (client, association) = (&self.context.client, self.association);
         let Some(row) = find_version(client.view().as_ref(), association, path, version) else {
             return Ok(None);
         };
@@ -216,7 +216,7 @@ fn verifies_uploads(target: &OpenTarget) -> bool {
 /// Returns the row of a file if it still has a version.
 pub(super) fn find_version(
     view: &dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     path: &TreePath,
     version: u64,
 ) -> Option<FileRow> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_tree::AssociationId;
 use futures::StreamExt as _;
 use futures::channel::oneshot;
 use futures::stream::FuturesUnordered;
@@ -16,7 +17,6 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use uuid::Uuid;
 
 use super::kept::missing_kept_path;
 use super::records::{RetentionRun, RuleKey, RuleState, StoredRun, encode, keys_of, read, stored_rules};
@@ -120,7 +120,7 @@ struct RunQueue<'c> {
     /// Runs that wait for their turn. Those of a schedule are not created yet.
     waiting: VecDeque<(RuleKey, Option<StoredRun>)>,
     /// Associations with a run, and true if that archives files.
-    active: BTreeMap<Uuid, bool>,
+    active: BTreeMap<AssociationId, bool>,
     /// Version of the registry that the timers follow.
     registry_version: Option<u64>,
     /// True once the rules of the last start are read.

@@ -5,15 +5,14 @@
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource};
 use filegrid_files::KeptPath;
-use filegrid_tree::{TreePath, View, lookup};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, TreePath, View, lookup};
 
 use super::settings::{RetentionSettings, parse_path};
 
 /// Returns the reason why a missing kept path stops a rule; `None` if none concerns it.
 pub(super) fn missing_kept_path(registry: &Registry, view: &dyn View, resource: &Resource) -> Option<String> {
     let kept = KeptPath::all(registry, resource.association);
-    let exists = |path: &TreePath| Ok(lookup(view, *resource.association.as_bytes(), path)?.is_some());
+    let exists = |path: &TreePath| Ok(lookup(view, resource.association, path)?.is_some());
     find_reason(resource, kept, &exists).unwrap_or_else(|_| Some("the kept paths cannot be read".to_owned()))
 }
 
@@ -23,12 +22,12 @@ pub(super) fn missing_kept_path(registry: &Registry, view: &dyn View, resource: 
 pub(super) fn spared_roots(
     registry: &Registry,
     view: &dyn View,
-    association: Uuid,
+    association: AssociationId,
     directory: &TreePath,
 ) -> Result<Vec<String>, Error> {
     let mut roots = Vec::new();
     for kept in KeptPath::all(registry, association).filter(|kept| has_root_below(kept, directory)) {
-        if lookup(view, association.into_bytes(), &kept.path)?.is_none() {
+        if lookup(view, association, &kept.path)?.is_none() {
             roots.push(kept.root.to_string());
         }
     }
@@ -98,6 +97,7 @@ fn may_contain(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use uuid::Uuid;
 
     use super::super::rules::tests::rule;
     use super::*;

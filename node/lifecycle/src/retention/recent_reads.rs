@@ -12,27 +12,30 @@ use std::ops::ControlFlow;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::CONSUMER;
-use filegrid_tree::{View, ViewError};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, View, ViewError};
 
 const READ: u8 = b'a';
 /// Time for which such a file is not archived again: who reads a file once often reads it again.
 const KEPT_MS: i64 = 7 * 24 * 3_600_000;
 
-fn key(association: Uuid, version: u64) -> Vec<u8> {
+fn key(association: AssociationId, version: u64) -> Vec<u8> {
     let version = version.to_be_bytes();
     [&[CONSUMER, READ][..], association.as_bytes(), &version].concat()
 }
 
 /// Returns the row that keeps a file from being archived again.
 #[must_use]
-pub fn recent_read(association: Uuid, version: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+pub fn recent_read(association: AssociationId, version: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     let time = clock::now_ms().to_le_bytes().to_vec();
     (key(association, version), Some(time))
 }
 
 /// Returns true if a file must not be archived again yet.
-pub(super) fn was_read_lately(view: &dyn View, association: Uuid, version: u64) -> Result<bool, Error> {
+pub(super) fn was_read_lately(
+    view: &dyn View,
+    association: AssociationId,
+    version: u64,
+) -> Result<bool, Error> {
     let mut is_recent = false;
     view.get(&key(association, version), &mut |value| {
         is_recent = !is_expired(value)
@@ -48,7 +51,7 @@ fn is_expired(value: &[u8]) -> bool {
 }
 
 /// Key of a row, with its association.
-type AssociationRow = ([u8; 16], Vec<u8>);
+type AssociationRow = (AssociationId, Vec<u8>);
 
 /// Returns at most `max` keys of rows that have no effect any more.
 ///
@@ -59,10 +62,10 @@ pub fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>,
     let mut expired = Vec::new();
     let (from, to) = ([CONSUMER, READ], [CONSUMER, READ + 1]);
     view.scan(&from, &to, &mut |key, value| {
-        if let Some(association) = key.get(2..).and_then(|rest| rest.first_chunk())
+        if let Some((association, _)) = key.get(2..).and_then(AssociationId::split_from)
             && is_expired(value)
         {
-            expired.push((*association, key.to_vec()));
+            expired.push((association, key.to_vec()));
         }
         if expired.len() < max {
             ControlFlow::Continue(())
@@ -87,7 +90,7 @@ mod tests {
     #[test]
     fn a_read_counts_for_a_week() {
         let (store, mut rows) = (MemoryStore::default(), KvBatch::default());
-        let association = Uuid::from_u128(1);
+        let association = AssociationId::from_u128(1);
         rows.entries.push(recent_read(association, 5));
         let old_ms = clock::now_ms() - KEPT_MS - 1;
         rows.put(key(association, 6), old_ms.to_le_bytes().to_vec());
@@ -96,6 +99,6 @@ mod tests {
         let was_read = |version| was_read_lately(view.as_ref(), association, version).unwrap();
         assert_eq!([4, 5, 6].map(was_read), [false, true, false]);
         let expired = expired_reads(view.as_ref(), 10).unwrap();
-        assert_eq!(expired, [(*association.as_bytes(), key(association, 6))]);
+        assert_eq!(expired, [(association, key(association, 6))]);
     }
 }

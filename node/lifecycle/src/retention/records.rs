@@ -17,7 +17,7 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::registry::Resource;
 use filegrid_store::CONSUMER;
-use filegrid_tree::{View, ViewError};
+use filegrid_tree::{AssociationId, View, ViewError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -33,7 +33,7 @@ const STATE: u8 = b's';
 /// A rule with its association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct RuleKey {
-    pub(super) association: Uuid,
+    pub(super) association: AssociationId,
     pub(super) id: Uuid,
 }
 
@@ -270,9 +270,9 @@ pub(super) fn stored_rules(view: &dyn View) -> Result<BTreeSet<RuleKey>, Error> 
 }
 
 fn rule_of(key: &[u8]) -> Option<RuleKey> {
-    let (association, rest) = key.get(2..)?.split_first_chunk()?;
+    let (association, rest) = AssociationId::split_from(key.get(2..)?)?;
     Some(RuleKey {
-        association: Uuid::from_bytes(*association),
+        association,
         id: Uuid::from_bytes(*rest.first_chunk()?),
     })
 }
@@ -318,7 +318,7 @@ mod tests {
     #[test]
     fn the_rows_of_each_rule_are_found() {
         let rule = |id| RuleKey {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         };
         let (store, mut rows) = (MemoryStore::default(), KvBatch::default());

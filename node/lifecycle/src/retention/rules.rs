@@ -158,6 +158,7 @@ impl RuleScope {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use filegrid_tree::AssociationId;
     use proptest::prelude::*;
     use serde_json::{Value, json};
     use uuid::Uuid;
@@ -167,7 +168,7 @@ pub(super) mod tests {
     /// Creates a rule for a user with a root.
     pub(in crate::retention) fn rule(id: u128, root: &str, settings: &Value) -> Rule {
         let resource = Resource {
-            association: Uuid::from_u128(1),
+            association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
             kind: ResourceKind::Retention,
             settings: settings.to_string(),

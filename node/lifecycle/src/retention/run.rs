@@ -128,7 +128,7 @@ async fn remove_old_runs(context: &StorageContext, key: RuleKey, runs: &[StoredR
             removed.extend(old.iter().map(|run| key.run(run.number)));
         }
         let rows = removed.into_iter().map(|key| (key, None)).collect();
-        match context.events.write(key.association.as_bytes(), rows).await {
+        match context.events.write(key.association, rows).await {
             // The next run tries again.
             Err(StoreError::Full) => return Ok(()),
             written => written?,
@@ -172,7 +172,7 @@ pub(super) async fn complete_interrupted(
 
 /// Returns true if a rule has acted on an entry.
 fn is_done(view: &dyn View, key: RuleKey, action: RetentionAction, entry: &RetentionEntry) -> bool {
-    let (path, association) = (TreePath::from_walk(&entry.path), *key.association.as_bytes());
+    let (path, association) = (TreePath::from_walk(&entry.path), key.association);
     if action == RetentionAction::Archive {
         let row = find_version(view, association, &path, entry.version);
         return row.is_some_and(|row| row.is_remote());
@@ -416,7 +416,7 @@ impl<'c> RuleRun<'c> {
 
     fn is_remote(&self, path: &TreePath, version: u64) -> bool {
         let view = self.context.client.view();
-        let row = find_version(view.as_ref(), *self.key.association.as_bytes(), path, version);
+        let row = find_version(view.as_ref(), self.key.association, path, version);
         row.is_some_and(|row| row.is_remote())
     }
 
@@ -424,7 +424,7 @@ impl<'c> RuleRun<'c> {
     ///
     /// Returns `None` if the rules have changed meanwhile, and leave the entry out.
     async fn commit(&self, entry: &RetentionEntry, command: Command) -> Option<Result<(), StoreError>> {
-        let association = *self.key.association.as_bytes();
+        let association = self.key.association;
         while self.is_wanted(entry) {
             let (client, source) = (&self.context.client, self.source.clone());
             match client.commit(association, source, command.clone()).await {
@@ -448,7 +448,7 @@ pub(super) async fn write(
     key: RuleKey,
     rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 ) -> Result<(), Error> {
-    match context.events.write(key.association.as_bytes(), rows).await {
+    match context.events.write(key.association, rows).await {
         Err(StoreError::Full) => Ok(()),
         written => Ok(written?),
     }

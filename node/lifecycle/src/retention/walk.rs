@@ -111,7 +111,7 @@ impl RetentionWalk {
     pub(super) fn resume(&mut self, view: &dyn View, position: &WalkPosition) -> Result<(), Error> {
         let directory = self.scope.rule.directory.clone();
         self.after = Some(directory.join(&position.after));
-        let association = *self.scope.rule.resource.association.as_bytes();
+        let association = self.scope.rule.resource.association;
         let Some(Row::Dir(top)) = lookup(view, association, &directory)? else {
             return Ok(());
         };
@@ -154,7 +154,7 @@ impl RetentionWalk {
         found: &mut Vec<RetentionEntry>,
         max: usize,
     ) -> Result<bool, Error> {
-        let association = *self.scope.rule.resource.association.as_bytes();
+        let association = self.scope.rule.resource.association;
         let (directory, after) = (self.scope.rule.directory.clone(), self.after.take());
         let mut last = after.as_ref().map(TreePath::to_string).unwrap_or_default();
         let (mut count, mut bytes, mut failed, mut is_more) = (0, 0, Ok(()), false);
@@ -264,17 +264,16 @@ impl RetentionWalk {
 mod tests {
     use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
     use filegrid_tree::{
-        BinPolicy, BlobId, Command, DirId, FileContent, IdGenerator, NewFile, Origin, Precondition, Protocol,
-        Sink, Stamp, apply, resolve,
+        AssociationId, BinPolicy, BlobId, Command, DirId, FileContent, IdGenerator, NewFile, Origin,
+        Precondition, Protocol, Sink, Stamp, apply, resolve,
     };
     use proptest::prelude::*;
     use serde_json::{Value, json};
-    use uuid::Uuid;
 
     use super::super::rules::tests::{rule, scope};
     use super::*;
 
-    const ASSOCIATION: [u8; 16] = *Uuid::from_u128(1).as_bytes();
+    const ASSOCIATION: AssociationId = AssociationId::from_u128(1);
 
     /// Rows that an applied change sets or removes.
     #[derive(Default)]

@@ -182,7 +182,7 @@ impl Run {
 
     /// Restores an entry of the bin, to its old path or to a new one. Returns false if the bin is empty.
     pub(super) async fn restore_from_bin(&mut self, node: &Node, is_to_new_path: bool) -> bool {
-        let entries = node.store.list_bin(ASSOCIATION.as_bytes(), None, 100).unwrap();
+        let entries = node.store.list_bin(ASSOCIATION, None, 100).unwrap();
         let Some(deleted) = self.pick(&entries) else {
             return false;
         };

@@ -20,11 +20,10 @@ use filegrid_store::{
     StartNumbers, Store, StoreError, UploadLocks, log_directory,
 };
 use filegrid_targets::{TargetOptions, Targets};
-use filegrid_tree::{BinPolicy, Command, NewFile, Precondition, Protocol, TreePath};
+use filegrid_tree::{AssociationId, BinPolicy, Command, NewFile, Precondition, Protocol, TreePath};
 use futures::channel::mpsc;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
-use uuid::Uuid;
 
 use super::data::Data;
 use crate::StorageTasks;
@@ -32,7 +31,7 @@ use crate::context::{StopSender, StopSignal};
 use crate::recovery::{continue_lost_logs, include_unsearched, prepare_log};
 
 /// The only association.
-pub(super) const ASSOCIATION: Uuid = Uuid::from_u128(0xa);
+pub(super) const ASSOCIATION: AssociationId = AssociationId::from_u128(0xa);
 /// AccessKey of its API user.
 pub(super) const USER: &str = "AK_simulation";
 const NODE: u64 = 1;
@@ -121,7 +120,7 @@ impl Node {
             .await
             .unwrap();
         uring::spawn(shipper.run());
-        committer.ensure_root(ASSOCIATION.into_bytes()).await.unwrap();
+        committer.ensure_root(ASSOCIATION).await.unwrap();
         uring::spawn(
             store
                 .clone()
@@ -185,17 +184,13 @@ impl Node {
             bin,
             ..Protocol::Api.into()
         };
-        let committed = self
-            .store
-            .commit(ASSOCIATION.into_bytes(), source, command, blobs, Vec::new());
+        let committed = self.store.commit(ASSOCIATION, source, command, blobs, Vec::new());
         committed.await.map(drop)
     }
 
     /// Reads a whole file as all protocols do.
     pub(super) async fn download(&self, path: &str) -> Result<Bytes, StoreError> {
-        let file = self
-            .store
-            .open(ASSOCIATION.as_bytes(), &TreePath::from_walk(path))?;
+        let file = self.store.open(ASSOCIATION, &TreePath::from_walk(path))?;
         let mut bytes = Vec::new();
         while let Some(chunk) = file.content.read_chunk(bytes.len() as u64, 1 << 20).await? {
             let FileChunk::Bytes(chunk) = chunk else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use filegrid_common::registry::{Registry, ResourceKind};
 use filegrid_targets::TargetSettings;
-use filegrid_tree::RemoteContent;
+use filegrid_tree::{AssociationId, RemoteContent};
 use uuid::Uuid;
 
 use super::buckets::{host_of, join};
@@ -58,7 +58,7 @@ impl Places {
 }
 
 /// Returns the directory of the association's objects at a target. `owner` is nil for the operator.
-pub(super) fn place_of(settings: &TargetSettings, owner: Uuid) -> String {
+pub(super) fn place_of(settings: &TargetSettings, owner: AssociationId) -> String {
     let subdirectory = if owner.is_nil() {
         ASSOCIATION.to_string()
     } else {

@@ -8,8 +8,8 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{RegistryCommand, Resource, ResourceChange, ResourceKind};
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_targets::{OpenTarget, TargetSettings, Targets};
+use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use super::buckets::{Object, has_metadata, host_of};
 use super::node::{ASSOCIATION, Node, USER};
@@ -79,7 +79,7 @@ impl Run {
         let settings = target_settings(self.choose(&HOSTS), self.choose(&TARGET_PREFIXES));
         let mut target = self.new_resource(ResourceKind::Target, &settings);
         if self.random.one_in(6) {
-            target.association = Uuid::nil();
+            target.association = AssociationId::NIL;
         }
         let (secrets, credentials) = (
             node.storage.context.registrar.secrets(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use filegrid_tree::{BlobId, Change, DirId, EventKind, Op, RowRef, Sink, View, apply, keys};
+use filegrid_tree::{AssociationId, BlobId, Change, DirId, EventKind, Op, RowRef, Sink, View, apply, keys};
 use serde::{Deserialize, Serialize};
 
 use super::events::EventRows;
@@ -61,7 +61,7 @@ pub(super) struct Applied {
     /// True if a segment has lost live bytes.
     pub released: bool,
     /// Associations with new events.
-    pub events: Vec<[u8; 16]>,
+    pub events: Vec<AssociationId>,
 }
 
 /// Live bytes by segment.
@@ -84,7 +84,7 @@ pub(super) struct Applier<'a> {
     dead: Vec<BlobId>,
     released: bool,
     failed: Option<StoreError>,
-    association: [u8; 16],
+    association: AssociationId,
     events: EventRows<'a>,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Applier<'a> {
             dead: Vec::new(),
             released: false,
             failed: None,
-            association: [0; 16],
+            association: AssociationId::NIL,
             events,
         }
     }
@@ -256,7 +256,7 @@ impl<'a> Applier<'a> {
         }
         for (association, sequence) in &self.events.last {
             self.out
-                .put(keys::last_event(association), sequence.to_le_bytes().to_vec());
+                .put(keys::last_event(*association), sequence.to_le_bytes().to_vec());
         }
         note(self.log, noted, &mut self.out)?;
         Ok(Applied {
@@ -344,7 +344,7 @@ impl Sink for Applier<'_> {
             self.note(result);
         }
         if key.first() == Some(&b't')
-            && let Some(entry) = references::entry_of(&self.association, &key, &value)
+            && let Some(entry) = references::entry_of(self.association, &key, &value)
         {
             self.out.put(entry, Vec::new());
         }
@@ -353,7 +353,7 @@ impl Sink for Applier<'_> {
         }
         // Add the association, so that the checksum job finds the committer.
         if key.first() == Some(&b'x') {
-            value.extend_from_slice(&self.association);
+            value.extend_from_slice(self.association.as_bytes());
         }
         self.out.put(key, value);
     }
@@ -367,15 +367,15 @@ impl Sink for Applier<'_> {
     }
 
     fn event(&mut self, kind: EventKind, op: &Op) {
-        match self.events.row(self.view, &self.association, kind, op) {
+        match self.events.row(self.view, self.association, kind, op) {
             Ok(Some((key, value))) => self.out.put(key, value),
             Ok(None) => {}
             Err(error) => self.note(Err(error)),
         }
     }
 
-    fn events_end(&mut self, association: &[u8; 16], sequence: u64) {
-        self.events.last.insert(*association, sequence);
+    fn events_end(&mut self, association: AssociationId, sequence: u64) {
+        self.events.last.insert(association, sequence);
     }
 
     fn blob_linked(&mut self, blob: BlobId, directory: DirId, name: &str) {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use filegrid_base::uring;
-use filegrid_tree::{Bin, BinEntry, Command, DirId, Id, Protocol, ROOTS, View, keys};
+use filegrid_tree::{AssociationId, Bin, BinEntry, Command, DirId, Id, Protocol, ROOTS, View, keys};
 
 use super::commit::ChangePins;
 use super::{ChangeSource, Committer};
@@ -25,7 +25,7 @@ pub struct DeletedEntry {
 
 /// Selects entries of a bin to remove for good, the oldest first.
 struct BinPurge<'a> {
-    association: &'a [u8; 16],
+    association: AssociationId,
     /// Time in Unix milliseconds up to which entries are old enough.
     until_ms: i64,
     /// Bytes or entries to release. Entries that release none of that stay.
@@ -40,7 +40,7 @@ struct BinPurge<'a> {
 }
 
 impl<'a> BinPurge<'a> {
-    fn new(association: &'a [u8; 16], until_ms: i64, needed: Usage) -> Self {
+    fn new(association: AssociationId, until_ms: i64, needed: Usage) -> Self {
         Self {
             association,
             until_ms,
@@ -101,7 +101,7 @@ impl Store {
     /// If the tree cannot be read.
     pub fn list_bin(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         before: Option<&str>,
         max: usize,
     ) -> Result<Vec<DeletedEntry>, StoreError> {
@@ -123,7 +123,7 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn find_in_bin(&self, association: &[u8; 16], id: &str) -> Result<Option<BinEntry>, StoreError> {
+    pub fn find_in_bin(&self, association: AssociationId, id: &str) -> Result<Option<BinEntry>, StoreError> {
         let view = self.view();
         match Bin::find(view.as_ref(), association)? {
             Some(bin) => Ok(bin.entry(view.as_ref(), id)?),
@@ -136,7 +136,7 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn oldest_deletion(&self, association: &[u8; 16]) -> Result<Option<i64>, StoreError> {
+    pub fn oldest_deletion(&self, association: AssociationId) -> Result<Option<i64>, StoreError> {
         let view = self.view();
         let Some(bin) = Bin::find(view.as_ref(), association)? else {
             return Ok(None);
@@ -154,7 +154,7 @@ impl Store {
     /// Those of [`Store::commit`].
     pub async fn purge_bin(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         until_ms: i64,
         bytes: u64,
     ) -> Result<u64, StoreError> {
@@ -170,7 +170,7 @@ impl Store {
     /// # Errors
     ///
     /// Those of [`Store::commit`].
-    pub async fn expire_bin(&self, association: &[u8; 16], until_ms: i64) -> Result<(), StoreError> {
+    pub async fn expire_bin(&self, association: AssociationId, until_ms: i64) -> Result<(), StoreError> {
         let all = Usage {
             entries: u64::MAX,
             ..Usage::default()
@@ -183,7 +183,7 @@ impl Store {
     /// Commits all commands of a purge, and returns the released bytes.
     async fn run_purge(&self, mut purge: BinPurge<'_>) -> Result<u64, StoreError> {
         while let Some(command) = purge.next(|| self.view()).await? {
-            self.commit(*purge.association, Protocol::Api, command, Vec::new(), Vec::new())
+            self.commit(purge.association, Protocol::Api, command, Vec::new(), Vec::new())
                 .await?;
         }
         Ok(purge.released.bytes)
@@ -210,7 +210,7 @@ impl Committer {
     /// Makes room in the bin if it exceeds the quota.
     pub(super) async fn when_fits<T>(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         attempt: impl FnMut() -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         self.when_fits_beside(association, None, attempt).await
@@ -219,7 +219,7 @@ impl Committer {
     /// Does the same as [`Committer::when_fits`], but keeps the entry of the bin with the ID `kept`.
     pub(super) async fn when_fits_beside<T>(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         kept: Option<&str>,
         mut attempt: impl FnMut() -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
@@ -237,7 +237,7 @@ impl Committer {
     /// Removes the oldest entries of a bin, but not `kept`. Returns false if that cannot help.
     async fn make_room(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         exceeded: &QuotaExceeded,
         kept: Option<&str>,
     ) -> Result<bool, StoreError> {
@@ -249,7 +249,7 @@ impl Committer {
         }
         // Entries without bytes stay, and each upload at the quota would read all of them again.
         let skips = needed.entries == 0 && kept.is_none();
-        let drained = self.bins_drained_until.borrow_mut().remove(association);
+        let drained = self.bins_drained_until.borrow_mut().remove(&association);
         let mut purge = BinPurge {
             kept,
             after: drained.filter(|_| skips),
@@ -263,10 +263,10 @@ impl Committer {
             return Ok(has_skipped);
         };
         if let Some(last) = purge.after.filter(|_| skips && !purge.are_oldest) {
-            self.bins_drained_until.borrow_mut().insert(*association, last);
+            self.bins_drained_until.borrow_mut().insert(association, last);
         }
         let (source, mut pins) = (ChangeSource::from(Protocol::Api), ChangePins::default());
-        let submit = || self.submit(*association, &source, &command, &[], &mut pins);
+        let submit = || self.submit(association, &source, &command, &[], &mut pins);
         let applied = self.when_ready(submit).await?;
         applied.await.map_err(|_| StoreError::Fenced)??;
         Ok(true)
@@ -275,7 +275,7 @@ impl Committer {
     /// Returns true if the bin without the entry `kept` has enough to release for a refused change.
     pub(super) fn bin_can_help(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         exceeded: &QuotaExceeded,
         kept: Option<&str>,
     ) -> Result<bool, StoreError> {
@@ -284,7 +284,7 @@ impl Committer {
             return Ok(false);
         };
         let key = UsageKey {
-            association: *association,
+            association: association,
             directory: bin.directory,
         };
         let table = UsageTable::default();
@@ -306,7 +306,7 @@ impl Committer {
     /// Returns the refusal if that cannot help, or if removing entries from the bin can.
     pub(super) fn without_replaced(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         refusal: StoreError,
     ) -> Result<ChangeSource, StoreError> {

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use filegrid_base::clock;
-use filegrid_tree::View;
+use filegrid_tree::{AssociationId, View};
 
 use super::Committer;
 use crate::limits::TAIL_MAX_BYTES;
@@ -167,7 +167,7 @@ impl Committer {
 
     /// Returns true if this log has the changes of an association.
     #[must_use]
-    pub fn owns(&self, association: &[u8; 16]) -> bool {
+    pub fn owns(&self, association: AssociationId) -> bool {
         log_of(association, self.logs) == self.number
     }
 

@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use filegrid_base::clock;
 use filegrid_tree::{
-    BlobId, Change, Command, IdGenerator, Origin, Protocol, Stamp, TreeError, TreePath, View, lookup, resolve,
+    AssociationId, BlobId, Change, Command, IdGenerator, Origin, Protocol, Stamp, TreeError, TreePath, View,
+    lookup, resolve,
 };
 use futures::channel::oneshot;
 
@@ -84,7 +85,7 @@ impl Committer {
     /// # Errors
     ///
     /// As for [`Committer::commit`].
-    pub async fn ensure_root(&self, association: [u8; 16]) -> Result<(), StoreError> {
+    pub async fn ensure_root(&self, association: AssociationId) -> Result<(), StoreError> {
         if lookup(self.rows.snapshot().as_ref(), association, &TreePath::root())?.is_some() {
             return Ok(());
         }
@@ -110,7 +111,7 @@ impl Committer {
     /// after [`StoreError::Fenced`] the outcome is unknown.
     pub async fn commit(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: Command,
         inline_blobs: Vec<InlineBlob>,
@@ -131,7 +132,7 @@ impl Committer {
         let mut applied = match &command {
             // A download must not cost entries of the bin.
             Command::Recall { .. } => self.when_ready(submit).await,
-            _ => self.when_fits_beside(&association, kept, submit).await,
+            _ => self.when_fits_beside(association, kept, submit).await,
         };
         if let Command::Copy {
             copies,
@@ -158,7 +159,7 @@ impl Committer {
     /// Resolves a command, and appends its change. Takes `pins` only if that succeeds.
     pub(super) fn submit(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         command: &Command,
         inline_blobs: &[InlineBlob],
@@ -169,14 +170,14 @@ impl Committer {
         self.check_shipping_limit(command)?;
         let link = source.link.as_ref();
         pins.link_row = link
-            .map(|link| self.use_up(&association, link, command))
+            .map(|link| self.use_up(association, link, command))
             .transpose()?;
         let mut resolved = self.resolve(association, source, command)?;
         // A directory that is emptied becomes an entry of the bin. Even then, a delete must not need a quota.
         if priority != WritePriority::Delete
             && let Err(refusal) = self.check_quota(source, &resolved, pins.published.as_ref())
         {
-            let source = self.without_replaced(&association, source, refusal)?;
+            let source = self.without_replaced(association, source, refusal)?;
             resolved = self.resolve(association, &source, command)?;
             self.check_quota(&source, &resolved, pins.published.as_ref())?;
         }
@@ -187,7 +188,7 @@ impl Committer {
             _ => {}
         }
         let applied = self.append(resolved, inline_blobs, pins, priority)?;
-        self.forget_lost(&association, command);
+        self.forget_lost(association, command);
         Ok(applied)
     }
 
@@ -209,12 +210,12 @@ impl Committer {
 
     fn resolve(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         command: &Command,
     ) -> Result<ResolvedChange, StoreError> {
-        self.check_retention(&association, source, command)?;
-        self.resolve_with(source, &association, |view, stamp, ids| {
+        self.check_retention(association, source, command)?;
+        self.resolve_with(source, association, |view, stamp, ids| {
             let mut change = resolve(view, association, stamp, ids, command)?;
             self.remove_lost(view, command, &mut change)?;
             Ok(change)
@@ -225,7 +226,7 @@ impl Committer {
     pub(super) fn resolve_with(
         &self,
         source: &ChangeSource,
-        association: &[u8; 16],
+        association: AssociationId,
         resolve: impl FnOnce(&dyn View, Stamp<'_>, &mut IdGenerator) -> Result<Change, TreeError>,
     ) -> Result<ResolvedChange, StoreError> {
         let version = clock::now_us().max(self.version.get() + 1);

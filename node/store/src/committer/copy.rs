@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use filegrid_tree::{Command, DirId, StagedCopy, TreePath, copy_step};
+use filegrid_tree::{AssociationId, Command, DirId, StagedCopy, TreePath, copy_step};
 use futures::lock::Mutex;
 
 use super::commit::{ChangePins, ReplyReceiver};
@@ -65,14 +65,14 @@ impl Committer {
     /// As for [`Committer::commit`].
     pub(super) async fn submit_large_copy(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         copies: &[(TreePath, TreePath)],
         replace: bool,
     ) -> Result<ReplyReceiver, StoreError> {
-        match self.check_copy_quota(&association, source, copies, replace) {
+        match self.check_copy_quota(association, source, copies, replace) {
             // Only the last change purges the bin, because the copy may fail for other reasons until then.
-            Err(StoreError::Quota(exceeded)) if self.bin_can_help(&association, &exceeded, None)? => {}
+            Err(StoreError::Quota(exceeded)) if self.bin_can_help(association, &exceeded, None)? => {}
             checked => checked?,
         }
         let staged = StagedCopy::new(copies, &mut self.ids().borrow_mut())?;
@@ -90,13 +90,13 @@ impl Committer {
             ..ChangePins::default()
         };
         let submit = || self.submit(association, source, &command, &[], &mut pins);
-        self.when_fits(&association, submit).await
+        self.when_fits(association, submit).await
     }
 
     /// Makes all steps of a copy. Waits for each, so that the log takes up other changes in between.
     async fn copy_all(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         mut staged: StagedCopy,
         pin: &Rc<CopyPin>,
@@ -110,7 +110,7 @@ impl Committer {
                 }
                 // The step may have to be repeated.
                 let mut next = staged.clone();
-                let resolved = self.resolve_with(source, &association, |view, stamp, ids| {
+                let resolved = self.resolve_with(source, association, |view, stamp, ids| {
                     copy_step(view, association, stamp, ids, &mut next, COPY_STEP_ENTRIES)
                 })?;
                 let mut pins = ChangePins {

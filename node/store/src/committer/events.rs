@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use filegrid_base::{metrics, uring};
-use filegrid_tree::{Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
+use filegrid_tree::{AssociationId, Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
 use futures::channel::oneshot;
 
 use super::apply::Applier;
@@ -26,7 +26,7 @@ type EventRow = (Vec<u8>, Vec<u8>);
 
 /// Associations whose events are stored.
 #[derive(Debug, Default)]
-pub(super) struct StoredAssociations(HashMap<[u8; 16], StoredEvents>);
+pub(super) struct StoredAssociations(HashMap<AssociationId, StoredEvents>);
 
 /// Extent of the stored events of an association.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl StoredEvents {
     fn remove_checksums(
         &mut self,
         view: &dyn View,
-        association: &[u8; 16],
+        association: AssociationId,
         before: u64,
         rows: &mut KvBatch,
     ) -> Result<bool, StoreError> {
@@ -71,21 +71,22 @@ impl StoredEvents {
 
 impl StoredAssociations {
     /// Reads the associations that `is_own` accepts.
-    pub(super) fn read(view: &dyn View, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<Self, StoreError> {
-        let mut stored: HashMap<[u8; 16], StoredEvents> = HashMap::new();
+    pub(super) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
+        let mut stored: HashMap<AssociationId, StoredEvents> = HashMap::new();
         let (from, to) = keys::all(b'f');
         view.scan(&from, &to, &mut |key, _| {
-            if let Some(association) = key.last_chunk::<16>().filter(|key| is_own(key)) {
-                stored.insert(*association, StoredEvents::default());
+            let association = key.get(1..).and_then(AssociationId::from_slice);
+            if let Some(association) = association.filter(|association| is_own(*association)) {
+                stored.insert(association, StoredEvents::default());
             }
             ControlFlow::Continue(())
         })?;
         for (association, events) in &mut stored {
-            let oldest = event_key(association, oldest_event(view, association)?);
+            let oldest = event_key(*association, oldest_event(view, *association)?);
             view.get(&oldest, &mut |value| {
                 events.oldest = Some(EventHeader::read(&oldest, value));
             })?;
-            let last = event_key(association, last_event(view, association)?);
+            let last = event_key(*association, last_event(view, *association)?);
             view.get(&last, &mut |value| {
                 events.end_bytes = EventHeader::read(&last, value).end_bytes;
             })?;
@@ -97,15 +98,16 @@ impl StoredAssociations {
 /// Reads the sequence of the last event of each association that `is_own` accepts.
 pub(super) fn read_last_events(
     view: &dyn View,
-    is_own: &dyn Fn(&[u8; 16]) -> bool,
-) -> Result<HashMap<[u8; 16], u64>, StoreError> {
+    is_own: &dyn Fn(AssociationId) -> bool,
+) -> Result<HashMap<AssociationId, u64>, StoreError> {
     let mut last = HashMap::new();
     let (from, to) = keys::all(b'e');
     view.scan(&from, &to, &mut |key, value| {
-        if let (Some(association), Ok(sequence)) = (key.last_chunk::<16>(), value.try_into())
+        let association = key.get(1..).and_then(AssociationId::from_slice);
+        if let (Some(association), Ok(sequence)) = (association, value.try_into())
             && is_own(association)
         {
-            last.insert(*association, u64::from_le_bytes(sequence));
+            last.insert(association, u64::from_le_bytes(sequence));
         }
         ControlFlow::Continue(())
     })?;
@@ -137,9 +139,9 @@ pub(super) struct EventRows<'a> {
     /// Paths of directories that were looked up.
     paths: HashMap<DirId, String>,
     /// Sequence of the last event of each association.
-    pub(super) last: HashMap<[u8; 16], u64>,
+    pub(super) last: HashMap<AssociationId, u64>,
     /// Associations with new stored events.
-    pub(super) changed: HashSet<[u8; 16]>,
+    pub(super) changed: HashSet<AssociationId>,
 }
 
 impl<'a> EventRows<'a> {
@@ -168,7 +170,7 @@ impl<'a> EventRows<'a> {
     ) -> Result<(), StoreError> {
         self.is_stored = self.stored.0.contains_key(&change.association);
         if change.stores_events() && !self.is_stored {
-            self.enable(&change.association, view, rows)?;
+            self.enable(change.association, view, rows)?;
         }
         let events = change.events().filter(|_| self.is_stored);
         if self.is_stored && events.is_none() {
@@ -199,12 +201,12 @@ impl<'a> EventRows<'a> {
         view: &dyn View,
         rows: &mut KvBatch,
     ) -> Result<(), StoreError> {
-        let association = &change.association;
-        let stored = self.stored.0.get_mut(association);
+        let association = change.association;
+        let stored = self.stored.0.get_mut(&association);
         let Some(stored) = stored.filter(|stored| stored.oldest.is_some()) else {
             return Ok(());
         };
-        let mut last = self.last.get(association).copied();
+        let mut last = self.last.get(&association).copied();
         for op in &change.ops {
             if let Op::Put {
                 row: Row::File(file),
@@ -226,7 +228,7 @@ impl<'a> EventRows<'a> {
     /// Stores the events of an association from now on.
     fn enable(
         &mut self,
-        association: &[u8; 16],
+        association: AssociationId,
         view: &dyn View,
         rows: &mut KvBatch,
     ) -> Result<(), StoreError> {
@@ -237,12 +239,12 @@ impl<'a> EventRows<'a> {
                 self.set_parent(key, value);
             }
         }
-        let last = match self.last.get(association) {
+        let last = match self.last.get(&association) {
             Some(last) => *last,
             None => last_event(view, association)?,
         };
         rows.put(oldest_event_key(association), (last + 1).to_le_bytes().to_vec());
-        self.stored.0.insert(*association, StoredEvents::default());
+        self.stored.0.insert(association, StoredEvents::default());
         Ok(())
     }
 
@@ -302,7 +304,7 @@ impl<'a> EventRows<'a> {
     pub(super) fn row(
         &mut self,
         view: &dyn View,
-        association: &[u8; 16],
+        association: AssociationId,
         kind: EventKind,
         op: &Op,
     ) -> Result<Option<EventRow>, StoreError> {
@@ -345,7 +347,7 @@ impl<'a> EventRows<'a> {
             }
             Op::Purge { .. } => return Ok(None),
         };
-        let (Some(source), Some(stored)) = (&mut self.source, self.stored.0.get_mut(association)) else {
+        let (Some(source), Some(stored)) = (&mut self.source, self.stored.0.get_mut(&association)) else {
             return Ok(None);
         };
         let is_with_contents = matches!(kind, EventKind::DirectoryMoved | EventKind::DirectoryCopied);
@@ -391,7 +393,7 @@ impl<'a> EventRows<'a> {
             end_bytes: event.end_bytes,
             time_ms: event.time_ms,
         });
-        self.changed.insert(*association);
+        self.changed.insert(association);
         Ok(Some(row))
     }
 }
@@ -400,7 +402,7 @@ impl<'a> EventRows<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct ExpiredEvents {
     /// UUID of the association.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// Time in Unix milliseconds up to which events are too old.
     until_ms: i64,
     /// Value of [`StoredEvent::end_bytes`] below which events are beyond the limit.
@@ -415,9 +417,9 @@ impl ExpiredEvents {
 
 impl Committer {
     /// Returns the sequence of the next event of an association, after those of all queued changes.
-    pub(super) fn next_event(&self, association: &[u8; 16]) -> u64 {
+    pub(super) fn next_event(&self, association: AssociationId) -> u64 {
         let last_events = self.last_events.borrow();
-        last_events.get(association).map_or(1, |last| last + 1)
+        last_events.get(&association).map_or(1, |last| last + 1)
     }
 
     /// Notes the events of an appended change.
@@ -492,9 +494,9 @@ impl Committer {
     ///
     /// The tree cannot be read, or not written, which fences the log.
     pub fn remove_events(&self, expired: &ExpiredEvents) -> Result<bool, StoreError> {
-        let association = &expired.association;
+        let association = expired.association;
         let mut stored = self.stored_events.borrow_mut();
-        let events = stored.0.get_mut(association);
+        let events = stored.0.get_mut(&association);
         let Some((events, first)) = events.and_then(|events| {
             let first = events.oldest?.sequence;
             Some((events, first))
@@ -538,7 +540,7 @@ impl Committer {
     /// # Errors
     ///
     /// As for [`Committer::remove_events`].
-    pub async fn remove_all_events(&self, association: [u8; 16]) -> Result<(), StoreError> {
+    pub async fn remove_all_events(&self, association: AssociationId) -> Result<(), StoreError> {
         let all = ExpiredEvents {
             association,
             until_ms: i64::MAX,

@@ -15,7 +15,7 @@
 //! none.
 
 use filegrid_base::clock;
-use filegrid_tree::{Command, View};
+use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
 use super::Committer;
@@ -50,7 +50,7 @@ pub struct UploadLink {
 ///
 /// `until_ms` is the time in Unix milliseconds until which the link could be used otherwise.
 #[must_use]
-pub fn ended_link_row(association: &[u8; 16], id: &str, until_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
+pub fn ended_link_row(association: AssociationId, id: &str, until_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
     (key(association, id), Some(until_ms.to_le_bytes().to_vec()))
 }
 
@@ -59,7 +59,7 @@ pub fn ended_link_row(association: &[u8; 16], id: &str, until_ms: i64) -> (Vec<u
 /// # Errors
 ///
 /// [`StoreError::LinkEnded`], or the tree cannot be read.
-pub fn check_link(view: &dyn View, association: &[u8; 16], id: &str) -> Result<(), StoreError> {
+pub fn check_link(view: &dyn View, association: AssociationId, id: &str) -> Result<(), StoreError> {
     if view.get(&key(association, id), &mut |_| {})? {
         return Err(StoreError::LinkEnded);
     }
@@ -68,9 +68,9 @@ pub fn check_link(view: &dyn View, association: &[u8; 16], id: &str) -> Result<(
 
 /// Returns the row that ends the links whose uses a node has lost: all that were created before a time.
 #[must_use]
-pub fn forgotten_uses_row(association: &[u8; 16], before_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
+pub fn forgotten_uses_row(association: AssociationId, before_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
     (
-        [FORGOTTEN, association].concat(),
+        [FORGOTTEN, association.as_bytes()].concat(),
         Some(before_ms.to_le_bytes().to_vec()),
     )
 }
@@ -80,16 +80,16 @@ pub fn forgotten_uses_row(association: &[u8; 16], before_ms: i64) -> (Vec<u8>, O
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn uses_forgotten_at(view: &dyn View, association: &[u8; 16]) -> Result<i64, StoreError> {
+pub fn uses_forgotten_at(view: &dyn View, association: AssociationId) -> Result<i64, StoreError> {
     let mut before_ms = 0;
-    view.get(&[FORGOTTEN, association].concat(), &mut |value| {
+    view.get(&[FORGOTTEN, association.as_bytes()].concat(), &mut |value| {
         before_ms = value.try_into().map_or(0, i64::from_le_bytes);
     })?;
     Ok(before_ms)
 }
 
-fn key(association: &[u8; 16], id: &str) -> Vec<u8> {
-    [&[CONSUMER, LINK][..], association, id.as_bytes()].concat()
+fn key(association: AssociationId, id: &str) -> Vec<u8> {
+    [&[CONSUMER, LINK][..], association.as_bytes(), id.as_bytes()].concat()
 }
 
 impl Committer {
@@ -98,7 +98,7 @@ impl Committer {
     /// Another upload or a revocation may still be queued. A share link does not end, and counts the upload instead.
     pub(super) fn use_up(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         link: &UploadLink,
         command: &Command,
     ) -> Result<ConsumerRow, StoreError> {
@@ -144,8 +144,8 @@ impl Committer {
         is_over: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(), StoreError> {
         let is_own = |key: &[u8]| {
-            let association = key.get(2..).and_then(|key| key.first_chunk());
-            association.is_some_and(|association| log_of(association, self.logs) == self.number)
+            let association = key.get(2..).and_then(AssociationId::split_from);
+            association.is_some_and(|(association, _)| log_of(association, self.logs) == self.number)
         };
         let all = (vec![CONSUMER, kind], vec![CONSUMER, kind + 1]);
         self.remove_rows(all, cursor, &|key, value| is_own(key) && is_over(value))

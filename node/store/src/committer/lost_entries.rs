@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use filegrid_common::limits::LOST_MAX_COUNT;
-use filegrid_tree::{Actor, Change, Command, DirId, Op, RemoveKind, TreeError, View, keys};
+use filegrid_tree::{Actor, AssociationId, Change, Command, DirId, Op, RemoveKind, TreeError, View, keys};
 
 use super::{ChangeSource, Committer};
 
@@ -17,18 +17,18 @@ type EntryKey = (DirId, String);
 
 /// Lost entries of each association by path.
 #[derive(Debug, Default)]
-pub(super) struct LostEntries(HashMap<[u8; 16], BTreeMap<String, BTreeSet<EntryKey>>>);
+pub(super) struct LostEntries(HashMap<AssociationId, BTreeMap<String, BTreeSet<EntryKey>>>);
 
 impl LostEntries {
     /// Returns the paths of lost entries that a command deletes: its own paths, and those below them.
-    fn deleted_paths(&self, association: &[u8; 16], command: &Command) -> Vec<String> {
+    fn deleted_paths(&self, association: AssociationId, command: &Command) -> Vec<String> {
         let paths = match command {
             Command::Delete { paths, .. } => paths.as_slice(),
             Command::Remove { path, .. } => std::slice::from_ref(path),
             _ => &[],
         };
         let mut deleted = Vec::new();
-        let Some(lost) = self.0.get(association) else {
+        let Some(lost) = self.0.get(&association) else {
             return deleted;
         };
         for path in paths {
@@ -48,7 +48,7 @@ impl LostEntries {
 
 impl Committer {
     /// Notes an entry that only the metadata cluster has, at the path where it was lost.
-    pub fn note_lost(&self, association: [u8; 16], path: &str, directory: DirId, name: &str) {
+    pub fn note_lost(&self, association: AssociationId, path: &str, directory: DirId, name: &str) {
         let mut lost = self.lost.borrow_mut();
         let lost = lost.0.entry(association).or_default();
         if lost.len() < LOST_MAX_COUNT {
@@ -60,7 +60,7 @@ impl Committer {
     /// Keeps retention rules from removing directories that only seem empty: lost files may come back.
     pub(super) fn check_retention(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         command: &Command,
     ) -> Result<(), TreeError> {
@@ -82,7 +82,7 @@ impl Committer {
         change: &mut Change,
     ) -> Result<(), TreeError> {
         let lost = self.lost.borrow();
-        for path in lost.deleted_paths(&change.association, command) {
+        for path in lost.deleted_paths(change.association, command) {
             let entries = lost.0.get(&change.association).and_then(|lost| lost.get(&path));
             for (directory, name) in entries.into_iter().flatten() {
                 // A new entry may have the name. Its blobs must be released by the usual operations.
@@ -99,10 +99,10 @@ impl Committer {
     }
 
     /// Forgets the lost entries that an appended command deletes.
-    pub(super) fn forget_lost(&self, association: &[u8; 16], command: &Command) {
+    pub(super) fn forget_lost(&self, association: AssociationId, command: &Command) {
         let mut lost = self.lost.borrow_mut();
         let deleted = lost.deleted_paths(association, command);
-        if let Some(lost) = lost.0.get_mut(association) {
+        if let Some(lost) = lost.0.get_mut(&association) {
             for path in deleted {
                 lost.remove(&path);
             }

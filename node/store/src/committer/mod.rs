@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_tree::{BinPolicy, BlobId, IdGenerator, Origin, Overlay, Protocol, PurgeCursor};
+use filegrid_tree::{AssociationId, BinPolicy, BlobId, IdGenerator, Origin, Overlay, Protocol, PurgeCursor};
 
 use self::apply::Live;
 use self::change_tail::ShippingState;
@@ -147,7 +147,7 @@ pub struct Committer {
     /// Associations whose events are stored.
     stored_events: RefCell<StoredAssociations>,
     /// Sequence of the last event of each association, those of queued changes included.
-    last_events: RefCell<HashMap<[u8; 16], u64>>,
+    last_events: RefCell<HashMap<AssociationId, u64>>,
     event_signal: Arc<EventSignal>,
     sequence: Cell<u64>,
     version: Cell<u64>,
@@ -177,7 +177,7 @@ pub struct Committer {
     detached: Cell<bool>,
     purge_cursor: RefCell<PurgeCursor>,
     /// For each association, the ID up to which the entries of its bin had no bytes on the disk.
-    bins_drained_until: RefCell<HashMap<[u8; 16], String>>,
+    bins_drained_until: RefCell<HashMap<AssociationId, String>>,
     lost: RefCell<LostEntries>,
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use filegrid_base::clock;
-use filegrid_tree::{Change, DirId, Fields, Op, Protocol};
+use filegrid_tree::{AssociationId, Change, DirId, Fields, Op, Protocol};
 
 use super::Committer;
 use super::commit::{ChangePins, ReplyReceiver, ResolvedChange};
@@ -41,7 +41,7 @@ impl Committer {
     ///
     /// Queued changes may archive a file of a deleted directory or bring it back, so the step follows them.
     fn append_purge_step(&self) -> Result<Option<(ReplyReceiver, usize)>, StoreError> {
-        let is_due = |directory: DirId, association: &[u8; 16]| {
+        let is_due = |directory: DirId, association: AssociationId| {
             self.owns(association) && !self.open_copies.contains(directory)
         };
         let view = self.rows.snapshot();

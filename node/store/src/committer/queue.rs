@@ -225,7 +225,7 @@ impl Committer {
         self.note_background_work(&applied.rows);
         self.rows.write(applied.rows)?;
         for association in &applied.events {
-            self.event_signal.notify(association);
+            self.event_signal.notify(*association);
         }
         self.dead.borrow_mut().extend(applied.dead);
         if applied.released {

@@ -3,7 +3,7 @@
 //! The committer is the only writer of an association, and knows its usage after all queued changes. So changes that
 //! arrive at the same time cannot exceed a quota together.
 
-use filegrid_tree::{Bin, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, Bin, Row, TreePath, View, lookup};
 
 use super::commit::ResolvedChange;
 use super::{ChangeSource, Committer};
@@ -14,7 +14,7 @@ use crate::usage::{Quota, QuotaCheck, QuotaOwner, StoredAmount, Usage, UsageKey}
 /// Usage of an association after all queued changes.
 struct QueuedUsage<'a> {
     committer: &'a Committer,
-    association: [u8; 16],
+    association: AssociationId,
     /// Rows of the applied changes.
     rows: Box<dyn View + Send>,
 }
@@ -31,7 +31,7 @@ impl Committer {
     ) -> Result<(), StoreError> {
         let Some(quota) = &source.quota else { return Ok(()) };
         let ResolvedChange { change, usage } = resolved;
-        let (association, queued) = (&change.association, self.queued_usage(&change.association));
+        let (association, queued) = (change.association, self.queued_usage(change.association));
         let key = UsageKey::total(association);
         let total = queued.usage(&key)?;
         let growth = usage.get(&key).unwrap_or(total).minus(&total);
@@ -55,7 +55,7 @@ impl Committer {
     /// Refuses new states of unfinished uploads by which a quota would be exceeded.
     pub(super) fn check_upload_quota(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         changes: &[ResumableChange],
     ) -> Result<(), StoreError> {
@@ -69,7 +69,7 @@ impl Committer {
     /// The change that publishes the copies is checked too, because the originals can grow meanwhile.
     pub(super) fn check_copy_quota(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         source: &ChangeSource,
         copies: &[(TreePath, TreePath)],
         replace: bool,
@@ -86,10 +86,10 @@ impl Committer {
         queued.check(quota, &[], &|_, before| before.plus(&added).minus(&removed))
     }
 
-    fn queued_usage(&self, association: &[u8; 16]) -> QueuedUsage<'_> {
+    fn queued_usage(&self, association: AssociationId) -> QueuedUsage<'_> {
         QueuedUsage {
             committer: self,
-            association: *association,
+            association: association,
             rows: self.rows.snapshot(),
         }
     }
@@ -110,7 +110,7 @@ impl QueuedUsage<'_> {
             return Ok(Usage::default());
         };
         let table = self.committer.usage.borrow();
-        table.entry_usage(&self.association, &row, self.rows.as_ref())
+        table.entry_usage(self.association, &row, self.rows.as_ref())
     }
 
     /// Returns the number of missing directories at a path and above it.
@@ -163,7 +163,7 @@ impl QueuedUsage<'_> {
             };
             check(QuotaOwner::Account, &account.quota, Some(account.id), directory)?;
         }
-        let total = UsageKey::total(&self.association);
+        let total = UsageKey::total(self.association);
         check(QuotaOwner::Association, &quota.association, None, Some(total))
     }
 
@@ -175,7 +175,7 @@ impl QueuedUsage<'_> {
         owner: QuotaOwner,
         after_change: &dyn Fn(Option<&UsageKey>, Usage) -> Usage,
     ) -> Result<Usage, StoreError> {
-        let bin = Bin::find(self.rows.as_ref(), &self.association)?;
+        let bin = Bin::find(self.rows.as_ref(), self.association)?;
         let Some(bin) = bin.filter(|_| owner == QuotaOwner::Association) else {
             return Ok(Usage::default());
         };

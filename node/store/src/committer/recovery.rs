@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_tree::{BlobId, Change, Id, IdGenerator, Op, Overlay, Row, View};
+use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Overlay, Row, View};
 
 use super::Committer;
 use super::apply::{AppliedState, Applier, Live, live_key, position_key};
@@ -85,7 +85,7 @@ impl Committer {
         } = options;
         let start = Start::read(number, rows.snapshot().as_ref())?;
         let live = start.live.keys().copied().collect();
-        let is_own = |association: &[u8; 16]| crate::log_of(association, logs) == number;
+        let is_own = |association: AssociationId| crate::log_of(association, logs) == number;
         let uploads = ResumableIndex::read(rows.snapshot().as_ref(), &is_own)?;
         let stored = StoredAssociations::read(rows.snapshot().as_ref(), &is_own)?;
         let mut replay = Replay::new((node, number), Arc::clone(&rows), start, uploads, stored);
@@ -346,7 +346,11 @@ impl Replay {
     }
 
     /// Counts the directories of the log, unless an earlier start has done so. `end` is the end of the log.
-    fn count_usage(&mut self, end: &Position, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<(), StoreError> {
+    fn count_usage(
+        &mut self,
+        end: &Position,
+        is_own: &dyn Fn(AssociationId) -> bool,
+    ) -> Result<(), StoreError> {
         if self.usage.is_none() {
             count_existing(self.rows.as_ref(), &self.uploads.totals, is_own)?;
             self.usage = Some(ReplayedUsage::default());
@@ -360,7 +364,7 @@ impl Replay {
     fn index_references(
         &mut self,
         end: &Position,
-        is_own: &dyn Fn(&[u8; 16]) -> bool,
+        is_own: &dyn Fn(AssociationId) -> bool,
     ) -> Result<(), StoreError> {
         if !self.has_references {
             index_existing(self.rows.as_ref(), is_own)?;

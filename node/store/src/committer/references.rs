@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use filegrid_tree::{RowRef, keys};
+use filegrid_tree::{AssociationId, RowRef, keys};
 
 use super::Committer;
 use crate::StoreError;
@@ -33,7 +33,7 @@ impl Committer {
 /// Adds the files to the index that an earlier version has stored without one.
 pub(super) fn index_existing(
     rows: &dyn KvStore,
-    is_own: &dyn Fn(&[u8; 16]) -> bool,
+    is_own: &dyn Fn(AssociationId) -> bool,
 ) -> Result<(), StoreError> {
     let (view, (mut from, end)) = (rows.snapshot(), keys::all(b't'));
     loop {
@@ -58,8 +58,8 @@ pub(super) fn index_existing(
                 // A start ends unfinished copies.
                 DirectoryPlace::Unpublished | DirectoryPlace::Detached => continue,
             };
-            let entry = entry_of(association.as_bytes(), key, row);
-            if let Some(entry) = entry.filter(|_| is_own(association.as_bytes())) {
+            let entry = entry_of(association, key, row);
+            if let Some(entry) = entry.filter(|_| is_own(association)) {
                 batch.put(entry, Vec::new());
             }
         }

@@ -5,7 +5,7 @@
 
 use filegrid_base::clock;
 use filegrid_tree::{
-    Command, FileContent, Id, Precondition, Protocol, Row, TreeError, TreePath, keys, lookup,
+    AssociationId, Command, FileContent, Id, Precondition, Protocol, Row, TreeError, TreePath, keys, lookup,
 };
 use futures::channel::oneshot;
 
@@ -65,7 +65,7 @@ impl Committer {
     /// As for [`Committer::commit`]; [`TreeError::Stale`] if the file or the continued upload has changed.
     pub async fn commit_resumable(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: ResumableCommand,
         inline_blobs: Vec<InlineBlob>,
@@ -90,11 +90,11 @@ impl Committer {
                     let Some(evicted) = evicted else { return Ok(None) };
                     let mut changes: Vec<_> = evicted.into_iter().map(ResumableChange::Ended).collect();
                     changes.push(ResumableChange::Kept(key, upload.clone()));
-                    self.check_upload_quota(&association, &source, &changes)?;
+                    self.check_upload_quota(association, &source, &changes)?;
                     self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
                         .map(Some)
                 };
-                match self.when_fits(&association, keep).await {
+                match self.when_fits(association, keep).await {
                     Ok(Some(applied)) => applied.await.map_err(|_| StoreError::Fenced)?,
                     Ok(None) | Err(StoreError::Quota(_)) => return Ok(false),
                     Err(error) => return Err(error),
@@ -123,7 +123,7 @@ impl Committer {
                     self.resolve_key(association, account, &path, None, Some(from))?;
                     self.submit(association, &source, &command, &inline_blobs, &mut pins)
                 };
-                let reply = self.when_fits(&association, publish).await?;
+                let reply = self.when_fits(association, publish).await?;
                 drop(inline_blobs);
                 reply.await.map_err(|_| StoreError::Fenced)??;
             }
@@ -171,7 +171,7 @@ impl Committer {
     /// Reads the tree as it will be once all queued changes are applied.
     fn resolve_key(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         account: u64,
         path: &TreePath,
         base: Option<Option<u64>>,
@@ -213,7 +213,7 @@ impl Committer {
 
     fn new_upload(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         protocol: Protocol,
         base: Option<u64>,
         content: FileContent,

@@ -13,7 +13,7 @@
 //! a crash interrupts stays counted.
 
 use filegrid_base::clock;
-use filegrid_tree::{Command, View};
+use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
 use super::events::ConsumerRow;
@@ -74,7 +74,7 @@ impl ShareUsage {
 /// # Errors
 ///
 /// The tree cannot be read.
-pub fn share_usage(view: &dyn View, association: &[u8; 16], id: &str) -> Result<ShareUsage, StoreError> {
+pub fn share_usage(view: &dyn View, association: AssociationId, id: &str) -> Result<ShareUsage, StoreError> {
     let mut usage = ShareUsage::default();
     view.get(&key(association, id), &mut |value| {
         usage = ShareUsage::decode(value);
@@ -86,12 +86,12 @@ pub fn share_usage(view: &dyn View, association: &[u8; 16], id: &str) -> Result<
 ///
 /// It is for [`EventLog::write`](crate::EventLog::write).
 #[must_use]
-pub fn forgotten_share_row(association: &[u8; 16], id: &str) -> (Vec<u8>, Option<Vec<u8>>) {
+pub fn forgotten_share_row(association: AssociationId, id: &str) -> (Vec<u8>, Option<Vec<u8>>) {
     (key(association, id), None)
 }
 
-fn key(association: &[u8; 16], id: &str) -> Vec<u8> {
-    [&[CONSUMER, SHARE][..], association, id.as_bytes()].concat()
+fn key(association: AssociationId, id: &str) -> Vec<u8> {
+    [&[CONSUMER, SHARE][..], association.as_bytes(), id.as_bytes()].concat()
 }
 
 impl Committer {
@@ -116,11 +116,11 @@ impl Committer {
     /// See [`Store::count_download`](crate::Store::count_download).
     pub async fn count_download(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         id: String,
         count: DownloadCount,
     ) -> Result<(), StoreError> {
-        let key = key(&association, &id);
+        let key = key(association, &id);
         let append = || {
             let known = self.queued_share_usage(&key)?;
             let mut usage = known.unwrap_or_default();
@@ -150,7 +150,7 @@ impl Committer {
     /// the link has expired.
     pub(super) fn count_uploads(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         link: &UploadLink,
         limits: &ShareLimits,
         command: &Command,
@@ -185,7 +185,7 @@ impl Committer {
     /// [`StoreError::ShareFull`] if there is no room all the same.
     pub(super) fn make_share_room(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         link: &UploadLink,
         limits: &ShareLimits,
         upload: &[u8],

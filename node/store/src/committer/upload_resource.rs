@@ -12,7 +12,7 @@
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
-use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
+use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
 
 use super::commit::ChangePins;
 use super::{ChangeId, ChangeSource, Committer, InlineBlob, UploadLink};
@@ -77,7 +77,7 @@ impl Committer {
     /// As for [`Committer::commit`]; [`TreeError::Stale`] if the upload does not have the given length.
     pub async fn commit_upload(
         &self,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         command: UploadCommand,
         inline_blobs: Vec<InlineBlob>,
@@ -88,10 +88,7 @@ impl Committer {
             Some((id, _)) => id,
             None => self.ids.borrow_mut().next_id()?,
         };
-        let (key, length) = (
-            resource_key(&association, id),
-            continued.map(|(_, length)| length),
-        );
+        let (key, length) = (resource_key(association, id), continued.map(|(_, length)| length));
         let mut reply = UploadReply { id, change: None };
         match op {
             UploadOp::Store { info, content } => {
@@ -105,16 +102,16 @@ impl Committer {
                 let upload = UploadResource::new((association, id), source.protocol, info, content, now_ms);
                 let store = || {
                     self.check_writable(WritePriority::Upload)?;
-                    self.check_upload(&association, &key, length)?;
+                    self.check_upload(association, &key, length)?;
                     let mut changes = match &link {
-                        Some(link) => self.end_others(&association, link, &key, length.is_none(), bytes)?,
+                        Some(link) => self.end_others(association, link, &key, length.is_none(), bytes)?,
                         None => Vec::new(),
                     };
                     changes.push(ResumableChange::Stored(Box::new(upload.clone())));
-                    self.check_upload_quota(&association, &source, &changes)?;
+                    self.check_upload_quota(association, &source, &changes)?;
                     self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
                 };
-                let applied = self.when_fits(&association, store).await?;
+                let applied = self.when_fits(association, store).await?;
                 applied.await.map_err(|_| StoreError::Fenced)?;
             }
             UploadOp::Publish { info, content } => {
@@ -131,11 +128,11 @@ impl Committer {
                 };
                 let publish = || {
                     if length.is_some() {
-                        self.check_upload(&association, &key, length)?;
+                        self.check_upload(association, &key, length)?;
                     }
                     self.submit(association, &source, &command, &inline_blobs, &mut pins)
                 };
-                let applied = self.when_fits(&association, publish).await?;
+                let applied = self.when_fits(association, publish).await?;
                 reply.change = Some(applied.await.map_err(|_| StoreError::Fenced)??);
             }
             UploadOp::End => {
@@ -154,7 +151,7 @@ impl Committer {
     /// Checks that an upload has the length that a command continues, or that a new one may be created.
     fn check_upload(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         key: &[u8],
         length: Option<u64>,
     ) -> Result<(), StoreError> {
@@ -176,7 +173,7 @@ impl Committer {
     /// room for `bytes` more.
     fn end_others(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         link: &UploadLink,
         key: &[u8],
         is_new: bool,
@@ -202,7 +199,7 @@ impl Committer {
     /// If the log is full or fenced.
     pub async fn end_upload_resources(
         &self,
-        is_over: &dyn Fn(&[u8; 16], i64) -> bool,
+        is_over: &dyn Fn(AssociationId, i64) -> bool,
     ) -> Result<bool, StoreError> {
         let keys = {
             let uploads = self.resumable_uploads.borrow();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use filegrid_tree::{BlobId, Change, DirId, Id, Op, Row, View, keys};
+use filegrid_tree::{AssociationId, BlobId, Change, DirId, Id, Op, Row, View, keys};
 
 use super::{ResumableChange, ResumableUpload, UploadResource, account, names, resource_key};
 use crate::StoreError;
@@ -17,7 +17,7 @@ use crate::usage::{UploadGroup, UploadTotals};
 #[derive(Debug, Clone)]
 pub(crate) struct IndexEntry {
     pub id: Id,
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// ID of the account that has begun the upload; `None` for an API user.
     pub account: Option<u64>,
     pub base: Option<u64>,
@@ -61,7 +61,7 @@ impl IndexEntry {
 }
 
 /// Owner of a resumable upload: association and account.
-pub(crate) type UploadOwner = ([u8; 16], u64);
+pub(crate) type UploadOwner = (AssociationId, u64);
 
 /// All resumable uploads of a log that are applied.
 #[derive(Debug, Default)]
@@ -71,7 +71,7 @@ pub(crate) struct ResumableIndex {
     /// Upload resources.
     resources: BTreeMap<Vec<u8>, IndexEntry>,
     /// Number of upload resources, by association.
-    counts: HashMap<[u8; 16], usize>,
+    counts: HashMap<AssociationId, usize>,
     /// Uploads that end once the queued changes are applied.
     ending: HashSet<Id>,
     /// Bytes of all uploads, which count against quotas.
@@ -80,13 +80,13 @@ pub(crate) struct ResumableIndex {
 
 impl ResumableIndex {
     /// Reads the uploads of the associations that `is_own` accepts.
-    pub(crate) fn read(view: &dyn View, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<Self, StoreError> {
+    pub(crate) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
         let mut uploads = Self::default();
         let mut damaged = false;
         let (from, to) = keys::all(b'p');
         view.scan(&from, &to, &mut |key, value| {
             match ResumableUpload::decode(value) {
-                Some(upload) if is_own(&upload.association) => uploads.insert(key.to_vec(), &upload),
+                Some(upload) if is_own(upload.association) => uploads.insert(key.to_vec(), &upload),
                 Some(_) => {}
                 None => damaged = true,
             }
@@ -95,7 +95,7 @@ impl ResumableIndex {
         let (from, to) = keys::all(b'u');
         view.scan(&from, &to, &mut |key, value| {
             match UploadResource::decode(key, value) {
-                Some(upload) if is_own(&upload.association) => uploads.insert_resource(&upload),
+                Some(upload) if is_own(upload.association) => uploads.insert_resource(&upload),
                 Some(_) => {}
                 None => damaged = true,
             }
@@ -148,12 +148,12 @@ impl ResumableIndex {
     }
 
     /// Returns the number of an association's upload resources.
-    pub(crate) fn count_resources(&self, association: &[u8; 16]) -> usize {
-        self.counts.get(association).copied().unwrap_or(0)
+    pub(crate) fn count_resources(&self, association: AssociationId) -> usize {
+        self.counts.get(&association).copied().unwrap_or(0)
     }
 
     /// Returns the upload resources that a signed link or a share link has begun, with their keys.
-    pub(crate) fn of_link(&self, association: &[u8; 16], link: &str) -> Vec<(&Vec<u8>, &IndexEntry)> {
+    pub(crate) fn of_link(&self, association: AssociationId, link: &str) -> Vec<(&Vec<u8>, &IndexEntry)> {
         let [first, last] = [[0; 16], [u8::MAX; 16]].map(|id| resource_key(association, Id(id)));
         let resources = self.resources.range(first..=last);
         resources
@@ -289,11 +289,11 @@ impl ResumableIndex {
     /// Its arguments are the association and the time of the last byte in Unix milliseconds.
     pub(crate) fn find_expired_resources(
         &self,
-        is_over: &dyn Fn(&[u8; 16], i64) -> bool,
+        is_over: &dyn Fn(AssociationId, i64) -> bool,
         max: usize,
     ) -> Vec<Vec<u8>> {
         let expired = self.resources.iter().filter(|(_, known)| {
-            !self.ending.contains(&known.id) && is_over(&known.association, known.kept_at)
+            !self.ending.contains(&known.id) && is_over(known.association, known.kept_at)
         });
         expired.take(max).map(|(key, _)| key.clone()).collect()
     }
@@ -360,7 +360,7 @@ mod tests {
     use super::*;
     use crate::resumable::{entries, key};
 
-    const KEY: [u8; 16] = [1; 16];
+    const KEY: AssociationId = AssociationId::from_bytes([1; 16]);
     const DIRECTORY: Id = Id([2; 16]);
 
     fn add(uploads: &mut ResumableIndex, account: u64, number: u64, bytes: u64) -> Vec<u8> {
@@ -369,7 +369,7 @@ mod tests {
 
     fn add_of(
         uploads: &mut ResumableIndex,
-        association: [u8; 16],
+        association: AssociationId,
         account: u64,
         number: u64,
         bytes: u64,
@@ -438,12 +438,19 @@ mod tests {
         }
         let new = key(DIRECTORY, "new", 1);
         assert_eq!(uploads.find_evictions(&(KEY, 1), &new, 1), Some(vec![first]));
-        assert_eq!(uploads.find_evictions(&([9; 16], 1), &new, 1), Some(vec![]));
+        assert_eq!(
+            uploads.find_evictions(&(AssociationId::from_bytes([9; 16]), 1), &new, 1),
+            Some(vec![])
+        );
         for number in share as u64..RESUMABLE_MAX_COUNT as u64 {
-            let association = [u8::try_from(number / share as u64).unwrap() + 10; 16];
+            let association =
+                AssociationId::from_bytes([u8::try_from(number / share as u64).unwrap() + 10; 16]);
             add_of(&mut uploads, association, 1000 + number, number, 1);
         }
-        assert_eq!(uploads.find_evictions(&([9; 16], 1), &new, 1), None);
+        assert_eq!(
+            uploads.find_evictions(&(AssociationId::from_bytes([9; 16]), 1), &new, 1),
+            None
+        );
         assert_eq!(
             uploads
                 .find_evictions(&(KEY, 1), &new, 1)
@@ -453,7 +460,13 @@ mod tests {
         let mut uploads = ResumableIndex::default();
         let each = RESUMABLE_ACCOUNT_MAX_BYTES;
         for account in 0..RESUMABLE_MAX_BYTES / each {
-            add_of(&mut uploads, [9; 16], 1000 + account, account, each);
+            add_of(
+                &mut uploads,
+                AssociationId::from_bytes([9; 16]),
+                1000 + account,
+                account,
+                each,
+            );
         }
         assert_eq!(uploads.find_evictions(&(KEY, 1), &new, 1), None);
         assert_eq!(uploads.find_evictions(&(KEY, 1), &new, 0), Some(vec![]));

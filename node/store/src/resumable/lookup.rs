@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use filegrid_base::clock;
-use filegrid_tree::{Id, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, Id, Row, TreePath, View, lookup};
 
 use super::{PublishedUpload, ResumableUpload, UploadResource, published_key, resource_key};
 use crate::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
@@ -33,7 +33,11 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn upload_state(&self, association: &[u8; 16], id: Id) -> Result<Option<UploadState>, StoreError> {
+    pub fn upload_state(
+        &self,
+        association: AssociationId,
+        id: Id,
+    ) -> Result<Option<UploadState>, StoreError> {
         let key = resource_key(association, id);
         let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
             let view = self.view();
@@ -74,7 +78,7 @@ impl Store {
     /// If the tree cannot be read.
     pub fn resumable_upload(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         account: u64,
         path: &TreePath,
     ) -> Result<Option<ResumableUpload>, StoreError> {
@@ -88,7 +92,7 @@ impl Store {
     /// If the tree cannot be read.
     pub fn open_resumable(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         account: u64,
         path: &TreePath,
     ) -> Result<Option<(ResumableUpload, FileReader)>, StoreError> {
@@ -125,14 +129,14 @@ fn read_upload<T>(
 
 fn find_upload(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     account: u64,
     path: &TreePath,
 ) -> Result<Option<ResumableUpload>, StoreError> {
     let (Some(name), Some(parent)) = (path.name(), path.parent()) else {
         return Ok(None);
     };
-    let Some(Row::Dir(parent)) = lookup(view, *association, &parent)? else {
+    let Some(Row::Dir(parent)) = lookup(view, association, &parent)? else {
         return Ok(None);
     };
     let mut upload = None;

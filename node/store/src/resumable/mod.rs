@@ -20,7 +20,7 @@ mod upload_resource;
 
 use std::borrow::Cow;
 
-use filegrid_tree::{BlobId, DirId, Fields, FileContent, FileRow, Id, Protocol, Row};
+use filegrid_tree::{AssociationId, BlobId, DirId, Fields, FileContent, FileRow, Id, Protocol, Row};
 
 pub use self::lookup::{OpenUpload, UploadState};
 pub use self::upload_lock::{UploadLock, UploadLocks};
@@ -37,7 +37,7 @@ pub struct ResumableUpload {
     /// ID of the upload. The blob index uses it in place of a directory ID.
     pub id: Id,
     /// Association of the account.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// Version of the file at the path when the upload began; `None` if there was none.
     pub base: Option<u64>,
     /// Received content, as the row of a file. Its times are those of the interruption.
@@ -119,7 +119,7 @@ impl ResumableUpload {
     #[must_use]
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = self.id.0.to_vec();
-        out.extend_from_slice(&self.association);
+        out.extend_from_slice(self.association.as_bytes());
         out.extend_from_slice(&self.base.unwrap_or(0).to_le_bytes());
         out.extend_from_slice(&Row::File(self.row.clone()).encode());
         out
@@ -129,7 +129,7 @@ impl ResumableUpload {
     #[must_use]
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (id, rest) = bytes.split_first_chunk()?;
-        let (association, rest) = rest.split_first_chunk()?;
+        let (association, rest) = AssociationId::split_from(rest)?;
         let (base, rest) = rest.split_first_chunk()?;
         let base = u64::from_le_bytes(*base);
         let Ok(Row::File(row)) = Row::decode(rest) else {
@@ -137,7 +137,7 @@ impl ResumableUpload {
         };
         Some(Self {
             id: Id(*id),
-            association: *association,
+            association: association,
             base: (base > 0).then_some(base),
             row,
         })
@@ -214,7 +214,7 @@ mod tests {
         });
         ResumableUpload {
             id: Id([9; 16]),
-            association: [3; 16],
+            association: AssociationId::from_bytes([3; 16]),
             base,
             row: FileRow {
                 version: 0,

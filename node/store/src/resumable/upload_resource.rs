@@ -10,7 +10,7 @@
 //!
 //! Key of a published one: `c`, log, association (16), ID (16). Value: JSON of [`PublishedUpload`].
 
-use filegrid_tree::{BlobId, FileContent, FileRow, Id, Protocol, Row};
+use filegrid_tree::{AssociationId, BlobId, FileContent, FileRow, Id, Protocol, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::UploadLink;
@@ -59,7 +59,7 @@ pub struct UploadResource {
     /// Its ID. The blob index uses it in place of a directory ID.
     pub id: Id,
     /// Association that the file will belong to.
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// Target and creator.
     pub info: UploadInfo,
     /// Received content, as the row of a file. `mtime` is the time of the last byte.
@@ -80,8 +80,8 @@ pub struct PublishedUpload {
 
 /// Returns the key of an upload resource.
 #[must_use]
-pub(crate) fn resource_key(association: &[u8; 16], id: Id) -> Vec<u8> {
-    [b"u".as_slice(), association, &id.0].concat()
+pub(crate) fn resource_key(association: AssociationId, id: Id) -> Vec<u8> {
+    [b"u".as_slice(), association.as_bytes(), &id.0].concat()
 }
 
 /// Returns the key of the note about a published upload, from the key of the upload.
@@ -104,7 +104,7 @@ impl UploadResource {
     /// Creates the state of an upload with some content. `now_ms` is the time in Unix milliseconds.
     #[must_use]
     pub(crate) fn new(
-        (association, id): ([u8; 16], Id),
+        (association, id): (AssociationId, Id),
         protocol: Protocol,
         info: UploadInfo,
         content: FileContent,
@@ -132,7 +132,7 @@ impl UploadResource {
     /// Returns the key of the upload.
     #[must_use]
     pub(crate) fn key(&self) -> Vec<u8> {
-        resource_key(&self.association, self.id)
+        resource_key(self.association, self.id)
     }
 
     /// Returns the blobs that the upload refers to, sorted and each once.
@@ -157,7 +157,7 @@ impl UploadResource {
     /// Decodes key and value; returns `None` if they are invalid.
     #[must_use]
     pub(crate) fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
-        let (association, id) = key.strip_prefix(b"u")?.split_first_chunk()?;
+        let (association, id) = AssociationId::split_from(key.strip_prefix(b"u")?)?;
         let (length, rest) = value.split_first_chunk()?;
         let (info, row) = rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
         let Ok(Row::File(row)) = Row::decode(row) else {
@@ -165,7 +165,7 @@ impl UploadResource {
         };
         Some(Self {
             id: Id(id.try_into().ok()?),
-            association: *association,
+            association: association,
             info: serde_json::from_slice(info).ok()?,
             row,
         })
@@ -216,7 +216,13 @@ mod tests {
             metadata: "filename YQ==".to_owned(),
             link: None,
         };
-        UploadResource::new(([1; 16], Id([2; 16])), Protocol::Api, info, content, 5)
+        UploadResource::new(
+            (AssociationId::from_bytes([1; 16]), Id([2; 16])),
+            Protocol::Api,
+            info,
+            content,
+            5,
+        )
     }
 
     proptest! {
@@ -256,7 +262,11 @@ mod tests {
         assert!(from < key && key < to);
         assert!(published_key(4, &upload.key()).unwrap() > to);
         assert_eq!(published_key(3, b"p"), None);
-        let last = published_key(3, &resource_key(&[0xff; 16], Id([0xff; 16]))).unwrap();
+        let last = published_key(
+            3,
+            &resource_key(AssociationId::from_bytes([0xff; 16]), Id([0xff; 16])),
+        )
+        .unwrap();
         assert!(last < to);
     }
 }

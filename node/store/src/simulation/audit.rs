@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use filegrid_tree::{BlobId, DirId, Id, ROOTS, Row, keys};
+use filegrid_tree::{AssociationId, BlobId, DirId, Id, ROOTS, Row, keys};
 
 use super::life::LOGS;
 use crate::blob_index::{BlobLocation, BlobRow};
@@ -105,16 +105,16 @@ pub fn audit(rows: &MemoryStore) {
 fn audit_references(map: &Map) {
     let indexed: BTreeSet<_> = with_prefix(map, b'r').map(|(key, _)| &key[18..]).collect();
     for (key, row) in with_prefix(map, b't') {
-        if let Some(entry) = entry_of(&[0; 16], key, row) {
+        if let Some(entry) = entry_of(AssociationId::from_bytes([0; 16]), key, row) {
             assert!(indexed.contains(&entry[18..]), "the index lacks {key:?}");
         }
     }
 }
 
 fn audit_events(map: &Map) {
-    let mut ends: BTreeMap<[u8; 16], u64> = BTreeMap::new();
+    let mut ends: BTreeMap<AssociationId, u64> = BTreeMap::new();
     for (key, value) in with_prefix(map, b'h') {
-        let association = key[1..17].try_into().unwrap();
+        let association = AssociationId::from_slice(&key[1..17]).unwrap();
         // The first row of an association has the sequence of its oldest event.
         if key.len() == 17 {
             let oldest = u64::from_le_bytes(value.try_into().unwrap());
@@ -126,7 +126,7 @@ fn audit_events(map: &Map) {
         assert_eq!(before, Some(sequence - 1), "event {sequence} follows another one");
     }
     for (association, end) in ends {
-        assert_eq!(end, last_event(map, &association), "the last event is not stored");
+        assert_eq!(end, last_event(map, association), "the last event is not stored");
     }
 }
 
@@ -149,7 +149,10 @@ pub fn audit_usage(map: &Map) {
     }
     // A detached directory has no row, but those in it have.
     for (key, association) in with_prefix(map, b'q') {
-        let (association, directory) = (association.try_into().unwrap(), keys::split(key).unwrap().0);
+        let (association, directory) = (
+            AssociationId::from_slice(association).unwrap(),
+            keys::split(key).unwrap().0,
+        );
         count(&entries, association, directory, &mut counted);
         let key = UsageKey {
             association,
@@ -158,11 +161,11 @@ pub fn audit_usage(map: &Map) {
         counted.remove(&key.encode());
     }
     for (association, total) in totals {
-        counted.insert(UsageKey::total(&association).encode(), total.encode());
+        counted.insert(UsageKey::total(association).encode(), total.encode());
     }
     let mut uploads: BTreeMap<Vec<u8>, u64> = BTreeMap::new();
-    let mut add = |association: &[u8; 16], account: Option<u64>, bytes: u64| {
-        let all = [b"y".as_slice(), association].concat();
+    let mut add = |association: AssociationId, account: Option<u64>, bytes: u64| {
+        let all = [b"y".as_slice(), association.as_bytes()].concat();
         let of_account = account.map(|account| [all.as_slice(), &account.to_be_bytes()].concat());
         for key in of_account.into_iter().chain([all]) {
             *uploads.entry(key).or_default() += bytes;
@@ -171,11 +174,11 @@ pub fn audit_usage(map: &Map) {
     for (key, value) in with_prefix(map, b'p') {
         let upload = ResumableUpload::decode(value).unwrap();
         let account = u64::from_be_bytes(*key.last_chunk().unwrap());
-        add(&upload.association, Some(account), upload.row.size);
+        add(upload.association, Some(account), upload.row.size);
     }
     for (key, value) in with_prefix(map, b'u') {
         let upload = UploadResource::decode(key, value).unwrap();
-        add(&upload.association, upload.info.account, upload.row.size);
+        add(upload.association, upload.info.account, upload.row.size);
     }
     counted.extend(
         uploads
@@ -202,7 +205,7 @@ fn without_empty(mut usage: BTreeMap<Vec<u8>, Vec<u8>>) -> BTreeMap<Vec<u8>, Vec
 /// Counts a directory, and adds its row and those of all directories below.
 fn count(
     entries: &BTreeMap<DirId, Vec<Row>>,
-    association: [u8; 16],
+    association: AssociationId,
     directory: DirId,
     counted: &mut BTreeMap<Vec<u8>, Vec<u8>>,
 ) -> Usage {
@@ -224,12 +227,12 @@ fn count(
 }
 
 /// Returns the association of a root directory or a bin.
-fn association_of(name: &str) -> [u8; 16] {
-    uuid::Uuid::parse_str(&name[..36]).unwrap().into_bytes()
+fn association_of(name: &str) -> AssociationId {
+    name[..36].parse().unwrap()
 }
 
 /// Returns the sequence of an association's last event; 0 if there is none.
-pub fn last_event(map: &Map, association: &[u8; 16]) -> u64 {
+pub fn last_event(map: &Map, association: AssociationId) -> u64 {
     let last = map.get(keys::last_event(association).as_slice());
     last.map_or(0, |value| u64::from_le_bytes(value[..].try_into().unwrap()))
 }
@@ -299,15 +302,15 @@ fn directories(map: &Map) -> BTreeMap<DirId, u8> {
     for (directory, name, row) in tree(map) {
         if let Row::Dir(row) = row {
             if directory == ROOTS {
-                ahead.push((row.id, log_of(&association_of(&name), LOGS)));
+                ahead.push((row.id, log_of(association_of(&name), LOGS)));
             } else {
                 below.entry(directory).or_default().push(row.id);
             }
         }
     }
     for (key, value) in with_prefix(map, b'q') {
-        let association: [u8; 16] = value.try_into().unwrap();
-        ahead.push((keys::split(key).unwrap().0, log_of(&association, LOGS)));
+        let association = AssociationId::from_slice(value).unwrap();
+        ahead.push((keys::split(key).unwrap().0, log_of(association, LOGS)));
     }
     while let Some((directory, log)) = ahead.pop() {
         assert!(

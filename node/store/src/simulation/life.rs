@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_base::uring::AlignedBuf;
+use filegrid_tree::AssociationId;
 use futures::channel::mpsc;
 use futures::executor::LocalPool;
 use futures::task::LocalSpawnExt;
@@ -40,9 +41,9 @@ pub fn data() -> PathBuf {
 }
 
 /// Returns the first association of a log.
-pub fn association(log: u8) -> [u8; 16] {
-    let mut all = (1..=u8::MAX).map(|byte| [byte; 16]);
-    all.find(|association| log_of(association, LOGS) == log).unwrap()
+pub fn association(log: u8) -> AssociationId {
+    let mut all = (1..=u8::MAX).map(|byte| AssociationId::from_bytes([byte; 16]));
+    all.find(|association| log_of(*association, LOGS) == log).unwrap()
 }
 
 pub struct Life {
@@ -163,7 +164,7 @@ impl Life {
     }
 
     /// Returns the store of the shard that runs an association's committer.
-    pub fn store_of(&self, association: &[u8; 16]) -> &Store {
+    pub fn store_of(&self, association: AssociationId) -> &Store {
         &self.stores[usize::from(log_of(association, LOGS))]
     }
 

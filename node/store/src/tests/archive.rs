@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use filegrid_tree::{
-    Command, Fields, FileContent, FileRow, NewFile, OffloadedFile, Precondition, Protocol, RecoveredFile,
-    RemoteContent, Row, TreeError, TreePath, lookup,
+    AssociationId, Command, Fields, FileContent, FileRow, NewFile, OffloadedFile, Precondition, Protocol,
+    RecoveredFile, RemoteContent, Row, TreeError, TreePath, lookup,
 };
 use futures::{StreamExt as _, stream};
 
@@ -45,7 +45,7 @@ impl SimTarget {
 }
 
 impl RemoteStore for SimTarget {
-    fn read(&self, _: [u8; 16], remote: RemoteContent, range: Range<u64>) -> FileStream {
+    fn read(&self, _: AssociationId, remote: RemoteContent, range: Range<u64>) -> FileStream {
         let (mut sender, stream) = FileStream::channel(range.end - range.start);
         let [start, end] = [range.start, range.end].map(|at| usize::try_from(at).unwrap());
         let part = self.get(&remote.key).slice(start..end);
@@ -56,7 +56,7 @@ impl RemoteStore for SimTarget {
         stream
     }
 
-    fn note_access(&self, _: [u8; 16], _: TreePath, _: u64) {}
+    fn note_access(&self, _: AssociationId, _: TreePath, _: u64) {}
 }
 
 /// Task that archives random files, and brings archived ones back.
@@ -103,7 +103,7 @@ impl Archiver {
 async fn move_file(
     client: &StoreClient,
     target: &SimTarget,
-    association: [u8; 16],
+    association: AssociationId,
     path: &str,
 ) -> Result<Option<ChangeId>, StoreError> {
     let path = TreePath::parse(path).unwrap();
@@ -157,7 +157,7 @@ fn halves(bytes: &Bytes) -> Vec<Result<Bytes, StoreError>> {
 /// Reads a version of a file through the client; `None` if the path has another one.
 async fn read_version(
     client: &StoreClient,
-    association: [u8; 16],
+    association: AssociationId,
     path: &TreePath,
     row: &FileRow,
 ) -> Result<Option<Vec<u8>>, StoreError> {
@@ -188,7 +188,7 @@ fn start(disk: &SimDisk, rows: &MemoryStore, target: &Arc<SimTarget>) -> Life {
 /// Publishes a file and computes its SHA-256, without which it is not archived.
 fn publish_summed(life: &mut Life, path: &str, body: &Rc<Body>) {
     let key = association(LOG);
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let file = [(path, Rc::clone(body))];
     life.pool.run_until(publish(&store, key, &file)).unwrap();
     let mut cursor = ChecksumCursor::default();
@@ -208,7 +208,7 @@ fn archived_files_need_no_space_and_read_as_before() {
     let (disk, rows, target) = new_disk();
     let mut life = start(&disk, &rows, &target);
     let (key, client) = (association(LOG), life.shared.client());
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     // A segment of the simulation is as long as the largest inline blob.
     for length in [1, 5000, INLINE_MAX_BYTES / 2, INLINE_MAX_BYTES + 1, 3 << 20] {
         let body = Body::new(Random::new(1).bytes(length));
@@ -223,13 +223,13 @@ fn archived_files_need_no_space_and_read_as_before() {
         assert!(archived.is_remote() && archived.version == before.version);
         let blobs = disk.files(|path| path.to_string_lossy().contains("/blobs/"));
         assert!(blobs.is_empty(), "{blobs:?}");
-        let found = life.pool.run_until(read(&store, &key, "/d/f")).unwrap();
+        let found = life.pool.run_until(read(&store, key, "/d/f")).unwrap();
         assert!(found.as_ref() == Some(&body.bytes), "{length} bytes");
         let moved = life.pool.run_until(move_file(&client, &target, key, "/d/f"));
         moved.unwrap().unwrap();
         audit(&rows);
         assert!(!row_of(&life, "/d/f").is_remote());
-        let found = life.pool.run_until(read(&store, &key, "/d/f")).unwrap();
+        let found = life.pool.run_until(read(&store, key, "/d/f")).unwrap();
         assert!(
             found.as_ref() == Some(&body.bytes),
             "{length} bytes after the return"
@@ -269,11 +269,11 @@ fn nothing_builds_on_the_blobs_of_an_archived_file() {
     let (disk, rows, target) = new_disk();
     let mut life = start(&disk, &rows, &target);
     let (key, client) = (association(LOG), life.shared.client());
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let path = TreePath::parse("/f").unwrap();
     for length in [5000, INLINE_MAX_BYTES + 1] {
         publish_summed(&mut life, "/f", &Body::new(vec![1; length]));
-        let opened = store.open(&key, &path).unwrap();
+        let opened = store.open(key, &path).unwrap();
         for _ in 0..2 {
             let moved = life.pool.run_until(move_file(&client, &target, key, "/f"));
             moved.unwrap().unwrap();
@@ -375,8 +375,8 @@ fn a_recovered_file_is_read_from_its_target_also_after_a_restart() {
     let disk = disk.power_cycle(Faults::default());
     let mut life = start(&disk, &rows, &target);
     audit(&rows);
-    let store = life.store_of(&key).clone();
-    let found = life.pool.run_until(read(&store, &key, "/d/f")).unwrap();
+    let store = life.store_of(key).clone();
+    let found = life.pool.run_until(read(&store, key, "/d/f")).unwrap();
     assert_eq!(found, Some(bytes));
     assert_eq!(row_of(&life, "/d/f").version, 7);
     // The checksum job does not fetch the content.

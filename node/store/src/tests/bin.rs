@@ -14,7 +14,7 @@ use crate::{ChangeSource, Store};
 
 /// Returns the old paths in a bin, the newest first.
 fn deleted(store: &Store) -> Vec<String> {
-    let entries = store.list_bin(&association(0), None, 10).unwrap().into_iter();
+    let entries = store.list_bin(association(0), None, 10).unwrap().into_iter();
     entries.map(|deleted| deleted.entry.deletion.path).collect()
 }
 
@@ -43,12 +43,12 @@ fn the_oldest_entries_of_a_bin_are_removed_first() {
             committed.await.unwrap();
         }
         assert_eq!(deleted(&store), ["/c", "/b", "/a"]);
-        let oldest_ms = store.oldest_deletion(&key).unwrap().unwrap();
-        assert_eq!(store.purge_bin(&key, oldest_ms - 1, u64::MAX).await.unwrap(), 0);
-        assert_eq!(store.purge_bin(&key, i64::MAX, 101).await.unwrap(), 300);
+        let oldest_ms = store.oldest_deletion(key).unwrap().unwrap();
+        assert_eq!(store.purge_bin(key, oldest_ms - 1, u64::MAX).await.unwrap(), 0);
+        assert_eq!(store.purge_bin(key, i64::MAX, 101).await.unwrap(), 300);
         assert_eq!(deleted(&store), ["/c"]);
-        assert_eq!(store.purge_bin(&key, i64::MAX, u64::MAX).await.unwrap(), 300);
-        assert_eq!(store.oldest_deletion(&key).unwrap(), None);
+        assert_eq!(store.purge_bin(key, i64::MAX, u64::MAX).await.unwrap(), 300);
+        assert_eq!(store.oldest_deletion(key).unwrap(), None);
     });
     audit(&rows);
 }
@@ -73,13 +73,13 @@ fn entries_that_release_no_bytes_stay_until_they_expire() {
             let committed = store.commit(key, source.clone(), delete, Vec::new(), Vec::new());
             committed.await.unwrap();
         }
-        assert_eq!(store.purge_bin(&key, i64::MAX, 1).await.unwrap(), 100);
+        assert_eq!(store.purge_bin(key, i64::MAX, 1).await.unwrap(), 100);
         assert_eq!(deleted(&store)[..3], ["/302", "/301", "/299"]);
         assert!(store.is_purging().unwrap());
-        assert_eq!(store.purge_bin(&key, i64::MAX, u64::MAX).await.unwrap(), 200);
-        assert_eq!(store.list_bin(&key, None, 1000).unwrap().len(), 301);
-        store.expire_bin(&key, i64::MAX).await.unwrap();
-        assert_eq!(store.usage(&key).unwrap().bin.entries, 0);
+        assert_eq!(store.purge_bin(key, i64::MAX, u64::MAX).await.unwrap(), 200);
+        assert_eq!(store.list_bin(key, None, 1000).unwrap().len(), 301);
+        store.expire_bin(key, i64::MAX).await.unwrap();
+        assert_eq!(store.usage(key).unwrap().bin.entries, 0);
     });
     // One call purges the 303 directories, and the next one finds nothing.
     for expected in [true, false] {

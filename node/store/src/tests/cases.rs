@@ -37,18 +37,18 @@ fn a_flipped_bit_is_reported_and_never_served() {
     let disk = SimDisk::new(1, Faults::default());
     let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
     let (key, body) = (association(LOG), body(1, 5000));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     life.pool
         .run_until(publish(&store, key, &[("/a", Rc::clone(&body))]))
         .unwrap();
-    let found = life.pool.run_until(read(&store, &key, "/a"));
+    let found = life.pool.run_until(read(&store, key, "/a"));
     assert_eq!(found.unwrap(), Some(body.bytes.clone()));
     for (path, _) in disk.files(|path| path.to_string_lossy().ends_with(".seg")) {
         for bit in (0..(16 << 10) * 8).step_by(997) {
             disk.flip_bit(&path, bit);
         }
     }
-    let found = life.pool.run_until(read(&store, &key, "/a"));
+    let found = life.pool.run_until(read(&store, key, "/a"));
     assert!(matches!(found, Err(StoreError::Damaged(_))), "{found:?}");
 }
 
@@ -57,7 +57,7 @@ fn ids_that_run_low_go_on_with_a_further_start() {
     let disk = SimDisk::new(1, Faults::default());
     let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
     let key = association(LOG);
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let makers = [&store.0.ids, committer.ids()];
     let make = Command::MakeDir {
@@ -70,7 +70,7 @@ fn ids_that_run_low_go_on_with_a_further_start() {
         makers.iter().for_each(|ids| ids.borrow_mut().skip(u32::MAX));
         let refused = Error::from(store.blob_id().unwrap_err());
         assert!(matches!(refused, Error::Unavailable { .. }), "{refused}");
-        let refused = store.blob_writer(&key).await;
+        let refused = store.blob_writer(key).await;
         assert!(matches!(refused, Err(StoreError::Tree(TreeError::NoIds))));
         let made = store.commit(key, Protocol::Api, make.clone(), Vec::new(), Vec::new());
         assert!(matches!(made.await, Err(StoreError::Tree(TreeError::NoIds))));
@@ -91,7 +91,7 @@ fn a_new_log_continues_after_the_changes_of_a_lost_one() {
     let (key, body) = (association(LOG), body(1, 5000));
     let mut life = Life::open_after(&disk, &rows, OPTIONS, 1000).unwrap();
     let publish_one = |life: &mut Life, path: &str| {
-        let store = life.store_of(&key).clone();
+        let store = life.store_of(key).clone();
         let published = life
             .pool
             .run_until(publish(&store, key, &[(path, Rc::clone(&body))]));
@@ -105,8 +105,8 @@ fn a_new_log_continues_after_the_changes_of_a_lost_one() {
     let mut life = Life::open_after(&disk, &rows, OPTIONS, 5000).unwrap();
     let second = publish_one(&mut life, "/b");
     assert!((first..5000).contains(&second), "{second} after {first}");
-    let store = life.store_of(&key).clone();
-    let found = life.pool.run_until(read(&store, &key, "/a"));
+    let store = life.store_of(key).clone();
+    let found = life.pool.run_until(read(&store, key, "/a"));
     assert_eq!(found.unwrap(), Some(body.bytes.clone()));
 }
 
@@ -166,7 +166,7 @@ fn the_scrub_takes_a_damaged_large_blob_away_and_leaves_the_others() {
     let rows = MemoryStore::default();
     let mut life = Life::open(&disk, &rows).unwrap();
     let key = association(LOG);
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let files: Vec<_> = (0..6)
         .map(|seed| (format!("/n{seed}"), body(seed, 150_000)))
         .collect();
@@ -186,7 +186,7 @@ fn the_scrub_takes_a_damaged_large_blob_away_and_leaves_the_others() {
     round(&mut life, &mut scrub);
     let (mut intact, mut damaged) = (0, 0);
     for (path, body) in &files {
-        match life.pool.run_until(read(&store, &key, path)) {
+        match life.pool.run_until(read(&store, key, path)) {
             Ok(found) if found.as_ref() == Some(&body.bytes) => intact += 1,
             Err(StoreError::Damaged(_)) => damaged += 1,
             other => panic!("{other:?}"),
@@ -225,7 +225,7 @@ fn a_segment_with_files_in_it_is_not_used_again_whatever_its_first_block_says() 
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let key = association(LOG);
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let files: Vec<_> = (0..20)
         .map(|seed| (format!("/{seed}"), body(seed, 9000)))
         .collect();
@@ -240,14 +240,14 @@ fn a_segment_with_files_in_it_is_not_used_again_whatever_its_first_block_says() 
     for bit in (0..20 * 8).filter(|bit| !(48..64).contains(bit)) {
         segments.iter().for_each(|(path, _)| disk.flip_bit(path, bit));
         let mut life = Life::open(&disk, &rows).unwrap();
-        let store = life.store_of(&key).clone();
+        let store = life.store_of(key).clone();
         // Enough uploads to use every free segment.
         for _ in 0..40 {
             let file = [("/x", body(bit, 10_000))];
             life.pool.run_until(publish(&store, key, &file)).unwrap();
         }
         for (path, body) in &files {
-            let found = life.pool.run_until(read(&store, &key, path));
+            let found = life.pool.run_until(read(&store, key, path));
             assert_eq!(found.unwrap().as_ref(), Some(&body.bytes), "bit {bit}: {path}");
         }
         drop((life, store));
@@ -270,15 +270,15 @@ fn directories_of_blobs_are_made_durable_though_a_killed_start_has_made_them() {
         let disk = disk.kill(Faults::default());
         let mut life = Life::open(&disk, &rows).unwrap();
         let (key, body) = (association(LOG), body(seed, 50_000));
-        let store = life.store_of(&key).clone();
+        let store = life.store_of(key).clone();
         let file = [("/a", Rc::clone(&body))];
         life.pool.run_until(publish(&store, key, &file)).unwrap();
         assert!(disk.files(|path| path.starts_with(outer.join("01"))).len() == 1);
         drop((life, store));
         let disk = disk.power_cycle(Faults::default());
         let mut life = Life::open(&disk, &rows).unwrap();
-        let store = life.store_of(&key).clone();
-        let found = life.pool.run_until(read(&store, &key, "/a"));
+        let store = life.store_of(key).clone();
+        let found = life.pool.run_until(read(&store, key, "/a"));
         assert_eq!(found.unwrap().as_ref(), Some(&body.bytes), "seed {seed}");
     }
 }
@@ -291,7 +291,7 @@ fn large_uploads_are_not_acknowledged_after_a_failed_write_or_sync() {
         let mut life = Life::open(&disk, &rows).unwrap();
         life.pool.run_until_stalled();
         let (key, body) = (association(LOG), body(seed, 50_000));
-        let store = life.store_of(&key).clone();
+        let store = life.store_of(key).clone();
         disk.set_faults(Faults {
             fail_at: Some(fail_at),
             ..Faults::default()
@@ -306,8 +306,8 @@ fn large_uploads_are_not_acknowledged_after_a_failed_write_or_sync() {
         drop((life, store));
         let disk = disk.power_cycle(Faults::default());
         let mut life = Life::open(&disk, &rows).unwrap();
-        let store = life.store_of(&key).clone();
-        let found = life.pool.run_until(read(&store, &key, "/a")).unwrap();
+        let store = life.store_of(key).clone();
+        let found = life.pool.run_until(read(&store, key, "/a")).unwrap();
         match done {
             Ok(_) => assert_eq!(
                 found.as_ref(),
@@ -337,7 +337,7 @@ fn a_blob_with_a_failed_write_never_becomes_durable() {
         life.pool.run_until_stalled();
         let store = life.stores[usize::from(LOG)].clone();
         life.pool.run_until(async {
-            let mut writer = store.blob_writer(&association(LOG)).await.unwrap();
+            let mut writer = store.blob_writer(association(LOG)).await.unwrap();
             writer.write(block()).await.unwrap();
             writer.settle().await.unwrap();
             disk.set_faults(Faults {
@@ -359,7 +359,7 @@ fn a_hot_file_is_read_from_its_file_in_memory() {
     let disk = SimDisk::new(1, Faults::default());
     let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
     let (key, body) = (association(LOG), body(1, 25_000));
-    let (store, path) = (life.store_of(&key).clone(), TreePath::parse("/a").unwrap());
+    let (store, path) = (life.store_of(key).clone(), TreePath::parse("/a").unwrap());
     life.pool.run_until(async {
         let (content, blob) = store.small_content(body.bytes.clone()).unwrap();
         let file = NewFile {
@@ -375,7 +375,7 @@ fn a_hot_file_is_read_from_its_file_in_memory() {
         let published = store.commit(key, Protocol::Api, command, Vec::from_iter(blob), Vec::new());
         published.await.unwrap();
         for round in 0..4 {
-            let content = store.open_to_read(&key, &path).unwrap().content;
+            let content = store.open_to_read(key, &path).unwrap().content;
             assert_eq!(content.memory_file().is_some(), round >= 2);
             let (bytes, _) = crate::simulation::life::piece(&content, 7, u64::MAX)
                 .await

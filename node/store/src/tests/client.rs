@@ -5,7 +5,8 @@ use std::rc::Rc;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{
-    BinPolicy, Command, Extent, FileContent, NewFile, Precondition, Protocol, TreeError, TreePath,
+    AssociationId, BinPolicy, Command, Extent, FileContent, NewFile, Precondition, Protocol, TreeError,
+    TreePath,
 };
 
 use super::group::{Body, Contents, Group, LARGE_BYTES, SharedGroup, Step};
@@ -79,7 +80,7 @@ impl Client {
         let after = group.borrow().acknowledged().after(&step);
         let mut blobs = Blobs::default();
         let association = group.borrow().association;
-        let command = match self.command(&association, &step, &mut blobs).await {
+        let command = match self.command(association, &step, &mut blobs).await {
             Ok(command) => command,
             Err(error) => return self.refused(&error),
         };
@@ -107,12 +108,12 @@ impl Client {
         }
         let more = Body::random(&mut self.random);
         let mut blobs = Blobs::default();
-        let added = match self.store_body(&association, &more, &mut blobs).await {
+        let added = match self.store_body(association, &more, &mut blobs).await {
             Ok(added) => added,
             Err(error) => return self.refused(&error),
         };
         let tree_path = TreePath::parse(&path).unwrap();
-        let found = self.store.pin_file(&association, &tree_path);
+        let found = self.store.pin_file(association, &tree_path);
         if self.rows.is_damaged() {
             return false;
         }
@@ -153,11 +154,11 @@ impl Client {
     async fn give_up(&mut self, group: &SharedGroup) -> bool {
         let association = group.borrow().association;
         if self.random.one_in(4) {
-            return self.abort_upload(&association).await;
+            return self.abort_upload(association).await;
         }
         let body = Body::random(&mut self.random);
         let mut blobs = Blobs::default();
-        let stored = self.store_body(&association, &body, &mut blobs).await;
+        let stored = self.store_body(association, &body, &mut blobs).await;
         turns(self.random.below(40)).await;
         match stored {
             Ok(_) => true,
@@ -166,7 +167,7 @@ impl Client {
     }
 
     /// Starts a large blob and does not finish it.
-    async fn abort_upload(&mut self, association: &[u8; 16]) -> bool {
+    async fn abort_upload(&mut self, association: AssociationId) -> bool {
         let begun = async {
             let mut writer = self.store.blob_writer(association).await?;
             let mut buffer = AlignedBuf::with_capacity(BLOCK_BYTES);
@@ -258,7 +259,7 @@ impl Client {
 
     async fn command(
         &mut self,
-        association: &[u8; 16],
+        association: AssociationId,
         step: &Step,
         blobs: &mut Blobs,
     ) -> Result<Command, StoreError> {
@@ -295,7 +296,7 @@ impl Client {
 
     async fn store_body(
         &mut self,
-        association: &[u8; 16],
+        association: AssociationId,
         body: &Body,
         blobs: &mut Blobs,
     ) -> Result<FileContent, StoreError> {
@@ -307,7 +308,7 @@ impl Client {
 /// Stores content as ingest does.
 pub(super) async fn store_body(
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
     body: &Body,
     stage: bool,
     blobs: &mut Blobs,
@@ -353,7 +354,7 @@ pub(super) async fn store_body(
 /// Publishes files in one change.
 pub(super) async fn publish(
     store: &Store,
-    association: [u8; 16],
+    association: AssociationId,
     files: &[(&str, Rc<Body>)],
 ) -> Result<ChangeId, StoreError> {
     publish_as(store, association, Protocol::Api.into(), files).await
@@ -362,7 +363,7 @@ pub(super) async fn publish(
 /// Publishes files in one change of a client.
 pub(super) async fn publish_as(
     store: &Store,
-    association: [u8; 16],
+    association: AssociationId,
     source: ChangeSource,
     files: &[(&str, Rc<Body>)],
 ) -> Result<ChangeId, StoreError> {
@@ -371,7 +372,7 @@ pub(super) async fn publish_as(
     for (path, body) in files {
         publications.push(NewFile {
             path: TreePath::parse(path).unwrap(),
-            content: store_body(store, &association, body, false, &mut blobs).await?,
+            content: store_body(store, association, body, false, &mut blobs).await?,
             base: Precondition::Any,
             mtime: None,
         });

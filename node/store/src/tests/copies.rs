@@ -85,7 +85,7 @@ fn copies_outlive_their_originals() {
     audit(&rows);
     let store = life.stores[usize::from(LOG)].clone();
     for name in ["/copy/5/99", "/copy/0/0", "/99"] {
-        let found = life.pool.run_until(read(&store, &association(LOG), name));
+        let found = life.pool.run_until(read(&store, association(LOG), name));
         assert_eq!(found.unwrap().as_ref(), Some(&body.bytes), "{name}");
     }
 }
@@ -113,7 +113,7 @@ fn an_abandoned_copy_is_purged() {
         purge(&mut life);
         assert_eq!(detached(&rows), 0, "after {polls} turns");
         audit(&rows);
-        let found = life.pool.run_until(read(&store, &association(LOG), "/copy/5/99"));
+        let found = life.pool.run_until(read(&store, association(LOG), "/copy/5/99"));
         let is_published = found.unwrap().is_some();
         assert!(is_published || !is_complete);
         assert!(is_published || rows.dump().len() == before, "after {polls} turns");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use filegrid_tree::{Command, EventKind, Protocol, TreePath, keys};
+use filegrid_tree::{AssociationId, Command, EventKind, Protocol, TreePath, keys};
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::client::publish;
@@ -30,7 +30,7 @@ type ConsumerRows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A consumer of the events of one association.
 pub(super) struct Consumer {
-    association: [u8; 16],
+    association: AssociationId,
     /// Log of the association.
     pub(super) log: u8,
     /// Sequence of the last event that `tree` contains; `None` while the events are not stored.
@@ -61,7 +61,7 @@ impl Consumer {
 
     /// Starts with the tree as it is now.
     fn begin(&mut self, log: &EventLog) -> Result<(), StoreError> {
-        let last = log.last(&self.association)?;
+        let last = log.last(self.association)?;
         if let Some(tree) = shown(log.view().as_ref(), self.association, &TreePath::root()) {
             (self.position, self.tree) = (Some(last), tree);
         }
@@ -74,7 +74,7 @@ impl Consumer {
             return Ok(());
         };
         loop {
-            let page = log.after(&self.association, position, PAGE)?;
+            let page = log.after(self.association, position, PAGE)?;
             assert_eq!(page.expired, 0, "events after {position} are missing");
             if page.events.is_empty() {
                 assert_eq!(page.last, position, "the last events are missing");
@@ -107,12 +107,12 @@ impl Consumer {
 
     /// Notes the last event at the end of a life.
     pub(super) fn end(&mut self, rows: &MemoryStore) {
-        self.applied = audit::last_event(&rows.dump(), &self.association);
+        self.applied = audit::last_event(&rows.dump(), self.association);
     }
 
     /// Compares events and rows after a start with those before. With `may_lose` the last ones may be lost.
     pub(super) fn recovered(&mut self, log: &EventLog, may_lose: bool) {
-        let (view, last) = (log.view(), log.last(&self.association).unwrap());
+        let (view, last) = (log.view(), log.last(self.association).unwrap());
         assert!(
             may_lose || last >= self.applied,
             "event {} was applied, but the sequence continues after {last}",
@@ -124,7 +124,7 @@ impl Consumer {
             self.position
         );
         let mut rows = ConsumerRows::new();
-        let (from, to) = (row_key(&self.association, 0), row_key(&self.association, u8::MAX));
+        let (from, to) = (row_key(self.association, 0), row_key(self.association, u8::MAX));
         let scanned = view.scan(&from, &to, &mut |key, value| {
             rows.insert(key.to_vec(), value.to_vec());
             ControlFlow::Continue(())
@@ -136,7 +136,7 @@ impl Consumer {
         );
         self.rows = rows;
         self.pending.clear();
-        let is_stored = view.get(&keys::stores_events(&self.association), &mut |_| {});
+        let is_stored = view.get(&keys::stores_events(self.association), &mut |_| {});
         let is_stored = is_stored.unwrap();
         assert!(
             may_lose || is_stored || self.position.is_none(),
@@ -151,21 +151,21 @@ impl Consumer {
 
     /// Removes all but the newest events, and checks which remain.
     pub(super) fn expire(&self, committer: &Committer, log: &EventLog, max_bytes: u64) {
-        let mut kept = log.after(&self.association, 0, usize::MAX).unwrap().events;
+        let mut kept = log.after(self.association, 0, usize::MAX).unwrap().events;
         let end = kept.last().map_or(0, |event| event.end_bytes);
         kept.retain(|event| end - event.end_bytes <= max_bytes);
         for expired in committer.find_expired_events(i64::MIN, max_bytes) {
             while committer.remove_events(&expired).unwrap() {}
         }
-        let left = log.after(&self.association, 0, usize::MAX).unwrap();
+        let left = log.after(self.association, 0, usize::MAX).unwrap();
         let first = kept.first().map_or(left.last + 1, |event| event.sequence);
         assert_eq!(left.events, kept, "the wrong events have expired");
         assert_eq!(left.expired, first - 1, "a consumer is not told what has expired");
     }
 }
 
-fn row_key(association: &[u8; 16], number: u8) -> Vec<u8> {
-    [&[CONSUMER][..], association, &[number]].concat()
+fn row_key(association: AssociationId, number: u8) -> Vec<u8> {
+    [&[CONSUMER][..], association.as_bytes(), &[number]].concat()
 }
 
 /// Applies an event to a tree, and checks that it fits.
@@ -245,7 +245,7 @@ impl ConsumerTask {
     async fn enable(&self, log: &EventLog) -> Result<(), StoreError> {
         let association = self.consumer.borrow().association;
         let last = log.enable(association).await?;
-        assert_eq!(last, log.last(&association)?);
+        assert_eq!(last, log.last(association)?);
         self.consumer.borrow_mut().begin(log)
     }
 
@@ -254,13 +254,13 @@ impl ConsumerTask {
         let random = &mut self.random;
         let mut rows = Vec::new();
         for _ in 0..=random.below(3) {
-            let key = row_key(&association, u8::try_from(random.below(6)).unwrap());
+            let key = row_key(association, u8::try_from(random.below(6)).unwrap());
             let length = usize::try_from(random.below(200)).unwrap();
             let value = (!random.one_in(4)).then(|| random.bytes(length));
             rows.push((key, value));
         }
         self.consumer.borrow_mut().pending.clone_from(&rows);
-        let written = log.write(&association, rows).await;
+        let written = log.write(association, rows).await;
         let mut consumer = self.consumer.borrow_mut();
         if written.is_ok() {
             consumer.rows = consumer.rows_after_write();
@@ -275,7 +275,7 @@ impl ConsumerTask {
 
 fn upload(life: &mut Life, path: &str) {
     let (key, body) = (association(0), Body::new(path.as_bytes().to_vec()));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     life.pool
         .run_until(publish(&store, key, &[(path, body)]))
         .unwrap();
@@ -295,7 +295,7 @@ fn sequences_continue_after_a_start_though_no_event_was_stored() {
         let (key, log) = (association(0), life.stores[0].event_log());
         assert_eq!(life.pool.run_until(log.enable(key)).unwrap(), 3);
         upload(&mut life, "/d");
-        let page = log.after(&key, 0, 10).unwrap();
+        let page = log.after(key, 0, 10).unwrap();
         assert_eq!((page.expired, page.last), (3, 4));
         let events = page.events.iter();
         let events: Vec<_> = events
@@ -327,7 +327,7 @@ fn a_consumer_wakes_once_for_all_new_events() {
     life.pool.run_until_stalled();
     assert!(is_woken.get());
     assert_eq!(some.next().now_or_never(), Some(Some(key)));
-    interests.remove(&key);
+    interests.remove(key);
     upload(&mut life, "/d");
     assert_eq!(some.next().now_or_never(), None);
 }
@@ -356,7 +356,7 @@ fn events_are_stored_from_the_middle_of_a_batch_on() {
     };
     let (first, enabled, second) = life.pool.run_until(commits);
     assert!(first.is_ok() && enabled.is_ok() && second.is_ok());
-    let page = log.after(&key, 0, 10).unwrap();
+    let page = log.after(key, 0, 10).unwrap();
     assert_eq!((page.expired, page.last), (1, 2));
     assert_eq!(page.events[0].path, "/a/b");
     audit::audit(&rows);
@@ -377,7 +377,7 @@ fn an_association_that_is_created_again_does_not_see_old_events() {
     let (disk, rows) = (disk.power_cycle(Faults::default()), rows.power_cut(|_| 0));
     let mut life = Life::open(&disk, &rows).unwrap();
     upload(&mut life, "/c");
-    let page = life.stores[0].event_log().after(&key, 0, 10).unwrap();
+    let page = life.stores[0].event_log().after(key, 0, 10).unwrap();
     assert_eq!((page.expired, page.last), (2, 3));
     assert_eq!(page.events[0].path, "/c");
     audit::audit(&rows);
@@ -389,7 +389,7 @@ fn many_events_expire_in_steps() {
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, log) = (association(0), life.stores[0].event_log());
     life.pool.run_until(log.enable(key)).unwrap();
-    let (store, body) = (life.store_of(&key).clone(), Body::new(Vec::new()));
+    let (store, body) = (life.store_of(key).clone(), Body::new(Vec::new()));
     for directory in 0..6 {
         let names: Vec<_> = (0..100).map(|name| format!("/{directory}/{name}")).collect();
         let files: Vec<_> = names
@@ -405,7 +405,7 @@ fn many_events_expire_in_steps() {
     upload(&mut life, "/last");
     for (has_more, count) in [(true, 500), (false, 605), (false, 605)] {
         assert_eq!(committer.remove_events(&expired).unwrap(), has_more);
-        let page = log.after(&key, 0, 10).unwrap();
+        let page = log.after(key, 0, 10).unwrap();
         assert_eq!((page.expired, page.last), (count, 607));
         audit::audit(&rows);
     }
@@ -417,7 +417,7 @@ fn late_checksums_expire_with_the_events_of_their_files() {
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, log) = (association(0), life.stores[0].event_log());
     life.pool.run_until(log.enable(key)).unwrap();
-    let (store, committer) = (life.store_of(&key).clone(), Rc::clone(&life.committers[0]));
+    let (store, committer) = (life.store_of(key).clone(), Rc::clone(&life.committers[0]));
     let hash_all = |life: &mut Life| {
         let mut cursor = ChecksumCursor::default();
         while life.pool.run_until(store.hash_some_files(&mut cursor)).unwrap() > 0 {}
@@ -432,8 +432,8 @@ fn late_checksums_expire_with_the_events_of_their_files() {
     let expired = committer.find_expired_events(0, 0)[0];
     while committer.remove_events(&expired).unwrap() {}
     assert_eq!(count(), 1);
-    let last = log.after(&key, 0, 1).unwrap().events.remove(0);
-    let checksum = StoredEvent::late_checksum(log.view().as_ref(), &key, last.version).unwrap();
+    let last = log.after(key, 0, 1).unwrap().events.remove(0);
+    let checksum = StoredEvent::late_checksum(log.view().as_ref(), key, last.version).unwrap();
     assert_eq!(checksum, Some(StoredEvent::checksum_text(&sha256_of(b"/last"))));
     life.pool.run_until(committer.remove_all_events(key)).unwrap();
     assert_eq!(count(), 0);

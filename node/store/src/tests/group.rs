@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::rc::Rc;
 
-use filegrid_tree::{RowRef, TreeError, TreePath, View, walk};
+use filegrid_tree::{AssociationId, RowRef, TreeError, TreePath, View, walk};
 
 use crate::disk::sim::Random;
 use crate::limits::INLINE_MAX_BYTES;
@@ -170,7 +170,7 @@ pub(super) type Shown = Option<(u64, u32)>;
 /// Returns everything at and below a path in a view; `None` if the rows fail.
 pub(super) fn shown(
     view: &dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     path: &TreePath,
 ) -> Option<BTreeMap<String, Shown>> {
     let mut found = BTreeMap::new();
@@ -214,7 +214,7 @@ impl Held {
 
 /// A directory that one client changes.
 pub(super) struct Group {
-    pub(super) association: [u8; 16],
+    pub(super) association: AssociationId,
     /// Log of its association.
     pub(super) log: u8,
     /// Path of the directory.
@@ -228,7 +228,7 @@ pub(super) struct Group {
 pub(super) type SharedGroup = Rc<RefCell<Group>>;
 
 impl Group {
-    pub(super) fn new(association: [u8; 16], log: u8, path: &str) -> SharedGroup {
+    pub(super) fn new(association: AssociationId, log: u8, path: &str) -> SharedGroup {
         Rc::new(RefCell::new(Self {
             association,
             log,

@@ -52,8 +52,8 @@ pub(super) async fn run_background_jobs(committer: Rc<Committer>, store: Store, 
 /// Removes the oldest entries from the bins of a shard.
 async fn purge_bins(store: &Store) -> Result<(), StoreError> {
     for association in (0..LOGS).map(association) {
-        if store.owns(&association) {
-            store.purge_bin(&association, i64::MAX, PURGED_BYTES).await?;
+        if store.owns(association) {
+            store.purge_bin(association, i64::MAX, PURGED_BYTES).await?;
         }
     }
     Ok(())

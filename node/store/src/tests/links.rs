@@ -34,7 +34,7 @@ fn a_link_ends_with_one_change_and_stays_ended_after_a_crash() {
         }),
         ..ChangeSource::from(Protocol::Api)
     };
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let commit = |path: &str| {
         let command = make_dir(path);
         store.commit(key, source.clone(), command, Vec::new(), Vec::new())
@@ -50,12 +50,12 @@ fn a_link_ends_with_one_change_and_stays_ended_after_a_crash() {
     // The tree has lost all rows, and gets them from the log.
     let (disk, rows) = (disk.power_cycle(Faults::default()), rows.power_cut(|_| 0));
     let mut life = Life::open(&disk, &rows).unwrap();
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let again = store.commit(key, source.clone(), make_dir("/c"), Vec::new(), Vec::new());
     let again = life.pool.run_until(again);
     assert!(matches!(again, Err(StoreError::LinkEnded)), "{again:?}");
     let committer = &life.committers[usize::from(LOG)];
-    let has_ended = || check_link(store.view().as_ref(), &key, "one").is_err();
+    let has_ended = || check_link(store.view().as_ref(), key, "one").is_err();
     for (now_ms, expected) in [(until_ms - 1, true), (until_ms, false)] {
         committer.forget_links(&mut Vec::new(), now_ms).unwrap();
         assert_eq!(has_ended(), expected);

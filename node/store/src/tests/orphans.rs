@@ -29,7 +29,7 @@ fn swept(life: &mut Life, now_s: u64) -> SweepStats {
 fn leave_one(life: &mut Life) {
     let store = life.stores[usize::from(LOG)].clone();
     life.pool.run_until(async {
-        let mut writer = store.blob_writer(&association(LOG)).await.unwrap();
+        let mut writer = store.blob_writer(association(LOG)).await.unwrap();
         let mut buffer = AlignedBuf::with_capacity(8192);
         buffer.resize_zeroed(8192);
         writer.write(buffer).await.unwrap();
@@ -71,7 +71,7 @@ fn a_blob_that_is_referred_to_comes_back_from_quarantine() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, body) = (association(LOG), Body::new(Random::new(1).bytes(50_000)));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let file = [("/a", Rc::clone(&body))];
     life.pool.run_until(publish(&store, key, &file)).unwrap();
     let quarantine = log_directory(&data(), LOG).join("quarantine");
@@ -86,6 +86,6 @@ fn a_blob_that_is_referred_to_comes_back_from_quarantine() {
         ..SweepStats::default()
     };
     assert_eq!(swept(&mut life, 1000 + 2 * QUARANTINE_S), expected);
-    let found = life.pool.run_until(read(&store, &key, "/a"));
+    let found = life.pool.run_until(read(&store, key, "/a"));
     assert_eq!(found.unwrap(), Some(body.bytes.clone()));
 }

@@ -27,7 +27,7 @@ fn a_staged_blob_is_kept_for_a_change_that_nobody_waits_for() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, mut random) = (association(LOG), Random::new(1));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let body = Body::new(random.bytes(5000));
     let id = store.blob_id().unwrap();
@@ -35,7 +35,7 @@ fn a_staged_blob_is_kept_for_a_change_that_nobody_waits_for() {
         id,
         bytes: body.bytes.clone(),
     };
-    let staged = life.pool.run_until(store.stage(&key, blob)).unwrap();
+    let staged = life.pool.run_until(store.stage(key, blob)).unwrap();
     // Fill its segment with files that are deleted again, so that only the pin keeps it.
     let fill = |life: &mut Life, random: &mut Random| {
         for _ in 0..14 {
@@ -74,7 +74,7 @@ fn a_staged_blob_is_kept_for_a_change_that_nobody_waits_for() {
         fill(&mut life, &mut random);
         life.pool.run_until(committer.reclaim()).unwrap();
     }
-    let found = life.pool.run_until(read(&store, &key, "/a"));
+    let found = life.pool.run_until(read(&store, key, "/a"));
     assert_eq!(found.unwrap(), Some(body.bytes.clone()));
 }
 
@@ -83,20 +83,20 @@ fn a_sweep_keeps_pinned_blobs_of_deleted_files() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let key = association(LOG);
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let file = [("/a", Body::new(Random::new(1).bytes(50_000)))];
     life.pool.run_until(publish(&store, key, &file)).unwrap();
     drop((life, store));
     let mut life = Life::open(&disk, &rows).unwrap();
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
-    let held = store.pin_file(&key, &TreePath::parse("/a").unwrap()).unwrap();
+    let held = store.pin_file(key, &TreePath::parse("/a").unwrap()).unwrap();
     let gone = store.commit(key, Protocol::Api, delete("/a"), Vec::new(), Vec::new());
     life.pool.run_until(gone).unwrap();
     let swept = sweep(&life.shared, &life.disk, LOG, 1000);
     assert_eq!(life.pool.run_until(swept).unwrap(), SweepStats::default());
     life.pool.run_until(committer.remove_dead_blobs());
-    let content = store.read_pinned(&key, &held);
+    let content = store.read_pinned(key, &held);
     assert!(life.pool.run_until(content.read_chunk(0, 1)).unwrap().is_some());
     drop((content, held));
     life.pool.run_until(committer.remove_dead_blobs());
@@ -112,7 +112,7 @@ fn readers_keep_their_own_bytes_and_not_whole_segments() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, mut random) = (association(LOG), Random::new(1));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let mut held = Vec::new();
     for _ in 0..HELD {
@@ -121,7 +121,7 @@ fn readers_keep_their_own_bytes_and_not_whole_segments() {
             .run_until(publish(&store, key, &[("/a", Rc::clone(&body))]))
             .unwrap();
         held.push((
-            store.pin_file(&key, &TreePath::parse("/a").unwrap()).unwrap(),
+            store.pin_file(key, &TreePath::parse("/a").unwrap()).unwrap(),
             body,
         ));
         // Fill the rest of its segment with garbage.
@@ -144,7 +144,7 @@ fn readers_keep_their_own_bytes_and_not_whole_segments() {
         segments.len()
     );
     for (held, body) in &held {
-        let content = store.read_pinned(&key, held);
+        let content = store.read_pinned(key, held);
         let (bytes, _) = life.pool.run_until(piece(&content, 0, u64::MAX)).unwrap();
         assert_eq!(bytes, body.bytes);
     }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use filegrid_tree::{TreeError, TreePath};
+use filegrid_tree::{AssociationId, TreeError, TreePath};
 
 use super::group::{Body, SharedGroup};
 use crate::disk::sim::{Random, SimDisk, turns};
@@ -51,8 +51,8 @@ impl Reader {
         let path = &paths[usize::try_from(self.random.below(paths.len() as u64)).unwrap()];
         let tree_path = TreePath::parse(path).unwrap();
         // Files that are read often come from memory, which must show the same state.
-        let opened = self.store.open_to_read(&association, &tree_path);
-        let held = match self.store.pin_file(&association, &tree_path) {
+        let opened = self.store.open_to_read(association, &tree_path);
+        let held = match self.store.pin_file(association, &tree_path) {
             Ok(held) => held,
             Err(StoreError::Tree(TreeError::NotFound(_))) => {
                 assert!(opened.is_err(), "{path} is in memory, but not in the tree");
@@ -86,7 +86,7 @@ impl Reader {
             Err(_) if self.rows.is_damaged() => return,
             Err(error) => panic!("{path}: {error}"),
         }
-        self.read_held(&association, path, &held, &body).await;
+        self.read_held(association, path, &held, &body).await;
     }
 
     /// Reads the first chunk of an open file, which may put it into the memory for later reads.
@@ -103,7 +103,7 @@ impl Reader {
     }
 
     /// Reads a pinned file in chunks, while other tasks run in between.
-    async fn read_held(&mut self, association: &[u8; 16], path: &str, held: &PinnedFile, body: &Body) {
+    async fn read_held(&mut self, association: AssociationId, path: &str, held: &PinnedFile, body: &Body) {
         let max_turns = [3, 30, 300][usize::try_from(self.random.below(3)).unwrap()];
         let mut at = 0;
         while at < body.bytes.len() {
@@ -133,7 +133,7 @@ impl Reader {
 /// Reads a file through the store; returns `None` if it does not exist.
 pub(super) async fn read(
     store: &Store,
-    association: &[u8; 16],
+    association: AssociationId,
     path: &str,
 ) -> Result<Option<Vec<u8>>, StoreError> {
     let opened = match store.open(association, &TreePath::parse(path).unwrap()) {

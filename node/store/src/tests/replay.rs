@@ -86,7 +86,7 @@ fn a_blob_that_was_moved_stays_where_it_is_when_its_file_is_renamed_much_later()
     assert_eq!(blobs(&rows), before);
     audit::audit(&rows);
     let store = life.stores[usize::from(LOG)].clone();
-    let found = life.pool.run_until(read(&store, &association(LOG), "/renamed"));
+    let found = life.pool.run_until(read(&store, association(LOG), "/renamed"));
     assert_eq!(found.unwrap(), Some(kept.bytes.clone()));
 }
 
@@ -113,7 +113,7 @@ fn a_damaged_first_block_that_the_tree_is_past_hides_nothing_behind_it() {
         let mut life = Life::open(&disk, &rows).unwrap();
         let store = life.stores[usize::from(LOG)].clone();
         for (name, body) in ["/b", "/last"].iter().zip(&bodies[1..]) {
-            let found = life.pool.run_until(read(&store, &association(LOG), name));
+            let found = life.pool.run_until(read(&store, association(LOG), name));
             assert_eq!(found.unwrap().as_ref(), Some(&body.bytes), "byte {byte}: {name}");
         }
     }
@@ -177,7 +177,7 @@ fn a_log_that_went_on_without_changes_is_followed_from_where_it_is_kept() {
             id: store.blob_id().unwrap(),
             bytes: random.bytes(10_000),
         };
-        drop(life.pool.run_until(store.stage(&association(LOG), blob)).unwrap());
+        drop(life.pool.run_until(store.stage(association(LOG), blob)).unwrap());
         life.pool.run_until_stalled();
         life.pool.run_until(committer.reclaim()).unwrap();
     }
@@ -187,7 +187,7 @@ fn a_log_that_went_on_without_changes_is_followed_from_where_it_is_kept() {
     let (disk, rows) = (disk.power_cycle(Faults::default()), rows.power_cut(|_| 0));
     let mut life = Life::open(&disk, &rows).unwrap();
     let store = life.stores[usize::from(LOG)].clone();
-    let found = life.pool.run_until(read(&store, &association(LOG), "/last"));
+    let found = life.pool.run_until(read(&store, association(LOG), "/last"));
     assert_eq!(found.unwrap(), Some(body.bytes.clone()));
 }
 
@@ -211,7 +211,7 @@ fn segments_that_a_replay_has_freed_are_used_again_only_when_the_tree_is_durable
     for start in 0..3 {
         let found = life
             .pool
-            .run_until(read(&store, &association(LOG), &format!("/{start}")));
+            .run_until(read(&store, association(LOG), &format!("/{start}")));
         assert_eq!(found.unwrap(), Some(last.bytes.clone()), "start {start}");
     }
 }

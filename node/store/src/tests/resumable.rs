@@ -161,7 +161,7 @@ async fn arrived(store: &Store, bytes: &[u8]) -> Result<Arrived, StoreError> {
         let (content, blob) = store.small_content(bytes.to_vec())?;
         (content, blob, PinSet::default())
     } else {
-        let mut writer = store.blob_writer(&association(LOG)).await?;
+        let mut writer = store.blob_writer(association(LOG)).await?;
         let mut buffer = AlignedBuf::with_capacity(bytes.len());
         buffer.append(bytes);
         writer.write(buffer).await?;
@@ -177,7 +177,7 @@ async fn arrived(store: &Store, bytes: &[u8]) -> Result<Arrived, StoreError> {
 
 fn version(store: &Store, path: &str) -> Option<u64> {
     store
-        .open(&association(LOG), &parsed(path))
+        .open(association(LOG), &parsed(path))
         .ok()
         .map(|opened| opened.row.version)
 }
@@ -217,7 +217,7 @@ async fn take(store: &Store, step: &Step) -> Result<(), StoreError> {
             Ok(())
         }
         Step::Continue(account, path, more, whole) => {
-            let Some((upload, _content)) = store.open_resumable(&key, *account, &parsed(path))? else {
+            let Some((upload, _content)) = store.open_resumable(key, *account, &parsed(path))? else {
                 return Ok(());
             };
             let stored = arrived(store, more).await?;
@@ -277,11 +277,11 @@ async fn observed(store: &Store) -> Model {
     let key = association(LOG);
     let mut model = Model::default();
     for path in ["/d0/f0", "/d0/f1", "/d1/f0", "/d1/f1"] {
-        if let Ok(opened) = store.open(&key, &parsed(path)) {
+        if let Ok(opened) = store.open(key, &parsed(path)) {
             model.files.insert(path.to_owned(), read(&opened.content).await);
         }
         for account in 1..=ACCOUNTS {
-            if let Some((upload, content)) = store.open_resumable(&key, account, &parsed(path)).unwrap() {
+            if let Some((upload, content)) = store.open_resumable(key, account, &parsed(path)).unwrap() {
                 let bytes = read(&content).await;
                 assert_eq!(upload.row.size, bytes.len() as u64);
                 assert_eq!(upload.row.crc32, crc32fast::hash(&bytes));
@@ -299,7 +299,7 @@ fn play(seed: u64) {
     let mut model = Model::default();
     for _ in 0..4 {
         let mut life = Life::open(&disk, &rows).unwrap();
-        let store = life.store_of(&association(LOG)).clone();
+        let store = life.store_of(association(LOG)).clone();
         let committer = Rc::clone(&life.committers[usize::from(LOG)]);
         assert_eq!(
             life.pool.run_until(observed(&store)),
@@ -348,7 +348,7 @@ fn play(seed: u64) {
         rows = rows.power_cut(|batches| usize::try_from(keep % (batches as u64 + 1)).unwrap());
         if let Some(next) = next {
             let mut life = Life::open(&disk, &rows).unwrap();
-            let store = life.store_of(&association(LOG)).clone();
+            let store = life.store_of(association(LOG)).clone();
             let found = life.pool.run_until(observed(&store));
             assert!(
                 found == model || found == next,
@@ -370,7 +370,7 @@ fn continuing_an_ended_upload_is_refused() {
     let disk = SimDisk::new(1, Faults::default());
     let rows = MemoryStore::default();
     let mut life = Life::open(&disk, &rows).unwrap();
-    let (key, store) = (association(LOG), life.store_of(&association(LOG)).clone());
+    let (key, store) = (association(LOG), life.store_of(association(LOG)).clone());
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let bytes = vec![7; 2000];
     let on = |upload: &ResumableUpload| ResumableOp::Publish {
@@ -397,7 +397,7 @@ fn continuing_an_ended_upload_is_refused() {
             from: None,
         };
         take(&store, &keep).await.unwrap();
-        let (upload, _content) = store.open_resumable(&key, 1, &parsed("/d/f")).unwrap().unwrap();
+        let (upload, _content) = store.open_resumable(key, 1, &parsed("/d/f")).unwrap().unwrap();
         let replaced = run_op(&store, 1, "/d/f", again(content.clone()));
         let (replaced, continued) = futures::join!(replaced, run_op(&store, 1, "/d/f", on(&upload)));
         assert!(replaced.unwrap());
@@ -409,7 +409,7 @@ fn continuing_an_ended_upload_is_refused() {
             Step::Delete("/d".to_owned()),
         ] {
             take(&store, &keep).await.unwrap();
-            let (upload, _content) = store.open_resumable(&key, 1, &parsed("/d/f")).unwrap().unwrap();
+            let (upload, _content) = store.open_resumable(key, 1, &parsed("/d/f")).unwrap().unwrap();
             // Run both at once: the end is decided, but not visible yet.
             let (ended, continued) =
                 futures::join!(take(&store, &end), run_op(&store, 1, "/d/f", on(&upload)));
@@ -441,7 +441,7 @@ fn an_account_keeps_so_many_and_all_of_it_ends_in_time() {
     let disk = SimDisk::new(1, Faults::default());
     let rows = MemoryStore::default();
     let mut life = Life::open(&disk, &rows).unwrap();
-    let store = life.store_of(&association(LOG)).clone();
+    let store = life.store_of(association(LOG)).clone();
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     let count = |rows: &MemoryStore| rows.dump().keys().filter(|key| key[0] == b'p').count();
     life.pool.run_until(async {

@@ -452,9 +452,9 @@ impl Run {
         let mut damaged = 0;
         for group in &self.groups {
             let group = group.borrow();
-            let store = life.store_of(&group.association).clone();
+            let store = life.store_of(group.association).clone();
             for (path, body) in &group.acknowledged().files {
-                let found = life.pool.run_until(read(&store, &group.association, path));
+                let found = life.pool.run_until(read(&store, group.association, path));
                 if found
                     .as_ref()
                     .is_ok_and(|found| found.as_ref() == Some(&body.bytes))
@@ -492,7 +492,7 @@ impl Run {
                 paths: vec![path],
                 root: TreePath::root(),
             };
-            let store = life.store_of(&key).clone();
+            let store = life.store_of(key).clone();
             let done = store.commit(key, Protocol::Api, command, Vec::new(), Vec::new());
             let id = life.pool.run_until(done);
             let id = id.unwrap_or_else(|error| panic!("cannot delete on a full disk: {error}"));
@@ -511,7 +511,7 @@ impl Run {
         for group in self.groups.clone() {
             let mut group = group.borrow_mut();
             let (path, body) = (format!("{}/f0", group.path), Body::new(self.random.bytes(5000)));
-            let store = life.store_of(&group.association).clone();
+            let store = life.store_of(group.association).clone();
             let file = [(path.as_str(), Rc::clone(&body))];
             let done = life.pool.run_until(publish(&store, group.association, &file));
             let id = done.unwrap_or_else(|error| panic!("cannot upload to an empty disk: {error}"));
@@ -570,10 +570,10 @@ fn found_by_the_scrub(life: &mut Life, group: &Group, path: &str, body: &Body, f
         sum, body.crc32,
         "{path} has wrong content with the right checksum"
     );
-    let store = life.store_of(&group.association).clone();
+    let store = life.store_of(group.association).clone();
     let mut scrub = Scrub::default();
     while life.pool.run_until(store.scrub_step(&mut scrub)).unwrap() != ScrubStep::Round {}
-    let found = life.pool.run_until(read(&store, &group.association, path));
+    let found = life.pool.run_until(read(&store, group.association, path));
     assert!(
         matches!(found, Err(StoreError::Damaged(_))),
         "{path}: the scrub did not find the damage"

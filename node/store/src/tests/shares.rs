@@ -49,14 +49,14 @@ async fn upload(store: &Store, name: &str, bytes: usize) -> Result<ChangeId, Sto
 }
 
 fn usage(store: &Store) -> ShareUsage {
-    share_usage(store.view().as_ref(), &association(LOG), ID).unwrap()
+    share_usage(store.view().as_ref(), association(LOG), ID).unwrap()
 }
 
 #[test]
 fn parallel_requests_never_exceed_a_limit_and_counts_survive_a_power_cut() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
-    let store = life.store_of(&association(LOG)).clone();
+    let store = life.store_of(association(LOG)).clone();
     let full = life.pool.run_until(upload(&store, "a", 101));
     assert!(matches!(full, Err(StoreError::ShareFull)), "{full:?}");
     let uploads = (0..9).map(|_| upload(&store, "a", 10));
@@ -76,7 +76,7 @@ fn parallel_requests_never_exceed_a_limit_and_counts_survive_a_power_cut() {
     // The tree has lost all rows, and gets them from the log.
     let (disk, rows) = (disk.power_cycle(Faults::default()), rows.power_cut(|_| 0));
     let mut life = Life::open(&disk, &rows).unwrap();
-    let store = life.store_of(&association(LOG)).clone();
+    let store = life.store_of(association(LOG)).clone();
     assert_eq!(usage(&store), expected);
     let late = life.pool.run_until(upload(&store, "a", 10));
     assert!(matches!(late, Err(StoreError::ShareUsedUp(_))), "{late:?}");
@@ -86,11 +86,11 @@ fn parallel_requests_never_exceed_a_limit_and_counts_survive_a_power_cut() {
 fn a_download_that_ends_after_its_link_leaves_nothing() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
-    let (key, store) = (association(LOG), life.store_of(&association(LOG)).clone());
+    let (key, store) = (association(LOG), life.store_of(association(LOG)).clone());
     let count = |count| store.count_download(key, ID.to_owned(), count);
     life.pool.run_until(count(BEGIN)).unwrap();
     let committer = &life.committers[usize::from(LOG)];
-    let forget = committer.write_consumer_rows(vec![forgotten_share_row(&key, ID)]);
+    let forget = committer.write_consumer_rows(vec![forgotten_share_row(key, ID)]);
     life.pool.run_until(forget).unwrap();
     life.pool.run_until(count(DownloadCount::Return)).unwrap();
     assert_eq!(usage(&store), ShareUsage::default());

@@ -41,7 +41,7 @@ fn a_burst_waits_for_the_next_segment() {
     let disk = SimDisk::new(1, Faults::default());
     let mut life = Life::open(&disk, &MemoryStore::default()).unwrap();
     let (key, mut random) = (association(LOG), Random::new(1));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let segments = u64::from(OPTIONS.segment_bytes) * 4 * OPTIONS.ready_segments as u64;
     let uploads = (0..segments / 10_000).map(|number| {
         let (store, bytes) = (store.clone(), random.bytes(10_000));
@@ -62,7 +62,7 @@ fn only_deletes_may_use_the_reserve() {
     life.pool.run_until_stalled();
     set_capacity(&disk, 0);
     let (key, mut random) = (association(LOG), Random::new(1));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let mut files = 0;
     loop {
         let (name, body) = (format!("/{files}"), Body::new(random.bytes(10_000)));
@@ -88,7 +88,7 @@ fn only_deletes_may_use_the_reserve() {
         assert!(left < 1000, "SetTime must not use the reserve");
     }
     let sum = FileChecksum {
-        directory: Id(key),
+        directory: Id(*key.as_bytes()),
         name: "0".to_owned(),
         version: 1,
         sha256: [0; 32],
@@ -122,7 +122,7 @@ fn fill(life: &mut Life, disk: &SimDisk) {
     life.pool.run_until_stalled();
     set_capacity(disk, 0);
     let (key, mut random) = (association(LOG), Random::new(1));
-    let store = life.store_of(&key).clone();
+    let store = life.store_of(key).clone();
     let mut command = |command| {
         let done = store.commit(key, Protocol::Api, command, Vec::new(), Vec::new());
         life.pool.run_until(done)
@@ -258,7 +258,7 @@ fn large_blobs_leave_the_low_water_mark_alone() {
     set_capacity(&disk, LOW_WATER_BYTES + 3 * BLOB_ALLOCATE_MIN_BYTES);
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     life.pool.run_until(async {
-        let mut writer = store.blob_writer(&association(LOG)).await.unwrap();
+        let mut writer = store.blob_writer(association(LOG)).await.unwrap();
         let mut pieces = 0;
         // The limit also ends an upload of unknown length that is in progress.
         while !is_full(&writer.write(piece()).await) {

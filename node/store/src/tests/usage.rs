@@ -86,7 +86,7 @@ fn commit(life: &mut Life, source: &ChangeSource, command: Command) -> Result<()
 }
 
 fn usage(life: &Life) -> Usage {
-    life.stores[0].usage(&association(LOG)).unwrap().files
+    life.stores[0].usage(association(LOG)).unwrap().files
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn uploads_at_the_same_time_never_exceed_a_quota() {
                 let name = format!("/{}/{number}", number % 7);
                 let file = [(name.as_str(), body(length))];
                 let done = publish_as(&store, association(LOG), source, &file).await;
-                let stored = store.usage(&association(LOG)).unwrap().files.bytes;
+                let stored = store.usage(association(LOG)).unwrap().files.bytes;
                 assert!(stored <= MAX_BYTES, "{stored} bytes are stored");
                 (length as u64, refusal(done))
             }
@@ -210,9 +210,7 @@ fn an_account_has_a_quota_for_its_root() {
     let copied = commit(&mut life, &source, copy("/home/copy"));
     assert_eq!(refusal(copied).map(|refused| refused.excess), Some(600));
     commit(&mut life, &other, copy("/copy")).unwrap();
-    let home = life.stores[0]
-        .usage_of(&association(LOG), &path("/home"))
-        .unwrap();
+    let home = life.stores[0].usage_of(association(LOG), &path("/home")).unwrap();
     assert_eq!((home.bytes, home.entries), (1000, 3));
     audit(&rows);
 }
@@ -277,7 +275,7 @@ fn random_command(random: &mut Random, life: &Life) -> Command {
     };
     let (from, to) = (path(&name()), path(&name()));
     let view = life.stores[0].view();
-    let bin = Bin::find(view.as_ref(), &association(LOG)).unwrap();
+    let bin = Bin::find(view.as_ref(), association(LOG)).unwrap();
     let oldest = bin.and_then(|bin| bin.oldest(view.as_ref(), None, 1).unwrap().pop());
     let id = oldest.map(|entry| entry.id).unwrap_or_default();
     match random.below(10) {
@@ -410,11 +408,11 @@ fn a_bin_counts_for_its_association() {
         root: TreePath::root(),
     };
     commit(&mut life, &source, delete).unwrap();
-    let stored = life.stores[0].usage(&association(LOG)).unwrap();
+    let stored = life.stores[0].usage(association(LOG)).unwrap();
     assert_eq!((stored.files, stored.bin.bytes), (Usage::default(), 600));
     // The upload needs the room, so the oldest entry is removed for good.
     assert_eq!(upload(&mut life, &source, "/b", 401), None);
-    let stored = life.stores[0].usage(&association(LOG)).unwrap();
+    let stored = life.stores[0].usage(association(LOG)).unwrap();
     assert_eq!((stored.files.bytes, stored.bin.bytes), (401, 0));
     audit(&rows);
 }
@@ -431,7 +429,7 @@ fn old_versions_are_kept_only_if_the_quota_has_room_for_them() {
     };
     for (length, old_bytes) in [(400, 0), (600, 400), (900, 0)] {
         assert_eq!(upload(&mut life, &source, "/a", length), None);
-        let stored = life.stores[0].usage(&association(LOG)).unwrap();
+        let stored = life.stores[0].usage(association(LOG)).unwrap();
         assert_eq!((stored.files.bytes, stored.bin.bytes), (length as u64, old_bytes));
     }
     assert!(upload(&mut life, &source, "/a", 1001).is_some());
@@ -456,7 +454,7 @@ fn start_with_bin(count: usize) -> (SimDisk, MemoryStore, Life) {
 }
 
 fn bin_bytes(life: &Life) -> u64 {
-    life.stores[0].usage(&association(LOG)).unwrap().bin.bytes
+    life.stores[0].usage(association(LOG)).unwrap().bin.bytes
 }
 
 fn copy_to(targets: &[&str]) -> Command {

@@ -3,8 +3,7 @@
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
-use filegrid_tree::{DirId, Id, ROOTS, View, keys, list_dir};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, DirId, Id, ROOTS, View, keys, list_dir};
 
 use super::rows::{PREFIX, UsageKey, association_of};
 use super::{UploadTotals, Usage};
@@ -33,7 +32,7 @@ struct Level {
 pub(crate) fn count_existing(
     rows: &dyn KvStore,
     uploads: &UploadTotals,
-    is_own: &dyn Fn(&[u8; 16]) -> bool,
+    is_own: &dyn Fn(AssociationId) -> bool,
 ) -> Result<(), StoreError> {
     let began = clock::monotonic();
     remove_old(rows, is_own)?;
@@ -44,7 +43,7 @@ pub(crate) fn count_existing(
         batch: KvBatch::default(),
         directories: 0,
     };
-    let mut totals: Vec<([u8; 16], Usage)> = Vec::new();
+    let mut totals: Vec<(AssociationId, Usage)> = Vec::new();
     // The roots and bins of an association follow each other.
     for (association, root) in roots(view.as_ref(), is_own)? {
         let usage = count.tree(association, root, true)?;
@@ -54,7 +53,7 @@ pub(crate) fn count_existing(
         }
     }
     for (association, total) in totals {
-        count.put(UsageKey::total(&association), &total)?;
+        count.put(UsageKey::total(association), &total)?;
     }
     for (association, directory) in detached(view.as_ref(), is_own)? {
         count.tree(association, directory, false)?;
@@ -70,7 +69,7 @@ pub(crate) fn count_existing(
 }
 
 /// Removes all rows of a log's associations.
-fn remove_old(rows: &dyn KvStore, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<(), StoreError> {
+fn remove_old(rows: &dyn KvStore, is_own: &dyn Fn(AssociationId) -> bool) -> Result<(), StoreError> {
     let (mut from, to) = keys::all(PREFIX);
     loop {
         let (mut batch, mut next) = (KvBatch::default(), None);
@@ -95,12 +94,15 @@ fn remove_old(rows: &dyn KvStore, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<
 }
 
 /// Returns the root directories and bins of a log, each with its association.
-fn roots(view: &dyn View, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<Vec<([u8; 16], DirId)>, StoreError> {
+fn roots(
+    view: &dyn View,
+    is_own: &dyn Fn(AssociationId) -> bool,
+) -> Result<Vec<(AssociationId, DirId)>, StoreError> {
     let mut roots = Vec::new();
     list_dir(view, ROOTS, None, &mut |name, row| {
         // The names begin with the UUID of the association.
-        let uuid = name.get(..36).and_then(|uuid| Uuid::parse_str(uuid).ok());
-        let association = uuid.map(Uuid::into_bytes).filter(is_own);
+        let association = name.get(..36).and_then(|text| text.parse().ok());
+        let association = association.filter(|association| is_own(*association));
         roots.extend(association.zip(row.directory()));
         ControlFlow::Continue(())
     })?;
@@ -110,12 +112,12 @@ fn roots(view: &dyn View, is_own: &dyn Fn(&[u8; 16]) -> bool) -> Result<Vec<([u8
 /// Returns the detached directories of a log, each with its association.
 fn detached(
     view: &dyn View,
-    is_own: &dyn Fn(&[u8; 16]) -> bool,
-) -> Result<Vec<([u8; 16], DirId)>, StoreError> {
+    is_own: &dyn Fn(AssociationId) -> bool,
+) -> Result<Vec<(AssociationId, DirId)>, StoreError> {
     let (from, to) = keys::all(b'q');
     let mut detached = Vec::new();
     view.scan(&from, &to, &mut |key, value| {
-        let association = value.first_chunk::<16>().copied().filter(is_own);
+        let association = AssociationId::from_slice(value).filter(|association| is_own(*association));
         let directory = key.last_chunk().map(|id| Id(*id));
         detached.extend(association.zip(directory));
         ControlFlow::Continue(())
@@ -132,7 +134,7 @@ struct Count<'a> {
 
 impl Count<'_> {
     /// Counts a directory and everything below it. A detached one gets no row of its own.
-    fn tree(&mut self, association: [u8; 16], top: DirId, has_row: bool) -> Result<Usage, StoreError> {
+    fn tree(&mut self, association: AssociationId, top: DirId, has_row: bool) -> Result<Usage, StoreError> {
         // A recursion could overflow the stack.
         let mut levels = vec![Level::read(self.view, top)?];
         loop {

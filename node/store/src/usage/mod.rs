@@ -22,7 +22,7 @@ mod sizes;
 mod table;
 mod uploads;
 
-use filegrid_tree::{FileRow, TreePath};
+use filegrid_tree::{AssociationId, FileRow, TreePath};
 
 pub use self::quota::{AccountQuota, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner};
 
@@ -106,7 +106,7 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn usage(&self, association: &[u8; 16]) -> Result<AssociationUsage, StoreError> {
+    pub fn usage(&self, association: AssociationId) -> Result<AssociationUsage, StoreError> {
         rows::read_association(self.view().as_ref(), association)
     }
 
@@ -115,7 +115,7 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn usage_of(&self, association: &[u8; 16], path: &TreePath) -> Result<Usage, StoreError> {
+    pub fn usage_of(&self, association: AssociationId, path: &TreePath) -> Result<Usage, StoreError> {
         rows::read_path(self.view().as_ref(), association, path)
     }
 
@@ -124,7 +124,7 @@ impl Store {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn upload_bytes_of(&self, association: &[u8; 16], account: u64) -> Result<u64, StoreError> {
+    pub fn upload_bytes_of(&self, association: AssociationId, account: u64) -> Result<u64, StoreError> {
         rows::read_upload_bytes(self.view().as_ref(), association, Some(account))
     }
 }
@@ -135,7 +135,7 @@ impl StoreClient {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn usage(&self, association: &[u8; 16]) -> Result<AssociationUsage, StoreError> {
+    pub fn usage(&self, association: AssociationId) -> Result<AssociationUsage, StoreError> {
         rows::read_association(self.view().as_ref(), association)
     }
 
@@ -144,7 +144,7 @@ impl StoreClient {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn usage_of(&self, association: &[u8; 16], path: &TreePath) -> Result<Usage, StoreError> {
+    pub fn usage_of(&self, association: AssociationId, path: &TreePath) -> Result<Usage, StoreError> {
         rows::read_path(self.view().as_ref(), association, path)
     }
 
@@ -153,7 +153,7 @@ impl StoreClient {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn upload_bytes_of(&self, association: &[u8; 16], account: u64) -> Result<u64, StoreError> {
+    pub fn upload_bytes_of(&self, association: AssociationId, account: u64) -> Result<u64, StoreError> {
         rows::read_upload_bytes(self.view().as_ref(), association, Some(account))
     }
 }

@@ -1,6 +1,6 @@
 //! Keys and values of the rows, and functions that read them.
 
-use filegrid_tree::{DirId, ROOTS, Row, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, DirId, ROOTS, Row, TreePath, View, lookup};
 
 use super::{AssociationUsage, Usage};
 use crate::StoreError;
@@ -11,36 +11,36 @@ pub(super) const PREFIX: u8 = b'y';
 /// Key of the totals of a directory or an association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct UsageKey {
-    pub association: [u8; 16],
+    pub association: AssociationId,
     /// The directory; [`ROOTS`] for the association.
     pub directory: DirId,
 }
 
 impl UsageKey {
     /// Returns the key of an association's totals.
-    pub(crate) fn total(association: &[u8; 16]) -> Self {
+    pub(crate) fn total(association: AssociationId) -> Self {
         Self {
-            association: *association,
+            association: association,
             directory: ROOTS,
         }
     }
 
     /// Encodes the key.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        [&[PREFIX][..], &self.association, &self.directory.0].concat()
+        [&[PREFIX][..], self.association.as_bytes(), &self.directory.0].concat()
     }
 }
 
 /// Returns the key of the bytes of unfinished uploads, of an account or of the whole association.
-pub(super) fn upload_bytes_key(association: &[u8; 16], account: Option<u64>) -> Vec<u8> {
-    let mut key = [&[PREFIX][..], association].concat();
+pub(super) fn upload_bytes_key(association: AssociationId, account: Option<u64>) -> Vec<u8> {
+    let mut key = [&[PREFIX][..], association.as_bytes()].concat();
     key.extend(account.into_iter().flat_map(u64::to_be_bytes));
     key
 }
 
 /// Returns the association in any of the keys.
-pub(super) fn association_of(key: &[u8]) -> Option<&[u8; 16]> {
-    key.get(1..)?.first_chunk()
+pub(super) fn association_of(key: &[u8]) -> Option<AssociationId> {
+    AssociationId::split_from(key.get(1..)?).map(|(association, _)| association)
 }
 
 impl Usage {
@@ -70,7 +70,7 @@ pub(super) fn read_usage(view: &dyn View, key: &UsageKey) -> Result<Option<Usage
 /// Reads the bytes of unfinished uploads, of an account or of the whole association.
 pub(super) fn read_upload_bytes(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     account: Option<u64>,
 ) -> Result<u64, StoreError> {
     let decode = |value: &[u8]| value.try_into().ok().map(u64::from_le_bytes);
@@ -96,7 +96,7 @@ fn read<T>(
 /// Reads the usage of an association.
 pub(super) fn read_association(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
 ) -> Result<AssociationUsage, StoreError> {
     let total = read_usage(view, &UsageKey::total(association))?.unwrap_or_default();
     let files = read_path(view, association, &TreePath::root())?;
@@ -110,13 +110,13 @@ pub(super) fn read_association(
 /// Reads the usage of a path; zero if it does not exist.
 pub(super) fn read_path(
     view: &dyn View,
-    association: &[u8; 16],
+    association: AssociationId,
     path: &TreePath,
 ) -> Result<Usage, StoreError> {
-    match lookup(view, *association, path)? {
+    match lookup(view, association, path)? {
         Some(Row::Dir(row)) => {
             let key = UsageKey {
-                association: *association,
+                association: association,
                 directory: row.id,
             };
             Ok(read_usage(view, &key)?.unwrap_or_default())
@@ -148,20 +148,20 @@ mod tests {
 
     #[test]
     fn each_key_names_its_association() {
-        let association = [7; 16];
+        let association = AssociationId::from_bytes([7; 16]);
         let directory = UsageKey {
             association,
             directory: Id([8; 16]),
         };
         let keys = [
             directory.encode(),
-            UsageKey::total(&association).encode(),
-            upload_bytes_key(&association, None),
-            upload_bytes_key(&association, Some(1)),
+            UsageKey::total(association).encode(),
+            upload_bytes_key(association, None),
+            upload_bytes_key(association, Some(1)),
         ];
         assert_eq!(keys.each_ref().map(Vec::len), [33, 33, 17, 25]);
         for key in &keys {
-            assert_eq!(association_of(key), Some(&association));
+            assert_eq!(association_of(key), Some(association));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use filegrid_tree::{Change, DirId, Id, Op, Overlay, PurgedEntry, ROOTS, Row, View, keys};
+use filegrid_tree::{AssociationId, Change, DirId, Id, Op, Overlay, PurgedEntry, ROOTS, Row, View, keys};
 
 use super::Usage;
 use super::rows::{UsageKey, read_usage};
@@ -91,7 +91,7 @@ impl UsageTable {
     /// Returns the usage of an entry: of a file, or of a directory with its contents.
     pub(crate) fn entry_usage(
         &self,
-        association: &[u8; 16],
+        association: AssociationId,
         row: &Row,
         rows: &dyn View,
     ) -> Result<Usage, StoreError> {
@@ -100,7 +100,7 @@ impl UsageTable {
             Row::Dir(directory) => directory.id,
         };
         let key = UsageKey {
-            association: *association,
+            association: association,
             directory,
         };
         Ok(self.usage(&key, rows)?.plus(&Usage::ENTRY))
@@ -138,7 +138,7 @@ struct Calculation<'a> {
     table: &'a UsageTable,
     rows: &'a dyn View,
     files: &'a FileSizes<'a>,
-    association: [u8; 16],
+    association: AssociationId,
     /// Usage of the files that the change has written or removed so far.
     written: HashMap<(DirId, &'a str), Usage>,
     changed: BTreeMap<UsageKey, Option<CountedDirectory>>,

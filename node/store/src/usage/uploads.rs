@@ -2,11 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use filegrid_tree::AssociationId;
+
 use super::rows::upload_bytes_key;
 use crate::kv::KvBatch;
 
 /// Uploads of an account, or of the whole association.
-pub(crate) type UploadGroup = ([u8; 16], Option<u64>);
+pub(crate) type UploadGroup = (AssociationId, Option<u64>);
 
 /// Bytes of a group of uploads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,7 +104,7 @@ impl UploadTotals {
 }
 
 fn write((association, account): &UploadGroup, bytes: u64, out: &mut KvBatch) {
-    let key = upload_bytes_key(association, *account);
+    let key = upload_bytes_key(*association, *account);
     if bytes > 0 {
         out.put(key, bytes.to_le_bytes().to_vec());
     } else {
@@ -114,8 +116,8 @@ fn write((association, account): &UploadGroup, bytes: u64, out: &mut KvBatch) {
 mod tests {
     use super::*;
 
-    const ALL: UploadGroup = ([1; 16], None);
-    const ACCOUNT: UploadGroup = ([1; 16], Some(7));
+    const ALL: UploadGroup = (AssociationId::from_bytes([1; 16]), None);
+    const ACCOUNT: UploadGroup = (AssociationId::from_bytes([1; 16]), Some(7));
 
     fn rows(totals: &mut UploadTotals) -> Vec<(usize, Option<u64>)> {
         let mut batch = KvBatch::default();

@@ -1,7 +1,7 @@
 //! Accounts for FTP, FTPS, SFTP and SCP.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{Limits, Scope, Scopes, SshKey};
@@ -54,7 +54,7 @@ impl Access {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// Unique in the association, counts from 1 and is never reused.
     pub id: u64,
     /// Unique in the association, without `@`.

@@ -1,7 +1,7 @@
 //! Associations, the customers of the cluster.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::Limits;
 use super::limits::is_default;
@@ -11,7 +11,7 @@ use crate::limits::CORS_ORIGIN_MAX_BYTES;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Association {
     /// AssociationKey.
-    pub key: Uuid,
+    pub key: AssociationId,
     /// Name that the operator uses.
     pub name: String,
     /// False refuses all its users and accounts.

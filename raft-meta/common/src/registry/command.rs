@@ -1,5 +1,6 @@
 //! Commands that change the registry.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ pub enum RegistryCommand {
     /// Creates an association.
     CreateAssociation {
         /// AssociationKey, newly generated.
-        key: Uuid,
+        key: AssociationId,
         /// Name that the operator uses.
         name: String,
         /// Home node.
@@ -33,7 +34,7 @@ pub enum RegistryCommand {
     /// [`RegistryCommand::ChangeAssociation`] has replaced it.
     UpdateAssociation {
         /// AssociationKey.
-        key: Uuid,
+        key: AssociationId,
         /// New name.
         name: Option<String>,
         /// False refuses all its users and accounts.
@@ -42,24 +43,24 @@ pub enum RegistryCommand {
     /// Changes an association.
     ChangeAssociation {
         /// AssociationKey.
-        key: Uuid,
+        key: AssociationId,
         /// New values.
         change: AssociationChange,
     },
     /// Starts the deletion of an association: its home node deletes its files, then the association.
     RetireAssociation {
         /// AssociationKey.
-        key: Uuid,
+        key: AssociationId,
     },
     /// Removes an association with its API users, FTP accounts, webhooks and resources, but not its files.
     DeleteAssociation {
         /// AssociationKey.
-        key: Uuid,
+        key: AssociationId,
     },
     /// Assigns a home node to an association.
     Place {
         /// AssociationKey.
-        key: Uuid,
+        key: AssociationId,
         /// ID of the node.
         node: u64,
         /// Expected generation of the present home node, 0 for none. Another one is a conflict.
@@ -68,14 +69,14 @@ pub enum RegistryCommand {
     /// Creates an API user.
     CreateUser {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// The new user.
         user: NewUser,
     },
     /// Changes an API user.
     UpdateUser {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// AccessKey.
         access_key: String,
         /// New values.
@@ -84,21 +85,21 @@ pub enum RegistryCommand {
     /// Removes an API user.
     DeleteUser {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// AccessKey.
         access_key: String,
     },
     /// Creates an FTP account. The outcome contains its ID.
     CreateAccount {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// The new account.
         account: NewAccount,
     },
     /// Changes an FTP account.
     UpdateAccount {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// ID of the account.
         id: u64,
         /// New values.
@@ -109,7 +110,7 @@ pub enum RegistryCommand {
     /// Does nothing if the account has another hash by now.
     ReplacePasswordHash {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// ID of the account.
         id: u64,
         /// Hash by another server.
@@ -120,7 +121,7 @@ pub enum RegistryCommand {
     /// Removes an FTP account.
     DeleteAccount {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// ID of the account.
         id: u64,
     },
@@ -132,7 +133,7 @@ pub enum RegistryCommand {
     /// Changes a webhook.
     UpdateWebhook {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// ID of the webhook.
         id: Uuid,
         /// New values.
@@ -141,7 +142,7 @@ pub enum RegistryCommand {
     /// Removes a webhook.
     DeleteWebhook {
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
         /// ID of the webhook.
         id: Uuid,
     },
@@ -153,7 +154,7 @@ pub enum RegistryCommand {
     /// Changes a storage target, mirror, retention rule or share link.
     UpdateResource {
         /// See [`Resource::association`].
-        association: Uuid,
+        association: AssociationId,
         /// ID of the resource.
         id: Uuid,
         /// New values.
@@ -164,7 +165,7 @@ pub enum RegistryCommand {
     /// Refused while another resource uses it.
     DeleteResource {
         /// See [`Resource::association`].
-        association: Uuid,
+        association: AssociationId,
         /// ID of the resource.
         id: Uuid,
     },

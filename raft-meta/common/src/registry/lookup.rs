@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{Account, Association, Registry};
 
@@ -37,11 +37,11 @@ impl Registry {
     ///
     /// The association is `None` if the name does not determine one.
     #[must_use]
-    pub fn parse_login<'a>(&self, login: &'a str) -> (Option<Uuid>, &'a str) {
+    pub fn parse_login<'a>(&self, login: &'a str) -> (Option<AssociationId>, &'a str) {
         // A `Username` never contains `@`.
         match login.split_once('@') {
             Some((username, association)) => {
-                let key = Uuid::try_parse(association).ok();
+                let key = association.parse::<AssociationId>().ok();
                 (key.or_else(|| self.handle(association)), username)
             }
             None => {
@@ -53,7 +53,7 @@ impl Registry {
 
     /// Returns the shortest login name of an account.
     #[must_use]
-    pub fn login_of(&self, association: Uuid, username: &str) -> String {
+    pub fn login_of(&self, association: AssociationId, username: &str) -> String {
         if self.parse_login(username).0 == Some(association) {
             return username.to_owned();
         }
@@ -68,7 +68,7 @@ impl Registry {
     ///
     /// An association without home node belongs to the node that still keeps a registry of its own.
     #[must_use]
-    pub fn is_home_node(&self, association: Uuid, node: u64) -> bool {
+    pub fn is_home_node(&self, association: AssociationId, node: u64) -> bool {
         self.association_state(association)
             .is_some_and(|tenant| match tenant.association().home {
                 Some(home) => home.node == node,
@@ -76,7 +76,7 @@ impl Registry {
             })
     }
 
-    fn account_named(&self, association: Uuid, username: &str) -> Option<FoundAccount> {
+    fn account_named(&self, association: AssociationId, username: &str) -> Option<FoundAccount> {
         let tenant = self.association_state(association)?;
         Some(FoundAccount {
             association: Arc::clone(tenant.association()),

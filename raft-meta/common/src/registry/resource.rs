@@ -2,6 +2,7 @@
 //!
 //! The registry stores the settings as text, which only nodes interpret.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -64,7 +65,7 @@ impl ResourceKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
     /// AssociationKey; nil for a resource of the operator, which all associations may use.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// ID, newly generated.
     pub id: Uuid,
     /// Kind, which never changes.

@@ -1,5 +1,6 @@
 //! Rows, in which the registry is stored and sent.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -35,14 +36,14 @@ pub enum Row {
         /// `Username` of the login.
         name: String,
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
     },
     /// A handle and its association. It stays reserved when the association is deleted.
     Handle {
         /// See [`Association::handle`].
         handle: String,
         /// AssociationKey.
-        association: Uuid,
+        association: AssociationId,
     },
     /// A node whose own registry was imported.
     TakenOver(u64),
@@ -65,15 +66,15 @@ pub enum RowKey {
     /// The only [`Row::Chain`].
     Chain,
     /// AssociationKey.
-    Association(Uuid),
+    Association(AssociationId),
     /// AssociationKey and AccessKey.
-    User(Uuid, String),
+    User(AssociationId, String),
     /// AssociationKey and ID of the account.
-    Account(Uuid, u64),
+    Account(AssociationId, u64),
     /// AssociationKey and ID of the webhook.
-    Webhook(Uuid, Uuid),
+    Webhook(AssociationId, Uuid),
     /// AssociationKey, nil for the operator, and ID of the resource.
-    Resource(Uuid, Uuid),
+    Resource(AssociationId, Uuid),
     /// `kid` of the key.
     Key(String),
     /// `Username` of the login.

@@ -1,5 +1,6 @@
 //! Valid rows for the tests of this crate and of the members.
 
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{RegistryCommand, Resource, ResourceKind, Webhook, WebhookFormat, WebhookSecret};
@@ -7,7 +8,7 @@ use super::{RegistryCommand, Resource, ResourceKind, Webhook, WebhookFormat, Web
 /// A webhook of an association.
 pub fn webhook(association: u128, id: u128) -> Webhook {
     Webhook {
-        association: Uuid::from_u128(association),
+        association: AssociationId::from_u128(association),
         id: Uuid::from_u128(id),
         url: "https://hooks.example.com/files?key=1".to_owned(),
         types: vec!["file.created".to_owned()],
@@ -39,7 +40,7 @@ pub fn create_webhook(webhook: Webhook) -> RegistryCommand {
 /// A resource of an association, or of the operator for 0.
 pub fn resource(association: u128, id: u128, kind: ResourceKind) -> Resource {
     Resource {
-        association: Uuid::from_u128(association),
+        association: AssociationId::from_u128(association),
         id: Uuid::from_u128(id),
         kind,
         settings: r#"{"name":"a"}"#.to_owned(),

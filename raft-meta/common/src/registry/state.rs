@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{
@@ -15,21 +16,21 @@ use super::{
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registry {
     position: RegistryPosition,
-    tenants: BTreeMap<Uuid, Arc<AssociationState>>,
+    tenants: BTreeMap<AssociationId, Arc<AssociationState>>,
     /// The association with [`Association::bare_names`].
-    bare_names_of: Option<Uuid>,
+    bare_names_of: Option<AssociationId>,
     /// Associations that are older than `bare_names` and have no decision yet.
-    undecided: BTreeSet<Uuid>,
+    undecided: BTreeSet<AssociationId>,
     /// Login names that are older than `bare_names`, and the associations that used them first.
-    old_bare_names: BTreeMap<String, Uuid>,
+    old_bare_names: BTreeMap<String, AssociationId>,
     /// Current and former handles.
-    handles: BTreeMap<String, Uuid>,
+    handles: BTreeMap<String, AssociationId>,
     /// Number of associations that allow each origin.
     cors_origins: BTreeMap<String, usize>,
     /// Resources of the operator, which all associations may use.
     operator_resources: BTreeMap<Uuid, Arc<Resource>>,
     /// IDs of the share links, each with its association. There may be many more than associations.
-    shares: Arc<BTreeSet<(Uuid, Uuid)>>,
+    shares: Arc<BTreeSet<(Uuid, AssociationId)>>,
     /// Sorted by `signs_from`.
     keys: Vec<Arc<SigningKey>>,
     operator: Option<String>,
@@ -96,7 +97,7 @@ impl Registry {
 
     /// Returns an association.
     #[must_use]
-    pub fn association_state(&self, key: Uuid) -> Option<&AssociationState> {
+    pub fn association_state(&self, key: AssociationId) -> Option<&AssociationState> {
         self.tenants.get(&key).map(|tenant| &**tenant)
     }
 
@@ -106,26 +107,26 @@ impl Registry {
     }
 
     /// Returns the associations from a key on.
-    pub fn associations_from(&self, from: Bound<Uuid>) -> impl Iterator<Item = &AssociationState> {
+    pub fn associations_from(&self, from: Bound<AssociationId>) -> impl Iterator<Item = &AssociationState> {
         let tenants = self.tenants.range((from, Bound::Unbounded));
         tenants.map(|(_, tenant)| &**tenant)
     }
 
     /// Returns an API user.
     #[must_use]
-    pub fn user(&self, association: Uuid, access_key: &str) -> Option<&Arc<ApiUser>> {
+    pub fn user(&self, association: AssociationId, access_key: &str) -> Option<&Arc<ApiUser>> {
         self.association_state(association)?.users.get(access_key)
     }
 
     /// Returns an FTP account.
     #[must_use]
-    pub fn account(&self, association: Uuid, id: u64) -> Option<&Arc<Account>> {
+    pub fn account(&self, association: AssociationId, id: u64) -> Option<&Arc<Account>> {
         self.association_state(association)?.accounts.get(&id)
     }
 
     /// Returns a webhook.
     #[must_use]
-    pub fn webhook(&self, association: Uuid, id: Uuid) -> Option<&Arc<Webhook>> {
+    pub fn webhook(&self, association: AssociationId, id: Uuid) -> Option<&Arc<Webhook>> {
         self.association_state(association)?.webhooks.get(&id)
     }
 
@@ -136,13 +137,13 @@ impl Registry {
 
     /// Returns a resource of an association, or of the operator if the association is nil.
     #[must_use]
-    pub fn resource(&self, association: Uuid, id: Uuid) -> Option<&Arc<Resource>> {
+    pub fn resource(&self, association: AssociationId, id: Uuid) -> Option<&Arc<Resource>> {
         self.resources_in(association)?.get(&id)
     }
 
     /// Returns a resource that an association may use: its own, or one of the operator.
     #[must_use]
-    pub fn usable_resource(&self, association: Uuid, id: Uuid) -> Option<&Arc<Resource>> {
+    pub fn usable_resource(&self, association: AssociationId, id: Uuid) -> Option<&Arc<Resource>> {
         let own = self.resource(association, id);
         own.or_else(|| self.operator_resources.get(&id))
     }
@@ -150,7 +151,9 @@ impl Registry {
     /// Returns the share link with an ID, of any association.
     #[must_use]
     pub fn share(&self, id: Uuid) -> Option<&Arc<Resource>> {
-        let mut owners = self.shares.range((id, Uuid::nil())..=(id, Uuid::max()));
+        let mut owners = self
+            .shares
+            .range((id, AssociationId::NIL)..=(id, AssociationId::MAX));
         let (_, association) = owners.next()?;
         self.resource(*association, id)
     }
@@ -164,7 +167,7 @@ impl Registry {
     /// Returns the resources of a kind that an association has; those of the operator if it is nil.
     pub fn resources_of(
         &self,
-        association: Uuid,
+        association: AssociationId,
         kind: ResourceKind,
     ) -> impl Iterator<Item = &Arc<Resource>> {
         let resources = self.resources_in(association).into_iter();
@@ -173,7 +176,7 @@ impl Registry {
             .filter(move |resource| resource.kind == kind)
     }
 
-    fn resources_in(&self, association: Uuid) -> Option<&BTreeMap<Uuid, Arc<Resource>>> {
+    fn resources_in(&self, association: AssociationId) -> Option<&BTreeMap<Uuid, Arc<Resource>>> {
         if association.is_nil() {
             return Some(&self.operator_resources);
         }
@@ -181,7 +184,7 @@ impl Registry {
             .map(|tenant| &tenant.resources)
     }
 
-    fn resources_mut(&mut self, association: Uuid) -> Option<&mut BTreeMap<Uuid, Arc<Resource>>> {
+    fn resources_mut(&mut self, association: AssociationId) -> Option<&mut BTreeMap<Uuid, Arc<Resource>>> {
         if association.is_nil() {
             return Some(&mut self.operator_resources);
         }
@@ -194,7 +197,7 @@ impl Registry {
     /// That is the association that the operator has chosen, initially the first one. If only one association
     /// is older than this choice, it is that one.
     #[must_use]
-    pub fn bare_name_association(&self) -> Option<Uuid> {
+    pub fn bare_name_association(&self) -> Option<AssociationId> {
         let only = || self.undecided.first().filter(|_| self.undecided.len() == 1);
         self.bare_names_of.or_else(|| only().copied())
     }
@@ -202,7 +205,7 @@ impl Registry {
     /// Returns the association of the first start, if it is older than [`Association::bare_names`].
     ///
     /// Such rows have no time, so its first API user or its name identifies it. `None` unless exactly one matches.
-    pub(super) fn oldest_undecided(&self) -> Option<Uuid> {
+    pub(super) fn oldest_undecided(&self) -> Option<AssociationId> {
         let only = |is_first: fn(&AssociationState) -> bool| {
             let undecided = self
                 .undecided
@@ -223,14 +226,14 @@ impl Registry {
     /// Returns the association that used a login name without `@` first.
     ///
     /// Only while associations exist that are older than [`Association::bare_names`] and have no decision yet.
-    pub(super) fn old_bare_name(&self, name: &str) -> Option<Uuid> {
+    pub(super) fn old_bare_name(&self, name: &str) -> Option<AssociationId> {
         let name = self.old_bare_names.get(name).copied();
         name.filter(|_| !self.undecided.is_empty())
     }
 
     /// Returns the association of a current or former handle, ignoring case.
     #[must_use]
-    pub fn handle(&self, handle: &str) -> Option<Uuid> {
+    pub fn handle(&self, handle: &str) -> Option<AssociationId> {
         self.handles.get(&handle.to_ascii_lowercase()).copied()
     }
 
@@ -407,7 +410,7 @@ impl Registry {
     }
 
     /// Counts the new origins of an association instead of those it has had.
-    fn count_origins(&mut self, key: Uuid, new: &[String]) {
+    fn count_origins(&mut self, key: AssociationId, new: &[String]) {
         for origin in new {
             *self.cors_origins.entry(origin.clone()).or_default() += 1;
         }
@@ -425,13 +428,13 @@ impl Registry {
         }
     }
 
-    fn with(&mut self, association: Uuid, change: impl FnOnce(&mut AssociationState)) {
+    fn with(&mut self, association: AssociationId, change: impl FnOnce(&mut AssociationState)) {
         if let Some(tenant) = self.tenants.get_mut(&association) {
             change(Arc::make_mut(tenant));
         }
     }
 
-    pub(super) fn old_bare_names_of(&self, association: Uuid) -> impl Iterator<Item = &String> {
+    pub(super) fn old_bare_names_of(&self, association: AssociationId) -> impl Iterator<Item = &String> {
         self.old_bare_names
             .iter()
             .filter(move |(_, holder)| **holder == association)

@@ -1,7 +1,7 @@
 //! API users, which log in to the REST API by keys.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::Scopes;
 
@@ -9,7 +9,7 @@ use super::Scopes;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiUser {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// AccessKey, `AK_…`.
     pub access_key: String,
     /// Hash of the SecretKey.

@@ -1,5 +1,6 @@
 //! Webhooks: URLs that receive the events of an association.
 
+use filegrid_tree::AssociationId;
 use serde::{Deserialize, Deserializer, Serialize};
 use uuid::Uuid;
 
@@ -27,7 +28,7 @@ pub struct WebhookSecret {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     /// AssociationKey.
-    pub association: Uuid,
+    pub association: AssociationId,
     /// ID, newly generated.
     pub id: Uuid,
     /// URL that receives the events.

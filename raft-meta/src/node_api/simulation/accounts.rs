@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use filegrid_common::registry::{self, NewUser, RegistryError, Scopes, UserChange};
 use filegrid_journal::sim::Random;
+use filegrid_tree::AssociationId;
 use tokio::time::{Instant, sleep, timeout};
-use uuid::Uuid;
 
 use super::history::{Operation, OperationKind, OperationResult, is_linearizable};
 use super::store::SimStore;
@@ -34,7 +34,7 @@ pub(super) enum Reading {
 /// The clients and their histories.
 pub(super) struct Accounts {
     hosts: Rc<SimCluster<SimStore>>,
-    association: Uuid,
+    association: AssociationId,
     reading: Reading,
     random: RefCell<Random>,
     clock: Cell<u64>,
@@ -43,7 +43,11 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    pub(super) fn new(hosts: &Rc<SimCluster<SimStore>>, association: Uuid, reading: Reading) -> Rc<Self> {
+    pub(super) fn new(
+        hosts: &Rc<SimCluster<SimStore>>,
+        association: AssociationId,
+        reading: Reading,
+    ) -> Rc<Self> {
         Rc::new(Self {
             hosts: Rc::clone(hosts),
             association,

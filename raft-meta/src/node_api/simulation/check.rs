@@ -127,7 +127,7 @@ pub(super) fn check(node: &Node, store: &MetadataStore) -> Counted {
             lost: BTreeSet::new(),
             seen: 0,
         };
-        let root = RowRange::single(ROOTS, &root_name(&of.association));
+        let root = RowRange::single(ROOTS, &root_name(of.association));
         walk.run(&root, false);
         // Lost directories whose names are in use again are only found by their IDs.
         let hidden = marks.iter().filter(|(_, name)| name.is_empty());

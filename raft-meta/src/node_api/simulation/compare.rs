@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use filegrid_tree::{Id, Op, ROOTS, Row, RowRef, root_name};
+use filegrid_tree::{AssociationId, Id, Op, ROOTS, Row, RowRef, root_name};
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::disk::{Rows, putting};
 use super::feeder::{COPY_MAX_ROWS, Fenced, SimShipper};
@@ -20,8 +19,11 @@ const PATIENCE_MS: u64 = 500;
 /// Returns the row ranges of an association with their paths: its root's row, then each directory.
 ///
 /// A directory follows the one that contains it.
-pub(super) fn directories(rows: &dyn filegrid_tree::View, association: [u8; 16]) -> Vec<(String, RowRange)> {
-    let mut runs = vec![(String::new(), RowRange::single(ROOTS, &root_name(&association)))];
+pub(super) fn directories(
+    rows: &dyn filegrid_tree::View,
+    association: AssociationId,
+) -> Vec<(String, RowRange)> {
+    let mut runs = vec![(String::new(), RowRange::single(ROOTS, &root_name(association)))];
     let mut at = 0;
     while let Some((path, span)) = runs.get(at).cloned() {
         let below = &mut |name: &str, row: &[u8]| {
@@ -117,7 +119,7 @@ impl SimShipper {
     async fn repair(
         &mut self,
         rows: &Rows,
-        association: [u8; 16],
+        association: AssociationId,
         path: &str,
         span: &RowRange,
         theirs: Vec<(String, Vec<u8>)>,
@@ -130,7 +132,7 @@ impl SimShipper {
         span.each(rows, each).unwrap();
         let (mut put, mut lost) = (Vec::new(), Vec::new());
         let mark = |name: &str| LostMark {
-            association: Uuid::from_bytes(association),
+            association,
             node: self.node.id,
             path: format!("{path}/{name}"),
         };

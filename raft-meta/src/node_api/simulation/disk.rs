@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 
 use filegrid_journal::sim::Random;
 use filegrid_tree::{
-    BinPolicy, BlobId, Change, Command, DirId, Fields, FileContent, IdGenerator, NewFile, Op, Origin,
-    Precondition, Protocol, PurgeCursor, RowRef, Sink, Stamp, TreePath, View, ViewError, Visit, apply,
-    resolve,
+    AssociationId, BinPolicy, BlobId, Change, Command, DirId, Fields, FileContent, IdGenerator, NewFile, Op,
+    Origin, Precondition, Protocol, PurgeCursor, RowRef, Sink, Stamp, TreePath, View, ViewError, Visit,
+    apply, resolve,
 };
 
 /// Rows by key, in the format that the trees of nodes and cluster use.
@@ -46,7 +46,7 @@ impl Sink for Rows {
 /// A log with the tree of its only association.
 #[derive(Clone)]
 pub(super) struct Log {
-    pub(super) association: [u8; 16],
+    pub(super) association: AssociationId,
     pub(super) rows: Rows,
     /// Sequence of the last change that was removed from the log.
     given_up: u64,
@@ -71,16 +71,16 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Creates an empty disk with a log for each association.
-    pub(super) fn new(associations: &[[u8; 16]]) -> Self {
-        let log = |association: &[u8; 16]| Log {
-            association: *association,
+    pub(super) fn new(associations: &[AssociationId]) -> Self {
+        let log = |association: AssociationId| Log {
+            association,
             rows: Rows::default(),
             given_up: 0,
             changes: VecDeque::new(),
             version: 0,
         };
         Self {
-            logs: associations.iter().map(log).collect(),
+            logs: associations.iter().copied().map(log).collect(),
             is_known: false,
             starts: 0,
             lives: 0,
@@ -153,7 +153,7 @@ impl Log {
 }
 
 /// Creates a change without a time.
-pub(super) fn putting(association: [u8; 16], ops: Vec<Op>) -> Change {
+pub(super) fn putting(association: AssociationId, ops: Vec<Op>) -> Change {
     Change {
         association,
         time: 0,

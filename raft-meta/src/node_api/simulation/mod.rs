@@ -24,9 +24,9 @@ use std::time::Duration;
 use filegrid_common::registry;
 use filegrid_common::rpc::Identity;
 use filegrid_journal::sim::{play_all, seeds};
+use filegrid_tree::AssociationId;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep};
-use uuid::Uuid;
 
 use self::accounts::{Accounts, Reading};
 use self::check::Counted;
@@ -58,8 +58,8 @@ struct World {
     loses: DiskLoss,
 }
 
-fn association(node: u64, log: u8) -> Uuid {
-    Uuid::from_u128((u128::from(node) << 8) + u128::from(log) + 1)
+fn association(node: u64, log: u8) -> AssociationId {
+    AssociationId::from_u128((u128::from(node) << 8) + u128::from(log) + 1)
 }
 
 /// Creates a client of a node. An operation that it has abandoned may still happen later.
@@ -73,7 +73,7 @@ fn client(hosts: &SimCluster<SimStore>, node: u64) -> Client<SimTransport> {
 }
 
 /// Creates an association with its home node.
-async fn found(client: &Client<SimTransport>, key: Uuid, node: u64) {
+async fn found(client: &Client<SimTransport>, key: AssociationId, node: u64) {
     let create = StoreCommand::Registry(registry::RegistryCommand::CreateAssociation {
         key,
         name: String::new(),
@@ -96,7 +96,7 @@ impl World {
     fn new(seed: u64) -> Self {
         let hosts = SimCluster::new(seed, SimStore::new);
         let node = |id| {
-            let associations: Vec<_> = (0..LOGS).map(|log| *association(id, log).as_bytes()).collect();
+            let associations: Vec<_> = (0..LOGS).map(|log| association(id, log)).collect();
             Node::new(id, seed, &associations, client(&hosts, id))
         };
         Self {
@@ -241,7 +241,7 @@ fn change_accounts(seed: u64, reading: Reading) -> (usize, bool) {
     play(seed, async {
         let hosts = SimCluster::new(seed, SimStore::new);
         hosts.start_all().await;
-        let tenant = Uuid::from_u128(1);
+        let tenant = AssociationId::from_u128(1);
         found(&client(&hosts, NODES[0]), tenant, NODES[0]).await;
         let accounts = Accounts::new(&hosts, tenant, reading);
         let until = Instant::now() + TIME;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_journal::sim::Random;
-use filegrid_tree::{IdGenerator, Op};
+use filegrid_tree::{AssociationId, IdGenerator, Op};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -90,7 +90,7 @@ impl Node {
     pub(super) fn new(
         id: u64,
         seed: u64,
-        associations: &[[u8; 16]],
+        associations: &[AssociationId],
         client: Client<SimTransport>,
     ) -> Rc<Self> {
         Rc::new(Self {

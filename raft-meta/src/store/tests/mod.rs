@@ -9,8 +9,7 @@ mod ship;
 use std::ops::ControlFlow;
 
 use filegrid_common::registry as accounts;
-use filegrid_tree::{Change, DirId, DirRow, Fields, Id, Op, Protocol, Row, View as _};
-use uuid::Uuid;
+use filegrid_tree::{AssociationId, Change, DirId, DirRow, Fields, Id, Op, Protocol, Row, View as _};
 
 use super::*;
 use crate::state_machine::StateMachine as _;
@@ -125,13 +124,13 @@ fn rows(store: &MetadataStore) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 const DIRECTORY: DirId = Id([1; 16]);
 
-fn association(number: u128) -> Uuid {
-    Uuid::from_u128(number)
+fn association(number: u128) -> AssociationId {
+    AssociationId::from_u128(number)
 }
 
 fn change(tenant: u128, ops: Vec<Op>) -> Vec<u8> {
     let change = Change {
-        association: *association(tenant).as_bytes(),
+        association: association(tenant),
         time: 1,
         protocol: Protocol::Api,
         ops,

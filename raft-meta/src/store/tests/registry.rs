@@ -75,7 +75,7 @@ fn a_deleted_association_leaves_no_root() {
     let mut world = World::with_home();
     let root = Op::Put {
         directory: filegrid_tree::ROOTS,
-        name: filegrid_tree::root_name(association(1).as_bytes()),
+        name: filegrid_tree::root_name(association(1)),
         row: Row::Dir(DirRow {
             id: DIRECTORY,
             created_at: 1,
@@ -91,7 +91,7 @@ fn a_deleted_association_leaves_no_root() {
     world.one(StoreCommand::Ship(batch(1, 1, vec![change(1, vec![root])])));
     let is_there = |world: &World| {
         let path = filegrid_tree::TreePath::root();
-        let found = filegrid_tree::lookup(&world.store.view(), *association(1).as_bytes(), &path);
+        let found = filegrid_tree::lookup(&world.store.view(), association(1), &path);
         found.unwrap().is_some()
     };
     assert!(is_there(&world));

@@ -119,7 +119,7 @@ impl Resolver<'_> {
 
     /// Returns the directory of the bin, and the position for its next entry.
     fn open_bin(&mut self) -> Result<(DirId, u128), TreeError> {
-        let name = bin_name(&self.association);
+        let name = bin_name(self.association);
         // One change has far fewer entries than fit between two versions.
         let position = u128::from(self.stamp.version) << 16;
         let Some(row) = self.row(ROOTS, &name)? else {
@@ -132,7 +132,7 @@ impl Resolver<'_> {
 
     pub(super) fn restore(&mut self, id: &str, to: Option<&TreePath>) -> Result<(), TreeError> {
         let missing = || TreeError::NotFound(format!("the entry {id} of the bin"));
-        let Some(Row::Dir(bin)) = self.row(ROOTS, &bin_name(&self.association))? else {
+        let Some(Row::Dir(bin)) = self.row(ROOTS, &bin_name(self.association))? else {
             return Err(missing());
         };
         let mut row = self.row(bin.id, id)?.ok_or_else(missing)?;
@@ -140,7 +140,7 @@ impl Resolver<'_> {
         row.set_deletion(None);
         let path = to.cloned().unwrap_or_else(|| TreePath::from_walk(&deletion.path));
         self.root()?;
-        let root = root_name(&self.association);
+        let root = root_name(self.association);
         let (directory, name) = self.parent(&path, true)?.unwrap_or((ROOTS, &root));
         match self.row(directory, name)? {
             None => {}
@@ -168,7 +168,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn purge_bin(&mut self, ids: &[String], are_oldest: bool) -> Result<(), TreeError> {
-        let name = bin_name(&self.association);
+        let name = bin_name(self.association);
         let Some(Row::Dir(mut bin)) = self.row(ROOTS, &name)? else {
             return Ok(());
         };
@@ -186,7 +186,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn empty_bin(&mut self) -> Result<(), TreeError> {
-        let name = bin_name(&self.association);
+        let name = bin_name(self.association);
         if let Some(row) = self.row(ROOTS, &name)? {
             self.push(Op::removal(ROOTS, &name, &row), None);
         }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::{Resolver, Stamp};
 use crate::{
-    CHANGE_MAX_BYTES, Change, DirId, DirRow, EventKind, FileRow, IdGenerator, Op, ROOTS, Row, TreeError,
-    TreePath, View, list_dir, lookup, root_name,
+    AssociationId, CHANGE_MAX_BYTES, Change, DirId, DirRow, EventKind, FileRow, IdGenerator, Op, ROOTS, Row,
+    TreeError, TreePath, View, list_dir, lookup, root_name,
 };
 
 /// Maximum number of entries that the command itself copies from directories.
@@ -105,7 +105,7 @@ impl StagedCopy {
 /// [`TreeError::NotFound`] if an original no longer exists, or if rows cannot be read.
 pub fn copy_step(
     view: &dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     stamp: Stamp<'_>,
     ids: &mut IdGenerator,
     copy: &mut StagedCopy,
@@ -236,7 +236,7 @@ impl Resolver<'_> {
         let mut found = lookup(self.view, self.association, path)?;
         if found.is_none() && path.is_root() {
             // This command creates the root if it is the first one.
-            found = self.row(ROOTS, &root_name(&self.association))?;
+            found = self.row(ROOTS, &root_name(self.association))?;
         }
         found.ok_or_else(|| TreeError::NotFound(path.to_string()))
     }

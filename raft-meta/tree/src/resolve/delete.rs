@@ -12,7 +12,7 @@ impl Resolver<'_> {
                 Err(TreeError::NotFound(_) | TreeError::NotDirectory(_)) => {}
                 Err(error) => return Err(error),
                 Ok(None) => {
-                    let name = root_name(&self.association);
+                    let name = root_name(self.association);
                     self.empty(ROOTS, &name, path)?;
                     // Nothing of a deleted association may remain.
                     if !self.stamp.bin.keeps_deleted {

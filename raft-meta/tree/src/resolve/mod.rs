@@ -18,8 +18,8 @@ use std::collections::HashMap;
 
 pub use self::copy::{StagedCopy, copy_step};
 use crate::{
-    BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind, Fields, Id,
-    IdGenerator, Op, Origin, Protocol, ROOTS, Row, TreeError, TreePath, View, keys, root_name,
+    AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind,
+    Fields, Id, IdGenerator, Op, Origin, Protocol, ROOTS, Row, TreeError, TreePath, View, keys, root_name,
 };
 
 /// Values that the committer sets once for a change.
@@ -49,7 +49,7 @@ pub struct Stamp<'a> {
 /// Returns an error if the tree rejects the command.
 pub fn resolve(
     view: &dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     stamp: Stamp<'_>,
     ids: &mut IdGenerator,
     command: &Command,
@@ -68,7 +68,7 @@ pub fn resolve(
 
 struct Resolver<'a> {
     view: &'a dyn View,
-    association: [u8; 16],
+    association: AssociationId,
     stamp: Stamp<'a>,
     ids: &'a mut IdGenerator,
     ops: Vec<Op>,
@@ -81,7 +81,12 @@ struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    fn new(view: &'a dyn View, association: [u8; 16], stamp: Stamp<'a>, ids: &'a mut IdGenerator) -> Self {
+    fn new(
+        view: &'a dyn View,
+        association: AssociationId,
+        stamp: Stamp<'a>,
+        ids: &'a mut IdGenerator,
+    ) -> Self {
         Self {
             view,
             association,
@@ -223,11 +228,11 @@ impl<'a> Resolver<'a> {
 
     /// Returns the ID of the association's root directory, and creates it if it is missing.
     fn root(&mut self) -> Result<DirId, TreeError> {
-        let name = root_name(&self.association);
+        let name = root_name(self.association);
         match self.row(ROOTS, &name)? {
             Some(Row::Dir(row)) => Ok(row.id),
             Some(Row::File(_)) => Err(TreeError::Damaged("the root is a file".to_owned())),
-            None => Ok(self.new_dir(ROOTS, &name, Id(self.association))),
+            None => Ok(self.new_dir(ROOTS, &name, Id(*self.association.as_bytes()))),
         }
     }
 

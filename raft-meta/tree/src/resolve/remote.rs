@@ -123,7 +123,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn recover_root(&mut self, row: &DirRow, last_event: u64) -> Result<(), TreeError> {
-        let name = root_name(&self.association);
+        let name = root_name(self.association);
         if self.row(ROOTS, &name)?.is_some() {
             return Ok(());
         }

@@ -14,7 +14,7 @@ impl Resolver<'_> {
         changes: &[PropertyChange],
         mtime: Option<i64>,
     ) -> Result<(), TreeError> {
-        let root = root_name(&self.association);
+        let root = root_name(self.association);
         let (directory, name) = self.parent(path, false)?.unwrap_or((ROOTS, &root));
         let mut row = self
             .row(directory, name)?

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use filegrid_tree::{Extent, FileRow, Row, TreePath, View, list_dir, lookup, walk};
+use filegrid_tree::{AssociationId, Extent, FileRow, Row, TreePath, View, list_dir, lookup, walk};
 
 use crate::model::{Entry, File, Model};
 use crate::plan::PathChoice;
@@ -102,7 +102,7 @@ fn versions(rows: &Rows) {
     }
 }
 
-fn lists(rows: &Rows, association: [u8; 16], model: &Model) {
+fn lists(rows: &Rows, association: AssociationId, model: &Model) {
     for (names, entry) in model.entries.iter().filter(|(_, entry)| entry.file.is_none()) {
         let path = path(names);
         let Some(Row::Dir(row)) = lookup(rows, association, &path).unwrap() else {
@@ -132,7 +132,7 @@ fn lists(rows: &Rows, association: [u8; 16], model: &Model) {
 }
 
 /// Checks walks from each existing path after each known path, with pages of several sizes.
-fn walks(rows: &Rows, association: [u8; 16], model: &Model) {
+fn walks(rows: &Rows, association: AssociationId, model: &Model) {
     let cursors: Vec<_> = std::iter::once(None)
         .chain(model.paths().into_iter().map(Some))
         .collect();
@@ -164,7 +164,7 @@ type Walked = Vec<(String, Option<u64>)>;
 
 fn pages(
     rows: &Rows,
-    association: [u8; 16],
+    association: AssociationId,
     top: &TreePath,
     after: Option<&TreePath>,
     page: usize,
@@ -234,7 +234,7 @@ impl Model {
     /// Copies the versions that the tree has assigned to new contents, and returns the highest.
     ///
     /// Each must be higher than `before`.
-    pub(crate) fn learn(&mut self, rows: &Rows, association: [u8; 16], before: u64) -> u64 {
+    pub(crate) fn learn(&mut self, rows: &Rows, association: AssociationId, before: u64) -> u64 {
         let mut highest = before;
         for (names, entry) in &mut self.entries {
             let Some(file) = entry.file.as_mut().filter(|file| file.version == 0) else {

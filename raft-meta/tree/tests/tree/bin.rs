@@ -121,7 +121,7 @@ impl World {
     }
 
     fn bin(&self) -> Option<Bin> {
-        Bin::find(&self.rows, &ASSOCIATION).unwrap()
+        Bin::find(&self.rows, ASSOCIATION).unwrap()
     }
 
     /// Returns the entries of the bin, the newest first.
@@ -451,5 +451,5 @@ fn earlier_versions_know_the_operations() {
     let [Op::Put { directory, name, .. }, Op::Rename { .. }] = &change.ops[..] else {
         panic!("{:?}", change.ops);
     };
-    assert_eq!((*directory, name), (ROOTS, &bin_name(&ASSOCIATION)));
+    assert_eq!((*directory, name), (ROOTS, &bin_name(ASSOCIATION)));
 }

@@ -1,8 +1,9 @@
 //! Encoding of changes and rows, and the maximum size of a change.
 
 use filegrid_tree::{
-    Actor, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirRow, Extent, Fields, FileRow, Id,
-    IdGenerator, Op, Origin, Protocol, PurgedEntry, Row, RowRef, Stamp, TreeError, TreePath, resolve,
+    Actor, AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirRow, Extent, Fields,
+    FileRow, Id, IdGenerator, Op, Origin, Protocol, PurgedEntry, Row, RowRef, Stamp, TreeError, TreePath,
+    resolve,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -136,7 +137,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 fn change() -> impl Strategy<Value = Change> {
     (
-        any::<[u8; 16]>(),
+        any::<[u8; 16]>().prop_map(AssociationId::from_bytes),
         any::<i64>(),
         protocol(),
         vec(op(), 0..6),
@@ -237,13 +238,13 @@ fn make(count: usize) -> Result<Change, TreeError> {
         parents: false,
         existing_ok: false,
     };
-    let made = resolve(&rows, [1; 16], stamp, &mut ids, &first)?;
+    let made = resolve(&rows, AssociationId::from_bytes([1; 16]), stamp, &mut ids, &first)?;
     filegrid_tree::apply(&made, &mut rows)?;
     let moves = Command::Move {
         moves: moves(count),
         replace: false,
     };
-    resolve(&rows, [1; 16], stamp, &mut ids, &moves)
+    resolve(&rows, AssociationId::from_bytes([1; 16]), stamp, &mut ids, &moves)
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 
 use filegrid_tree::{
-    CHANGE_MAX_BYTES, Change, Command, Extent, Fields, FileContent, Id, IdGenerator, NewFile, Op,
-    Precondition, Protocol, PurgeCursor, TreePath, View, ViewError, Visit, apply, keys,
+    CHANGE_MAX_BYTES, Change, Command, Extent, Fields, FileContent, IdGenerator, NewFile, Op, Precondition,
+    Protocol, PurgeCursor, TreePath, View, ViewError, Visit, apply, keys,
 };
 
 use crate::rows::{ASSOCIATION, Rows, run};
@@ -104,7 +104,7 @@ fn only_ones_own_directories_are_purged() {
     let mut rows = deleted(1, 1);
     assert_eq!(
         PurgeCursor::default()
-            .step(&rows, ENTRIES, &|_, association| *association != ASSOCIATION)
+            .step(&rows, ENTRIES, &|_, association| association != ASSOCIATION)
             .unwrap(),
         None
     );
@@ -112,7 +112,7 @@ fn only_ones_own_directories_are_purged() {
     assert_eq!(
         rows.keys
             .keys()
-            .filter(|key| key[1..17] == Id(ASSOCIATION).0)
+            .filter(|key| key[1..17] == *ASSOCIATION.as_bytes())
             .count(),
         1
     );

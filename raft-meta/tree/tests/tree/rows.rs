@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use filegrid_tree::{
-    BinPolicy, BlobId, Command, DirId, Id, IdGenerator, Origin, Protocol, ROOTS, Row, Sink, Stamp, View,
-    ViewError, Visit, apply, keys, resolve,
+    AssociationId, BinPolicy, BlobId, Command, DirId, Id, IdGenerator, Origin, Protocol, ROOTS, Row, Sink,
+    Stamp, View, ViewError, Visit, apply, keys, resolve,
 };
 
 /// Rows, and the references from rows to blobs.
@@ -123,7 +123,7 @@ fn id(bytes: Vec<u8>) -> Id {
 }
 
 /// Association of tests that use only one.
-pub(crate) const ASSOCIATION: [u8; 16] = [1; 16];
+pub(crate) const ASSOCIATION: AssociationId = AssociationId::from_bytes([1; 16]);
 
 /// Resolves and applies a command for [`ASSOCIATION`].
 pub(crate) fn run(rows: &mut Rows, ids: &mut IdGenerator, command: &Command) {

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use filegrid_tree::{
-    BinPolicy, Change, Command, DirId, Extent, Fields, FileChecksum, FileContent, IdGenerator, NewFile, Op,
-    Origin, Overlay, Precondition, Protocol, PurgeCursor, Row, StagedCopy, Stamp, TreePath, apply, copy_step,
-    lookup, resolve,
+    AssociationId, BinPolicy, Change, Command, DirId, Extent, Fields, FileChecksum, FileContent, IdGenerator,
+    NewFile, Op, Origin, Overlay, Precondition, Protocol, PurgeCursor, Row, StagedCopy, Stamp, TreePath,
+    apply, copy_step, lookup, resolve,
 };
 
 use crate::agree::{agree, sum_of};
@@ -13,7 +13,10 @@ use crate::model::{ErrorClass, File, Model, PendingChecksum};
 use crate::plan::{BaseChoice, FilePlan, PathChoice, Plan, Step};
 use crate::rows::Rows;
 
-pub(crate) const ASSOCIATIONS: [[u8; 16]; 2] = [[1; 16], [2; 16]];
+pub(crate) const ASSOCIATIONS: [AssociationId; 2] = [
+    AssociationId::from_bytes([1; 16]),
+    AssociationId::from_bytes([2; 16]),
+];
 
 /// Maximum number of checksums that wait to be stored, while their files may change or move.
 const NOTED_MAX_COUNT: usize = 40;
@@ -168,7 +171,7 @@ impl Twin {
             return true;
         }
         let is_staging = |directory: DirId| self.staging.iter().any(|(staging, _)| *staging == directory);
-        let is_due = |directory: DirId, _: &[u8; 16]| !is_staging(directory);
+        let is_due = |directory: DirId, _: AssociationId| !is_staging(directory);
         let step = self.purge_cursor.step(&self.rows, max, &is_due).unwrap();
         let Some((association, ops)) = step else {
             return false;

@@ -17,8 +17,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
-use uuid::Uuid;
 
 use self::form::{FormFile, HAS_CHANGED, LargeForm, SmallForm};
 use self::report::{ImportReport, ProgressLine};
@@ -72,7 +72,7 @@ impl AdminClient {
     /// Message with the cause, if the import ended early.
     pub fn import_files(
         &self,
-        association: Uuid,
+        association: AssociationId,
         directory: &Path,
         options: &FileImportOptions,
     ) -> Result<CommandOutput, String> {
@@ -99,7 +99,7 @@ impl AdminClient {
     }
 
     /// Warns on standard error if programs of the association will receive an event for each file.
-    fn warn_of_webhooks(&self, association: Uuid) -> Result<(), String> {
+    fn warn_of_webhooks(&self, association: AssociationId) -> Result<(), String> {
         let association = association.to_string();
         let webhooks = self.list("/admin/webhooks")?;
         let is_active = |webhook: &&serde_json::Value| {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_common::clock::now_ms;
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use ureq::http::{Response, StatusCode};
 use ureq::typestate::WithBody;
 use ureq::{Agent, Body, RequestBuilder, SendBody};
-use uuid::Uuid;
 
 use super::CONNECTIONS_COUNT;
 use super::form::{BOUNDARY, LargeForm, SourceError};
@@ -85,7 +85,7 @@ impl<'a> Server<'a> {
     /// Message with the cause.
     pub(super) fn open(
         admin: &'a AdminClient,
-        association: Uuid,
+        association: AssociationId,
         url: &str,
         root: &str,
         scopes: &str,

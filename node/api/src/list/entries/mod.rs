@@ -308,7 +308,7 @@ impl Api {
             order,
             pattern: pattern_text,
         };
-        let party = Party::of(&principal.association);
+        let party = Party::Association(principal.association);
         self.read_sorted(&mut page, (view.as_ref(), since), party, list, walk)
             .await?;
         Ok(page.finish())

@@ -14,7 +14,7 @@ use filegrid_http::exchange::Exchange;
 use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
 use filegrid_http::upload_body::BodyLimit;
 use filegrid_store::{InlineBlob, PinSet, StagedBlob, Store, content_of};
-use filegrid_tree::{FileContent, NewFile, TreePath};
+use filegrid_tree::{AssociationId, FileContent, NewFile, TreePath};
 
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
@@ -81,7 +81,7 @@ impl MultipartUpload {
     pub(crate) async fn receive(
         exchange: &mut Exchange,
         store: &Store,
-        (association, share): (&[u8; 16], Share),
+        (association, share): (AssociationId, Share),
         boundary: &str,
         limit: BodyLimit,
     ) -> Result<Self, Error> {
@@ -105,7 +105,7 @@ impl MultipartUpload {
         &mut self,
         exchange: &mut Exchange,
         store: &Store,
-        association: &[u8; 16],
+        association: AssociationId,
         (boundary, limit): (&str, BodyLimit),
     ) -> Result<(), Error> {
         let mut parser = MultipartParser::new(boundary);
@@ -181,7 +181,7 @@ impl MultipartUpload {
         part: OpenPart,
         buffer: &mut ReceiveBuffer,
         store: &Store,
-        association: &[u8; 16],
+        association: AssociationId,
     ) -> Result<(), Error> {
         let (head, stored) = part.finish(buffer).await?;
         let content = match stored {
@@ -224,7 +224,7 @@ impl MultipartUpload {
         &mut self,
         bytes: Vec<u8>,
         store: &Store,
-        association: &[u8; 16],
+        association: AssociationId,
     ) -> Result<FileContent, Error> {
         let (content, blob) = store.small_content(bytes)?;
         let Some(blob) = blob else {

@@ -6,7 +6,7 @@ use filegrid_base::uring::AlignedBuf;
 use filegrid_http::multipart::PartHead;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, PinSet, Store};
-use filegrid_tree::Extent;
+use filegrid_tree::{AssociationId, Extent};
 
 use super::receive_buffer::ReceiveBuffer;
 use crate::limits::META_MAX_BYTES;
@@ -79,7 +79,7 @@ impl OpenPart {
         buffer: &mut ReceiveBuffer,
         bytes: usize,
         store: &Store,
-        association: &[u8; 16],
+        association: AssociationId,
     ) -> Result<(), Error> {
         match &mut self.target {
             Target::Nowhere => {

@@ -10,7 +10,7 @@ use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_http::upload_body::{check_file_length, check_room, check_space};
 use filegrid_http::urlencoded::pairs;
 use filegrid_store::{ChangeSource, UploadInfo, UploadLink};
-use filegrid_tree::{Protocol, TreePath};
+use filegrid_tree::{AssociationId, Protocol, TreePath};
 
 use super::body::TusBody;
 use super::headers::{Metadata, check_version, new_length};
@@ -43,7 +43,7 @@ impl Api {
     ) -> Result<(), Error> {
         check_version(exchange.head())?;
         let info = linked_info(exchange.head(), principal, link, name)?;
-        let source = self.limited_source(exchange, Protocol::Api, &principal.association, &info);
+        let source = self.limited_source(exchange, Protocol::Api, principal.association, &info);
         self.begin_upload(exchange, principal.association, source, info)
             .await
     }
@@ -51,7 +51,7 @@ impl Api {
     async fn begin_upload(
         &self,
         exchange: &mut Exchange,
-        association: [u8; 16],
+        association: AssociationId,
         source: ChangeSource,
         info: UploadInfo,
     ) -> Result<(), Error> {
@@ -71,7 +71,7 @@ impl Api {
         body.verify()?;
         let mut change = None;
         if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, &association, &mut upload, content);
+            let published = self.publish_upload(exchange, association, &mut upload, content);
             change = Some(published.await?);
         } else {
             upload.store(content).await?;
@@ -79,12 +79,14 @@ impl Api {
         let id = upload
             .id()
             .ok_or_else(|| Error::Internal("cannot create an upload: it has no ID".to_owned()))?;
-        let sealed = self.secrets.seal(CONTEXT, &[association, id.0].concat())?;
+        let sealed = self
+            .secrets
+            .seal(CONTEXT, &[*association.as_bytes(), id.0].concat())?;
         // Behind a TLS proxy, an absolute URL could have the wrong scheme.
         let url = format!("/api/uploads/{sealed}");
         let head = self.head(exchange, 201).field("Location", &url);
         let head = with_progress(head, &upload, change.as_ref(), clock::now_ms());
-        self.reply_to_upload(exchange, &association, head).await
+        self.reply_to_upload(exchange, association, head).await
     }
 }
 

@@ -29,7 +29,7 @@ use filegrid_http::upload_body::{check_file_length, check_space};
 use filegrid_store::{
     ChangeId, ChangeSource, OpenUpload, UploadInfo, UploadLock, UploadResource, UploadState,
 };
-use filegrid_tree::{Actor, Id, Protocol, TreePath};
+use filegrid_tree::{Actor, AssociationId, Id, Protocol, TreePath};
 use futures::future::{Either, select};
 
 use self::body::TusBody;
@@ -55,16 +55,16 @@ impl Api {
             association: Some(association),
             name: String::new(),
         };
-        if self.relay_upload(exchange, &association).await? {
+        if self.relay_upload(exchange, association).await? {
             return Ok(());
         }
         check_version(exchange.head())?;
         let mut lock = self.lock_upload(id).await?;
-        let state = self.store.upload_state(&association, id)?;
+        let state = self.store.upload_state(association, id)?;
         let state = state.ok_or_else(|| {
             Error::Gone("the upload was cancelled, has expired, or was completed long ago".to_owned())
         })?;
-        self.limit_upload(exchange, &association, &state).await?;
+        self.limit_upload(exchange, association, &state).await?;
         let method = method_of(exchange.head()).to_owned();
         let head = match (method.as_str(), state) {
             ("DELETE", _) => {
@@ -90,14 +90,14 @@ impl Api {
         };
         // The client may read the response slowly.
         drop(lock);
-        self.reply_to_upload(exchange, &association, head).await
+        self.reply_to_upload(exchange, association, head).await
     }
 
     /// Applies the limits of an upload's creator to a request.
     async fn limit_upload(
         &self,
         exchange: &mut Exchange,
-        association: &[u8; 16],
+        association: AssociationId,
         state: &UploadState,
     ) -> Result<(), Error> {
         let account = match state {
@@ -112,19 +112,19 @@ impl Api {
     }
 
     /// Returns the association and the ID in the URL of an upload.
-    fn unseal_url(&self, sealed: &str) -> Result<([u8; 16], Id), Error> {
+    fn unseal_url(&self, sealed: &str) -> Result<(AssociationId, Id), Error> {
         let bytes = self
             .secrets
             .unseal(CONTEXT, sealed)
             .map_err(|_| unknown_upload())?;
-        let (association, id) = bytes.split_first_chunk().ok_or_else(unknown_upload)?;
-        Ok((*association, Id(id.try_into().map_err(|_| unknown_upload())?)))
+        let (association, id) = AssociationId::split_from(&bytes).ok_or_else(unknown_upload)?;
+        Ok((association, Id(id.try_into().map_err(|_| unknown_upload())?)))
     }
 
     /// Relays a request to the home node. Returns false if that is this node.
     ///
     /// Repeats it for some seconds if the node cannot be reached, because it may restart.
-    async fn relay_upload(&self, exchange: &mut Exchange, association: &[u8; 16]) -> Result<bool, Error> {
+    async fn relay_upload(&self, exchange: &mut Exchange, association: AssociationId) -> Result<bool, Error> {
         let started = clock::monotonic();
         loop {
             let relayed = match relay::remote_home(self.registrar.registry(), exchange, association) {
@@ -163,11 +163,11 @@ impl Api {
         let (association, last_byte_ms) = (upload.resource.association, row.mtime);
         log_upload(exchange, &upload.resource);
         let head = with_facts(self.head(exchange, 200), info.length, &info.metadata);
-        let source = self.limited_source(exchange, row.protocol, &association, info);
+        let source = self.limited_source(exchange, row.protocol, association, info);
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
         let change = match upload.unpublished() {
             Some(content) => {
-                let published = self.publish_upload(exchange, &association, &mut upload, content);
+                let published = self.publish_upload(exchange, association, &mut upload, content);
                 Some(published.await?)
             }
             None => None,
@@ -188,10 +188,10 @@ impl Api {
         check_content_type(exchange.head())?;
         check_offset(exchange.head(), resource.row.size)?;
         if let Some(link) = &resource.info.link {
-            self.check_upload_link(&association, link)?;
+            self.check_upload_link(association, link)?;
         }
         check_space(exchange, &self.store).await?;
-        let source = self.limited_source(exchange, resource.row.protocol, &association, &resource.info);
+        let source = self.limited_source(exchange, resource.row.protocol, association, &resource.info);
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
         let has_new_length = set_length(&mut upload, exchange.head())?;
         let announced = exchange.body_remaining();
@@ -210,7 +210,7 @@ impl Api {
         body.verify()?;
         let mut change = None;
         if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, &association, &mut upload, content);
+            let published = self.publish_upload(exchange, association, &mut upload, content);
             change = Some(published.await?);
         } else if has_changed {
             upload.store(content).await?;
@@ -226,7 +226,7 @@ impl Api {
     async fn publish_upload(
         &self,
         exchange: &mut Exchange,
-        association: &[u8; 16],
+        association: AssociationId,
         upload: &mut ActiveUpload,
         content: AppendedContent,
     ) -> Result<ChangeId, Error> {
@@ -258,7 +258,7 @@ impl Api {
         &self,
         exchange: &mut Exchange,
         protocol: Protocol,
-        association: &[u8; 16],
+        association: AssociationId,
         info: &UploadInfo,
     ) -> ChangeSource {
         let source = source_of(exchange, protocol, info);
@@ -268,7 +268,7 @@ impl Api {
     async fn reply_to_upload(
         &self,
         exchange: &mut Exchange,
-        association: &[u8; 16],
+        association: AssociationId,
         head: ResponseHead,
     ) -> Result<(), Error> {
         if let Some(shard) = self.store.shard_of(association) {

@@ -69,7 +69,7 @@ fn missing_events_are_reported() {
         sequence: 3,
         inside: Some("/x".to_owned()),
     };
-    let batch = read(&world, &ASSOCIATION, &default_filter(), &cursor, &page, 10).unwrap();
+    let batch = read(&world, ASSOCIATION, &default_filter(), &cursor, &page, 10).unwrap();
     assert_eq!(batch.expired, Some((4, 7)));
     assert_eq!(
         (batch.events.len(), batch.cursor, batch.is_at_end),
@@ -80,7 +80,7 @@ fn missing_events_are_reported() {
         last: 2,
         ..EventPage::default()
     };
-    let batch = read(&world, &ASSOCIATION, &default_filter(), &cursor, &page, 10).unwrap();
+    let batch = read(&world, ASSOCIATION, &default_filter(), &cursor, &page, 10).unwrap();
     assert_eq!(
         (batch.expired, batch.cursor),
         (Some((3, 3)), EventCursor::after(2))

@@ -55,7 +55,7 @@ impl Oracle {
             (lost.duty, lost.is_in_cluster) = (Duty::None, false);
         }
         for (path, file) in std::mem::take(&mut self.files) {
-            let known = lookup(&cluster, ASSOCIATION.into_bytes(), &TreePath::from_walk(&path)).unwrap();
+            let known = lookup(&cluster, ASSOCIATION, &TreePath::from_walk(&path)).unwrap();
             let is_in_cluster = matches!(known, Some(Row::File(known)) if known.version == file.row.version);
             // The loss may have taken a change of the settings too.
             let is_disputed = [&self.places, &places]

@@ -1,6 +1,6 @@
 //! Rules of FTP accounts.
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{Outcome, ResolvedCommand, check_hash, check_text, done, parse_root, replaced};
 use crate::limits::{ACCOUNT_KEYS_MAX_COUNT, ACCOUNTS_MAX_COUNT, HASH_MAX_BYTES, USERNAME_MAX_BYTES};
@@ -12,7 +12,7 @@ use crate::registry::{
 impl Registry {
     pub(super) fn create_account(
         &self,
-        association: Uuid,
+        association: AssociationId,
         wanted: &NewAccount,
     ) -> Result<ResolvedCommand, RegistryError> {
         let tenant = self.require_association(association)?;
@@ -53,7 +53,7 @@ impl Registry {
 
     pub(super) fn update_account(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: u64,
         change: &AccountChange,
     ) -> Result<ResolvedCommand, RegistryError> {
@@ -88,7 +88,7 @@ impl Registry {
 
     pub(super) fn replace_password_hash(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: u64,
         old: &str,
         new: &str,
@@ -106,14 +106,14 @@ impl Registry {
 
     pub(super) fn delete_account(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: u64,
     ) -> Result<ResolvedCommand, RegistryError> {
         self.account_or_refuse(association, id)?;
         Ok(done(vec![RowChange::Remove(RowKey::Account(association, id))]))
     }
 
-    fn account_or_refuse(&self, association: Uuid, id: u64) -> Result<&Account, RegistryError> {
+    fn account_or_refuse(&self, association: AssociationId, id: u64) -> Result<&Account, RegistryError> {
         self.require_association(association)?;
         self.account(association, id)
             .map(|account| &**account)

@@ -1,6 +1,6 @@
 //! Rules of associations.
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{ResolvedCommand, check_text, done, replaced};
 use crate::limits::{
@@ -12,14 +12,14 @@ use crate::registry::{
 };
 
 impl Registry {
-    pub(super) fn require_association(&self, key: Uuid) -> Result<&AssociationState, RegistryError> {
+    pub(super) fn require_association(&self, key: AssociationId) -> Result<&AssociationState, RegistryError> {
         self.association_state(key)
             .ok_or_else(|| RegistryError::NotFound(format!("the association {key}")))
     }
 
     pub(super) fn create_association(
         &self,
-        key: Uuid,
+        key: AssociationId,
         name: &str,
         node: Option<u64>,
         created_at: Option<i64>,
@@ -65,7 +65,7 @@ impl Registry {
 
     pub(super) fn change_association(
         &self,
-        key: Uuid,
+        key: AssociationId,
         change: &AssociationChange,
     ) -> Result<ResolvedCommand, RegistryError> {
         let old = &**self.require_association(key)?.association();
@@ -108,7 +108,7 @@ impl Registry {
     }
 
     /// Returns the row that reserves a handle for the association for ever; `None` if it exists.
-    fn reserve_handle(&self, key: Uuid, handle: &str) -> Result<Option<RowChange>, RegistryError> {
+    fn reserve_handle(&self, key: AssociationId, handle: &str) -> Result<Option<RowChange>, RegistryError> {
         let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if !(HANDLE_MIN_BYTES..=HANDLE_MAX_BYTES).contains(&handle.len()) || !handle.bytes().all(plain) {
             let reason =
@@ -130,7 +130,7 @@ impl Registry {
     /// Returns the other associations that lose login by `Username` alone.
     ///
     /// That is the one that had it, if `key` gets it, and all associations without a decision.
-    fn revoke_bare_names(&self, key: Uuid, granted: bool) -> impl Iterator<Item = RowChange> {
+    fn revoke_bare_names(&self, key: AssociationId, granted: bool) -> impl Iterator<Item = RowChange> {
         let others = self.associations().map(|tenant| &**tenant.association());
         let losers = others.filter(move |other| {
             let loses = other.bare_names.is_none() || (granted && other.bare_names == Some(true));
@@ -147,7 +147,7 @@ impl Registry {
     /// Starts the deletion of an association, which must be disabled.
     ///
     /// So one mistaken command destroys nothing, and nobody is using the association.
-    pub(super) fn retire_association(&self, key: Uuid) -> Result<ResolvedCommand, RegistryError> {
+    pub(super) fn retire_association(&self, key: AssociationId) -> Result<ResolvedCommand, RegistryError> {
         let old = &**self.require_association(key)?.association();
         if old.enabled {
             return Err(RegistryError::Conflict(format!(
@@ -159,7 +159,7 @@ impl Registry {
         Ok(done(replaced(old, new, Row::Association)))
     }
 
-    pub(super) fn delete_association(&self, key: Uuid) -> Result<ResolvedCommand, RegistryError> {
+    pub(super) fn delete_association(&self, key: AssociationId) -> Result<ResolvedCommand, RegistryError> {
         let tenant = self.require_association(key)?;
         let names = self.old_bare_names_of(key).cloned().map(RowKey::BareName);
         let users = tenant
@@ -177,7 +177,12 @@ impl Registry {
         Ok(done(own.map(RowChange::Remove).collect()))
     }
 
-    pub(super) fn place(&self, key: Uuid, node: u64, from: u64) -> Result<ResolvedCommand, RegistryError> {
+    pub(super) fn place(
+        &self,
+        key: AssociationId,
+        node: u64,
+        from: u64,
+    ) -> Result<ResolvedCommand, RegistryError> {
         let old = &**self.require_association(key)?.association();
         let generation = old.home.map_or(0, |home| home.generation);
         if generation != from {

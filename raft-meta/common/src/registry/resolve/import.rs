@@ -1,6 +1,6 @@
 //! Import of a node's own registry when the node joins a cluster.
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{ResolvedCommand, done};
 use crate::limits::{
@@ -74,7 +74,7 @@ impl Registry {
         let mut association = association.clone();
         association.home.get_or_insert(Home { node, generation: 1 });
         let key = association.key;
-        let is_free = |owner: Option<Uuid>| owner.is_none_or(|owner| owner == key);
+        let is_free = |owner: Option<AssociationId>| owner.is_none_or(|owner| owner == key);
         let is_undecided = |other: &Association| other.key != key && other.bare_names.is_none();
         let are_undecided = self
             .associations()

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{ResolvedCommand, check_text, done, parse_root, replaced, set};
@@ -31,7 +32,7 @@ impl Registry {
 
     pub(super) fn update_resource(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: Uuid,
         change: &ResourceChange,
     ) -> Result<ResolvedCommand, RegistryError> {
@@ -65,7 +66,7 @@ impl Registry {
 
     pub(super) fn delete_resource(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: Uuid,
     ) -> Result<ResolvedCommand, RegistryError> {
         let name = self.resource_or_refuse(association, id)?.kind.name();
@@ -94,14 +95,14 @@ impl Registry {
     }
 
     /// Checks that an association exists. Resources of the operator have the nil ID.
-    fn require_resource_owner(&self, association: Uuid) -> Result<(), RegistryError> {
+    fn require_resource_owner(&self, association: AssociationId) -> Result<(), RegistryError> {
         if !association.is_nil() {
             self.require_association(association)?;
         }
         Ok(())
     }
 
-    fn resource_or_refuse(&self, association: Uuid, id: Uuid) -> Result<&Resource, RegistryError> {
+    fn resource_or_refuse(&self, association: AssociationId, id: Uuid) -> Result<&Resource, RegistryError> {
         self.require_resource_owner(association)?;
         self.resource(association, id)
             .map(|resource| &**resource)
@@ -111,7 +112,7 @@ impl Registry {
     /// Checks that all these targets exist, and that the association may use them.
     fn check_uses<'u>(
         &self,
-        association: Uuid,
+        association: AssociationId,
         mut uses: impl Iterator<Item = &'u Uuid>,
     ) -> Result<(), RegistryError> {
         let is_missing = |id: &&Uuid| {

@@ -1,6 +1,6 @@
 //! Rules of API users.
 
-use uuid::Uuid;
+use filegrid_tree::AssociationId;
 
 use super::{ResolvedCommand, check_hash, check_text, done, parse_root, replaced};
 use crate::credentials::is_fast;
@@ -10,7 +10,7 @@ use crate::registry::{ApiUser, NewUser, Registry, RegistryError, Row, RowChange,
 impl Registry {
     pub(super) fn create_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         user: &NewUser,
     ) -> Result<ResolvedCommand, RegistryError> {
         let tenant = self.require_association(association)?;
@@ -51,7 +51,7 @@ impl Registry {
 
     pub(super) fn update_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         access_key: &str,
         change: &UserChange,
     ) -> Result<ResolvedCommand, RegistryError> {
@@ -79,7 +79,7 @@ impl Registry {
 
     pub(super) fn delete_user(
         &self,
-        association: Uuid,
+        association: AssociationId,
         access_key: &str,
     ) -> Result<ResolvedCommand, RegistryError> {
         self.user_or_refuse(association, access_key)?;
@@ -87,7 +87,11 @@ impl Registry {
         Ok(done(vec![RowChange::Remove(key)]))
     }
 
-    fn user_or_refuse(&self, association: Uuid, access_key: &str) -> Result<&ApiUser, RegistryError> {
+    fn user_or_refuse(
+        &self,
+        association: AssociationId,
+        access_key: &str,
+    ) -> Result<&ApiUser, RegistryError> {
         self.require_association(association)?;
         self.user(association, access_key)
             .map(|user| &**user)

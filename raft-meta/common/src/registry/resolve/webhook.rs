@@ -2,6 +2,7 @@
 
 use std::net::Ipv6Addr;
 
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{ResolvedCommand, check_text, done, parse_root, replaced, set};
@@ -35,7 +36,7 @@ impl Registry {
 
     pub(super) fn update_webhook(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: Uuid,
         change: &WebhookChange,
     ) -> Result<ResolvedCommand, RegistryError> {
@@ -71,14 +72,14 @@ impl Registry {
 
     pub(super) fn delete_webhook(
         &self,
-        association: Uuid,
+        association: AssociationId,
         id: Uuid,
     ) -> Result<ResolvedCommand, RegistryError> {
         self.webhook_or_refuse(association, id)?;
         Ok(done(vec![RowChange::Remove(RowKey::Webhook(association, id))]))
     }
 
-    fn webhook_or_refuse(&self, association: Uuid, id: Uuid) -> Result<&Webhook, RegistryError> {
+    fn webhook_or_refuse(&self, association: AssociationId, id: Uuid) -> Result<&Webhook, RegistryError> {
         self.require_association(association)?;
         self.webhook(association, id)
             .map(|webhook| &**webhook)

@@ -7,7 +7,8 @@ use super::*;
 fn found(registry: &Registry, login: &str) -> Option<(u128, u64)> {
     let found = registry.lookup(login)?;
     assert_eq!(found.association.key, found.account.association);
-    Some((found.association.key.as_u128(), found.account.id))
+    let association = u128::from_be_bytes(*found.association.key.as_bytes());
+    Some((association, found.account.id))
 }
 
 #[test]

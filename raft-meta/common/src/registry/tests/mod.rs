@@ -14,6 +14,7 @@ mod take_over;
 mod user;
 mod webhook;
 
+use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::samples::{create_resource, create_webhook, resource, webhook};
@@ -23,7 +24,12 @@ pub(super) const HASH: &str = "$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHQ$aGFzaA
 pub(super) const ED25519: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJAjRd3RacziVnVOz9qHDDRQKnsxTc4KFNulJRaqEcJM me@host";
 
-pub(super) fn key(number: u128) -> Uuid {
+pub(super) fn key(number: u128) -> AssociationId {
+    AssociationId::from_u128(number)
+}
+
+/// Returns the ID of a webhook or resource.
+pub(super) fn object_id(number: u128) -> Uuid {
     Uuid::from_u128(number)
 }
 
@@ -84,7 +90,7 @@ pub(super) fn delete(association: u128, id: u64) -> RegistryCommand {
 pub(super) fn update_webhook(association: u128, id: u128, change: WebhookChange) -> RegistryCommand {
     RegistryCommand::UpdateWebhook {
         association: key(association),
-        id: key(id),
+        id: object_id(id),
         change,
     }
 }
@@ -92,14 +98,14 @@ pub(super) fn update_webhook(association: u128, id: u128, change: WebhookChange)
 pub(super) fn delete_webhook(association: u128, id: u128) -> RegistryCommand {
     RegistryCommand::DeleteWebhook {
         association: key(association),
-        id: key(id),
+        id: object_id(id),
     }
 }
 
 pub(super) fn update_resource(association: u128, id: u128, change: ResourceChange) -> RegistryCommand {
     RegistryCommand::UpdateResource {
         association: key(association),
-        id: key(id),
+        id: object_id(id),
         change,
     }
 }
@@ -107,7 +113,7 @@ pub(super) fn update_resource(association: u128, id: u128, change: ResourceChang
 pub(super) fn delete_resource(association: u128, id: u128) -> RegistryCommand {
     RegistryCommand::DeleteResource {
         association: key(association),
-        id: key(id),
+        id: object_id(id),
     }
 }
 

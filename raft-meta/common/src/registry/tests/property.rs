@@ -103,7 +103,7 @@ fn resource_kind() -> impl Strategy<Value = ResourceKind> {
 
 /// Lists of targets, which may not exist.
 fn uses() -> impl Strategy<Value = Vec<Uuid>> {
-    prop::collection::vec((1_u128..5).prop_map(key), 0..2)
+    prop::collection::vec((1_u128..5).prop_map(object_id), 0..2)
 }
 
 fn resource_change() -> impl Strategy<Value = ResourceChange> {

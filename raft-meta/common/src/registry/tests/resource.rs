@@ -11,7 +11,7 @@ const OPERATOR: u128 = 0;
 /// Returns a mirror that uses these targets.
 fn mirror(association: u128, id: u128, targets: &[u128]) -> Resource {
     Resource {
-        uses: targets.iter().copied().map(key).collect(),
+        uses: targets.iter().copied().map(object_id).collect(),
         ..resource(association, id, ResourceKind::Mirror)
     }
 }
@@ -31,10 +31,10 @@ fn resources_are_created_changed_and_deleted() {
     };
     registry.apply(&create_resource(created)).unwrap();
     conflict(&mut registry, &create_resource(mirror(1, 1, &[])));
-    let stored = registry.resource(key(1), key(1)).unwrap();
+    let stored = registry.resource(key(1), object_id(1)).unwrap();
     assert_eq!((stored.root.as_str(), stored.revision), ("/in/box", 1));
     assert!(
-        registry.resource(key(2), key(1)).is_none(),
+        registry.resource(key(2), object_id(1)).is_none(),
         "a resource is visible in another association"
     );
     missing(&mut registry, &update_resource(2, 1, ResourceChange::default()));
@@ -56,7 +56,7 @@ fn resources_are_created_changed_and_deleted() {
         revision: 2,
         ..target(1, 1)
     };
-    assert_eq!(**registry.resource(key(1), key(1)).unwrap(), expected);
+    assert_eq!(**registry.resource(key(1), object_id(1)).unwrap(), expected);
     registry.apply(&delete_resource(1, 1)).unwrap();
     missing(&mut registry, &delete_resource(1, 1));
     assert_eq!(registry.resources().count(), 0);
@@ -88,7 +88,7 @@ fn a_disabled_resource_has_a_reason_until_it_is_enabled() {
         ..ResourceChange::default()
     };
     registry.apply(&update_resource(1, 1, disable)).unwrap();
-    let disabled = registry.resource(key(1), key(1)).unwrap();
+    let disabled = registry.resource(key(1), object_id(1)).unwrap();
     assert_eq!(
         (disabled.enabled, disabled.disabled_reason.len()),
         (false, DESCRIPTION_MAX_BYTES)
@@ -98,7 +98,7 @@ fn a_disabled_resource_has_a_reason_until_it_is_enabled() {
         ..ResourceChange::default()
     };
     registry.apply(&update_resource(1, 1, enable)).unwrap();
-    let enabled = registry.resource(key(1), key(1)).unwrap();
+    let enabled = registry.resource(key(1), object_id(1)).unwrap();
     assert!(enabled.enabled && enabled.disabled_reason.is_empty());
 }
 
@@ -113,7 +113,7 @@ fn a_target_stays_while_it_is_used() {
     conflict(&mut registry, &delete_resource(1, 1));
     registry.apply(&create_resource(target(1, 4))).unwrap();
     let uses = |id| ResourceChange {
-        uses: Some(vec![key(id)]),
+        uses: Some(vec![object_id(id)]),
         ..ResourceChange::default()
     };
     invalid(&mut registry, &update_resource(1, 2, uses(5)), "target");
@@ -137,18 +137,18 @@ fn targets_of_the_operator_are_for_all_associations() {
     };
     assert_eq!(
         [ids(OPERATOR), ids(1), ids(2)],
-        [vec![key(1)], vec![], vec![key(2)]]
+        [vec![object_id(1)], vec![], vec![object_id(2)]]
     );
-    assert!(registry.resource(key(2), key(1)).is_none());
+    assert!(registry.resource(key(2), object_id(1)).is_none());
     for association in [1, 2] {
-        let usable = registry.usable_resource(key(association), key(1)).unwrap();
+        let usable = registry.usable_resource(key(association), object_id(1)).unwrap();
         assert!(usable.association.is_nil());
     }
     conflict(&mut registry, &delete_resource(OPERATOR, 1));
     let delete = RegistryCommand::DeleteAssociation { key: key(2) };
     registry.apply(&delete).unwrap();
     let left: Vec<_> = registry.resources().map(|resource| resource.id).collect();
-    assert_eq!(left, [key(1)], "a deleted association has left resources");
+    assert_eq!(left, [object_id(1)], "a deleted association has left resources");
     registry.apply(&delete_resource(OPERATOR, 1)).unwrap();
 }
 
@@ -165,7 +165,7 @@ fn texts_and_lists_of_resources_are_limited() {
         ..ResourceChange::default()
     };
     let uses = |count| ResourceChange {
-        uses: Some(vec![key(1); count]),
+        uses: Some(vec![object_id(1); count]),
         ..ResourceChange::default()
     };
     let created_by = |bytes| ResourceChange {

@@ -41,7 +41,7 @@ fn own(association: u128) -> Registry {
         create_webhook(webhook(association, 5)),
         create_resource(resource(0, association, ResourceKind::Target)),
         create_resource(Resource {
-            uses: vec![key(association)],
+            uses: vec![object_id(association)],
             ..resource(association, 7, ResourceKind::Mirror)
         }),
         RegistryCommand::PublishKey {
@@ -100,7 +100,10 @@ fn all_is_kept_and_is_at_home_on_the_node() {
     );
     assert_eq!(tenant.association().next_account, 3);
     assert_eq!(registry.user(key(1), "AK_1"), own.user(key(1), "AK_1"));
-    assert_eq!(registry.webhook(key(1), key(5)), own.webhook(key(1), key(5)));
+    assert_eq!(
+        registry.webhook(key(1), object_id(5)),
+        own.webhook(key(1), object_id(5))
+    );
     assert_eq!(registry.webhooks().count(), 1);
     assert!(registry.resources().eq(own.resources()));
     assert_eq!(registry.resources().count(), 2);

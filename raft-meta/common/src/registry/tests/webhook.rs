@@ -23,9 +23,9 @@ fn webhooks_are_created_changed_and_deleted() {
     };
     registry.apply(&create_webhook(created)).unwrap();
     conflict(&mut registry, &create_webhook(webhook(1, 1)));
-    assert_eq!(registry.webhook(key(1), key(1)).unwrap().root, "/in/box");
+    assert_eq!(registry.webhook(key(1), object_id(1)).unwrap().root, "/in/box");
     assert!(
-        registry.webhook(key(2), key(1)).is_none(),
+        registry.webhook(key(2), object_id(1)).is_none(),
         "a webhook is visible in another association"
     );
     missing(&mut registry, &update_webhook(2, 1, WebhookChange::default()));
@@ -46,7 +46,7 @@ fn webhooks_are_created_changed_and_deleted() {
         root: "/in/box".to_owned(),
         ..webhook(1, 1)
     };
-    assert_eq!(**registry.webhook(key(1), key(1)).unwrap(), expected);
+    assert_eq!(**registry.webhook(key(1), object_id(1)).unwrap(), expected);
     registry.apply(&delete_webhook(1, 1)).unwrap();
     missing(&mut registry, &delete_webhook(1, 1));
     assert_eq!(registry.webhooks().count(), 0);
@@ -74,7 +74,7 @@ fn a_disabled_webhook_has_a_reason_until_it_is_enabled() {
         ..WebhookChange::default()
     };
     registry.apply(&update_webhook(1, 1, disable)).unwrap();
-    let disabled = registry.webhook(key(1), key(1)).unwrap();
+    let disabled = registry.webhook(key(1), object_id(1)).unwrap();
     assert_eq!(
         (disabled.enabled, disabled.disabled_reason.len()),
         (false, DESCRIPTION_MAX_BYTES)
@@ -84,7 +84,7 @@ fn a_disabled_webhook_has_a_reason_until_it_is_enabled() {
         ..WebhookChange::default()
     };
     registry.apply(&update_webhook(1, 1, enable)).unwrap();
-    assert_eq!(**registry.webhook(key(1), key(1)).unwrap(), webhook(1, 1));
+    assert_eq!(**registry.webhook(key(1), object_id(1)).unwrap(), webhook(1, 1));
 }
 
 #[test]
