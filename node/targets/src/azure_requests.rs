@@ -8,6 +8,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use filegrid_common::backoff::Backoff;
 use hyper::header::CONTENT_LENGTH;
 use hyper::{Method, Request};
 use object_store::azure::{AzureAuthorizer, AzureCredential, AzureCredentialProvider};
@@ -28,8 +29,8 @@ const TIER: &str = "x-ms-access-tier";
 pub(super) const STAGING_TIER: &str = "Hot";
 /// Entry of an upload's ID that is no header, but has [`BlockUpload::staged_at`].
 const STAGED_AT: &str = "staged-at";
-/// First and longest pause between two requests for the state of a pending copy.
-const COPY_POLLS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// Pauses between the requests for the state of a pending copy.
+const COPY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Time without progress after which a pending copy is aborted.
 const COPY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time after which a pending copy is aborted in any case.
@@ -218,14 +219,13 @@ impl AzureRequests {
 
     /// Requests the state of a copy until it has ended or takes too long. Returns the last response.
     async fn await_copy(&self, path: &Path, mut last: HttpResponse) -> Result<HttpResponse> {
-        let (begun, (mut pause, pause_max)) = (Instant::now(), COPY_POLLS);
+        let (begun, mut backoff) = (Instant::now(), COPY_BACKOFF);
         let mut progressed = begun;
         while header(&last, "x-ms-copy-status") == Some("pending")
             && progressed.elapsed() < COPY_IDLE_TIMEOUT
             && begun.elapsed() < COPY_TIMEOUT
         {
-            sleep(pause).await;
-            pause = pause_max.min(pause * 2);
+            sleep(backoff.next_delay()).await;
             let next = self.send(Method::HEAD, path, "", &[]).await?;
             if header(&next, "x-ms-copy-progress") != header(&last, "x-ms-copy-progress") {
                 progressed = Instant::now();

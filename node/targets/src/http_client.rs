@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use filegrid_base::rate_limit::RateLimit;
+use filegrid_common::backoff::Backoff;
 use filegrid_outbound::{Connector, ReuseMark};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
@@ -44,6 +45,7 @@ const RETRIES_MAX_COUNT: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Factor by which the pauses grow.
 const RETRY_FACTOR: u32 = 4;
+const RETRY_PAUSE_MAX: Duration = RETRY_PAUSE.saturating_mul(RETRY_FACTOR.pow(2));
 /// Characters that need no encoding in the path of a URL (RFC 3986, section 2.3), and the slash.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -78,7 +80,7 @@ impl ObjectClient {
         RetryConfig {
             backoff: BackoffConfig {
                 init_backoff: RETRY_PAUSE,
-                max_backoff: RETRY_PAUSE * RETRY_FACTOR.pow(2),
+                max_backoff: RETRY_PAUSE_MAX,
                 base: f64::from(RETRY_FACTOR),
             },
             max_retries: RETRIES_MAX_COUNT,
@@ -88,13 +90,14 @@ impl ObjectClient {
 
     /// Sends an idempotent request that `object_store` cannot make, and repeats it in the same way.
     pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX).with_factor(RETRY_FACTOR);
         for _ in 0..RETRIES_MAX_COUNT {
             match self.0.execute(request.clone()).await {
-                Err(error) if !matches!(error.kind(), HttpErrorKind::Unknown) => sleep(pause).await,
+                Err(error) if !matches!(error.kind(), HttpErrorKind::Unknown) => {
+                    sleep(backoff.next_delay()).await
+                }
                 result => return result,
             }
-            pause *= RETRY_FACTOR;
         }
         self.0.execute(request).await
     }
