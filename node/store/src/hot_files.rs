@@ -178,7 +178,7 @@ impl HotFiles {
         (is_inline && is_whole).then(|| NewHotFile {
             hot_files: Rc::clone(self),
             key: FileKey {
-                association: association,
+                association,
                 path: path.clone(),
             },
             row: row.clone(),

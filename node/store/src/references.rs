@@ -187,7 +187,7 @@ fn file_of(view: &dyn View, entry: &[u8]) -> Result<Option<RemoteFile>, StoreErr
         }
     };
     Ok(row.remote().map(|remote| RemoteFile {
-        association: association,
+        association,
         directory,
         name: name.to_owned(),
         path,

@@ -25,7 +25,7 @@ impl Exchange {
         direction: Option<Direction>,
     ) -> Result<(), Error> {
         let user = LimitedUser {
-            association: association,
+            association,
             account,
             client: self.client.ip(),
         };

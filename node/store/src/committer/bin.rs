@@ -39,7 +39,7 @@ struct BinPurge<'a> {
     are_oldest: bool,
 }
 
-impl<'a> BinPurge<'a> {
+impl BinPurge<'_> {
     fn new(association: AssociationId, until_ms: i64, needed: Usage) -> Self {
         Self {
             association,
@@ -284,7 +284,7 @@ impl Committer {
             return Ok(false);
         };
         let key = UsageKey {
-            association: association,
+            association,
             directory: bin.directory,
         };
         let table = UsageTable::default();

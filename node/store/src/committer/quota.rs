@@ -89,7 +89,7 @@ impl Committer {
     fn queued_usage(&self, association: AssociationId) -> QueuedUsage<'_> {
         QueuedUsage {
             committer: self,
-            association: association,
+            association,
             rows: self.rows.snapshot(),
         }
     }

@@ -137,7 +137,7 @@ impl ResumableUpload {
         };
         Some(Self {
             id: Id(*id),
-            association: association,
+            association,
             base: (base > 0).then_some(base),
             row,
         })

@@ -165,7 +165,7 @@ impl UploadResource {
         };
         Some(Self {
             id: Id(id.try_into().ok()?),
-            association: association,
+            association,
             info: serde_json::from_slice(info).ok()?,
             row,
         })

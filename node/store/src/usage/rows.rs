@@ -20,7 +20,7 @@ impl UsageKey {
     /// Returns the key of an association's totals.
     pub(crate) fn total(association: AssociationId) -> Self {
         Self {
-            association: association,
+            association,
             directory: ROOTS,
         }
     }
@@ -116,7 +116,7 @@ pub(super) fn read_path(
     match lookup(view, association, path)? {
         Some(Row::Dir(row)) => {
             let key = UsageKey {
-                association: association,
+                association,
                 directory: row.id,
             };
             Ok(read_usage(view, &key)?.unwrap_or_default())

@@ -100,7 +100,7 @@ impl UsageTable {
             Row::Dir(directory) => directory.id,
         };
         let key = UsageKey {
-            association: association,
+            association,
             directory,
         };
         Ok(self.usage(&key, rows)?.plus(&Usage::ENTRY))
