@@ -2,7 +2,17 @@
 //!
 //! It must not know users or files: the pages call the API as any client does.
 //!
-//! They are files in `assets/`, which need no build step. The program compresses each one at its first use.
+//! The pages are files in `assets/`, which need no build step. The program compresses each one at its first use.
+//!
+//! | folder | owner |
+//! |---|---|
+//! | `client` | web client, for users with a login |
+//! | `share` | page of a share link, for visitors |
+//! | `console` | console, for operators |
+//! | `shared` | more than one of them |
+//!
+//! The URL of a file is `/web/NAME`, without its folder. A script imports `./NAME` from its own folder, and
+//! `/web/NAME` from `shared`.
 
 use std::borrow::Cow;
 use std::sync::{LazyLock, OnceLock};
@@ -20,78 +30,36 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// Compression level of DEFLATE. Higher ones take longer, and save less than one per cent.
 const LEVEL: u8 = 9;
 
-/// Lists files of `assets/` with their contents.
+/// Lists files of `assets/` with their contents, by folder.
 macro_rules! assets {
-    ($($name:literal),* $(,)?) => {
-        [$(Asset::new($name, include_bytes!(concat!("../assets/", $name)))),*]
+    ($($folder:literal: $($name:literal)*;)*) => {
+        vec![$($(Asset::new($name, include_bytes!(concat!("../assets/", $folder, "/", $name)))),*),*]
     };
 }
 
 static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
-    let assets = assets![
-        "api.js",
-        "base.css",
-        "bin_view.js",
-        "change_feed.js",
-        "console.html",
-        "console.js",
-        "console_activity.js",
-        "console_association.js",
-        "console_associations.js",
-        "console_limits.js",
-        "console_logins.js",
-        "console_mirrors.js",
-        "console_operators.js",
-        "console_overview.js",
-        "console_parts.js",
-        "console_texts.js",
-        "console_webhooks.js",
-        "dialogs.js",
-        "directory_dialog.js",
-        "dom.js",
-        "drag_and_drop.js",
-        "dropped_files.js",
-        "entry_grid.js",
-        "errors.js",
-        "file_actions.js",
-        "file_requests.js",
-        "files.css",
-        "files_view.js",
-        "form_dialog.js",
-        "format.js",
-        "icon.svg",
-        "icons.js",
-        "index.html",
-        "listing.js",
-        "login.js",
-        "main.js",
-        "menu.js",
-        "navigation.js",
-        "panels.css",
-        "paths.js",
-        "preview.js",
-        "share.css",
-        "share.html",
-        "share.js",
-        "share_dialog.js",
-        "shares_view.js",
-        "shortcuts.js",
-        "table.js",
-        "tables.css",
-        "texts.js",
-        "toasts.js",
-        "transfers_panel.js",
-        "upload_queue.js",
-        "upload_requests.js",
-        "upload_start.js",
-        "upload_store.js",
-        "virtual_rows.js",
-        "workspace.js",
-    ];
-    assets.into()
+    assets! {
+        "client":
+            "bin_view.js" "change_feed.js" "directory_dialog.js" "drag_and_drop.js" "entry_grid.js"
+            "file_actions.js" "file_requests.js" "files_view.js" "index.html" "listing.js" "main.js"
+            "preview.js" "share_dialog.js" "shares_view.js" "shortcuts.js" "transfers_panel.js"
+            "upload_queue.js" "upload_requests.js" "upload_start.js" "upload_store.js" "virtual_rows.js"
+            "workspace.js";
+        "share":
+            "share.css" "share.html" "share.js";
+        "console":
+            "console.html" "console.js" "console_activity.js" "console_association.js"
+            "console_associations.js" "console_limits.js" "console_logins.js" "console_mirrors.js"
+            "console_operators.js" "console_overview.js" "console_parts.js" "console_texts.js"
+            "console_webhooks.js";
+        "shared":
+            "api.js" "base.css" "dialogs.js" "dom.js" "dropped_files.js" "errors.js" "files.css"
+            "form_dialog.js" "format.js" "icon.svg" "icons.js" "login.js" "menu.js" "navigation.js"
+            "panels.css" "paths.js" "table.js" "tables.css" "texts.js" "toasts.js";
+    }
 });
 
-/// File of the web client.
+/// File of a page.
 struct Asset {
     name: &'static str,
     bytes: &'static [u8],
@@ -245,15 +213,36 @@ mod tests {
         parse_head(text.as_bytes()).unwrap().unwrap().0
     }
 
+    /// Returns the folder and the name of each file in `assets/`.
+    fn files() -> Vec<(String, String)> {
+        let names = |path: String| {
+            let entries = std::fs::read_dir(format!("{}/assets/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        };
+        let in_folder = |folder: String| names(folder.clone()).map(move |name| (folder.clone(), name));
+        names(String::new()).flat_map(in_folder).collect()
+    }
+
     #[test]
-    fn the_program_contains_each_file() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/assets");
-        let files = std::fs::read_dir(folder).unwrap();
-        let files: BTreeSet<_> = files
-            .map(|file| file.unwrap().file_name().into_string().unwrap())
-            .collect();
+    fn the_program_contains_each_file_under_a_name_of_its_own() {
         let known: BTreeSet<_> = ASSETS.iter().map(|asset| asset.name.to_owned()).collect();
-        assert_eq!(known, files);
+        let mut names: Vec<_> = files().into_iter().map(|(_, name)| name).collect();
+        names.sort();
+        assert_eq!(Vec::from_iter(known), names);
+    }
+
+    #[test]
+    fn scripts_import_only_their_own_and_shared_files() {
+        let files = files();
+        for (folder, name) in files.iter().filter(|(_, name)| name.ends_with(".js")) {
+            let text = std::str::from_utf8(Asset::find(name).unwrap().bytes).unwrap();
+            for (start, owner) in [("\"./", folder.as_str()), ("\"/web/", "shared")] {
+                for rest in text.split(start).skip(1) {
+                    let imported = (owner.to_owned(), rest.split('"').next().unwrap().to_owned());
+                    assert!(files.contains(&imported), "{folder}/{name} imports {imported:?}");
+                }
+            }
+        }
     }
 
     #[test]

@@ -1,0 +1,90 @@
+// Views of what clients do: their sessions, and what has failed.
+
+import { call, readPages } from "/web/api.js";
+import {
+  associationLink,
+  associationName,
+  banners,
+  confirm,
+  consoleView,
+  missingNodes,
+  withNames,
+} from "./console_parts.js";
+import { formatSize, visibleName } from "/web/format.js";
+import { Table, timeOf, twoLines } from "/web/table.js";
+import { t } from "/web/texts.js";
+
+const USER_COLUMN = {
+  label: t("user"),
+  kind: "wide",
+  show: ({ user, associationKey }) => twoLines(user || t("unknown"), associationLink(associationKey)),
+};
+const CLIENT_COLUMN = { label: t("client"), show: ({ clientAddress, protocol }) => twoLines(clientAddress, protocol) };
+
+/** Returns the texts in which the filter searches. */
+function textsOf({ user, associationKey, clientAddress, protocol, operation, path, reason, id, requestId }) {
+  return [user, associationName(associationKey), clientAddress, protocol, operation, path, reason, id, requestId];
+}
+
+/** Returns a function that reads a list of all nodes, and shows which of them are missing. */
+function clusterList(route, warnings) {
+  return async (pageCount) => {
+    const page = await readPages(route, pageCount);
+    warnings.show(missingNodes(page));
+    return withNames(page);
+  };
+}
+
+export function sessionsView(opener) {
+  const warnings = banners();
+  const end = async ({ id, user }) => {
+    const title = t("endSessionTitle", { name: visibleName(user) });
+    if (await confirm(title, t("endSessionText"), t("endSession"))) await call("DELETE", `/admin/sessions/${id}`);
+  };
+  const table = new Table({
+    label: t("sessions"),
+    read: clusterList("/admin/sessions", warnings),
+    emptyText: t("noSessions"),
+    nameOf: ({ user }) => user,
+    columns: [
+      USER_COLUMN,
+      CLIENT_COLUMN,
+      { label: t("doing"), kind: "wide", show: ({ operation, path }) => twoLines(operation ?? t("idle"), path) },
+      { label: t("since"), show: ({ startedAt }) => timeOf(startedAt) },
+      { label: t("transferred"), kind: "number", show: ({ bytes }) => formatSize(bytes) },
+    ],
+    actions: (session) => [
+      { icon: "close", label: t("endSession"), isDangerous: true, run: () => view.run(() => end(session)) },
+    ],
+  });
+  const tools = [table.filterField(textsOf)];
+  const view = consoleView({ opener, title: t("sessions"), text: t("sessionsText"), tools, parts: [warnings, table] });
+  return view;
+}
+
+export function failuresTable(read) {
+  return new Table({
+    label: t("failures"),
+    read,
+    emptyText: t("noFailures"),
+    // One session may fail several times.
+    keyOf: (failure) => JSON.stringify(failure),
+    columns: [
+      {
+        label: t("reason"),
+        kind: "wide",
+        show: ({ reason, operation, path }) => twoLines(reason, `${operation} ${path}`),
+      },
+      USER_COLUMN,
+      CLIENT_COLUMN,
+      { label: t("timeAndRequest"), show: ({ failedAt, requestId }) => twoLines(timeOf(failedAt), requestId) },
+    ],
+  });
+}
+
+export function failuresView(opener) {
+  const warnings = banners();
+  const table = failuresTable(clusterList("/admin/failures", warnings));
+  const tools = [table.filterField(textsOf)];
+  return consoleView({ opener, title: t("failures"), text: t("failuresText"), tools, parts: [warnings, table] });
+}
