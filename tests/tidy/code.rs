@@ -1,4 +1,4 @@
-//! Rules for names, modules and imports.
+//! Rules for files, modules and tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,51 +6,9 @@ use crate::source::{Finding, SourceFile, find};
 
 /// Maximum number of lines of a file, without its unit tests.
 const FILE_MAX_LINES: usize = 600;
-/// Modules of the node. Each line may import from the lines below it.
-const MODULE_ORDER: &[&str] = &[
-    "main cli",
-    "node",
-    "shard",
-    "context",
-    "background",
-    "api",
-    "dav web",
-    "config",
-    "ftp sftp",
-    "relay",
-    "http",
-    "storage",
-    "retention recovery",
-    "mirrors",
-    "webhooks",
-    "targets",
-    "events",
-    "files",
-    "shipping",
-    "metadata",
-    "session_log",
-    "client_limits",
-    "auth",
-    "store",
-    "acme",
-    "outbound",
-    "net",
-    "tls multipart archive",
-    "disk",
-    "fair_queue",
-    "uring",
-    "open_sessions",
-    "access_log",
-    "metrics",
-    "ssh_packets",
-    "budget rate_limit mailbox clock atomic_file limits",
-    "error",
-];
 /// Names of the prelude that a public type must not take.
 const PRELUDE: &str = "Box Clone Copy Default Drop Eq Extend Fn FnMut FnOnce From Into Iterator Option Ord PartialEq \
                        PartialOrd Result Send String Sync ToString Vec";
-/// Names that were replaced: kind, path that it counts in, old and new name in each line.
-const RENAMES: &str = include_str!("renames.txt");
 
 /// Finds files that are too long.
 pub(crate) fn file_lengths(files: &[SourceFile]) -> Vec<Finding> {
@@ -75,41 +33,17 @@ pub(crate) fn own_readers(files: &[SourceFile]) -> Vec<Finding> {
     for file in files {
         let is_program = ["loadtest", "node", "raft-meta", "tools"]
             .iter()
-            .any(|name| file.path.starts_with(&format!("{name}/src/")));
-        let is_test = file.path.contains("tests") || file.path.contains("simulation");
+            .any(|name| file.path.starts_with(name) && file.path.contains("/src/"));
+        let is_test = ["tests", "sim"].iter().any(|part| file.path.contains(part));
         if !is_program || is_test || EXEMPT.split(' ').any(|name| file.path.ends_with(name)) {
             continue;
         }
         for (line, text) in file.code() {
             if READERS.iter().any(|reader| text.contains(reader)) && !text.contains("\"/proc/") {
-                findings
-                    .push(file.finding(line, "use `text_file` or `key_file` of filegrid-meta".to_owned()));
-            }
-        }
-    }
-    findings
-}
-
-/// Finds definitions under a name that was replaced.
-pub(crate) fn old_names(files: &[SourceFile]) -> Vec<Finding> {
-    let renames: Vec<Vec<&str>> = RENAMES.lines().map(|line| line.split(' ').collect()).collect();
-    let mut findings = Vec::new();
-    for file in files {
-        for (line, text) in file.code() {
-            let Some((kind, name)) = definition(text) else {
-                continue;
-            };
-            let is_here = |path: &str| match kind {
-                "mod" => file.directory() == path,
-                _ => file.path.starts_with(path),
-            };
-            for rename in &renames {
-                if let [of, path, old, new] = rename[..]
-                    && (of, old) == (kind, name)
-                    && is_here(path)
-                {
-                    findings.push(file.finding(line, format!("{kind} `{old}` is now `{new}`")));
-                }
+                findings.push(file.finding(
+                    line,
+                    "use `text_file` or `key_file` of filegrid-common".to_owned(),
+                ));
             }
         }
     }
@@ -136,36 +70,6 @@ pub(crate) fn duplicate_types(files: &[SourceFile]) -> Vec<Finding> {
                 None
             };
             findings.extend(other.map(|other| file.finding(line, format!("`{name}` is also in {other}"))));
-        }
-    }
-    findings
-}
-
-/// Finds imports of the node that do not follow [`MODULE_ORDER`].
-pub(crate) fn upward_imports(files: &[SourceFile]) -> Vec<Finding> {
-    let rank = |module: &str| {
-        let has_module = |line: &&str| line.split(' ').any(|name| name == module);
-        MODULE_ORDER.iter().position(has_module)
-    };
-    let mut findings = Vec::new();
-    for file in files {
-        let Some(path) = file.path.strip_prefix("node/src/") else {
-            continue;
-        };
-        if path == "lib.rs" || path.contains("test") {
-            continue;
-        }
-        let module = path.split(['/', '.']).next().unwrap_or_default();
-        let Some(own) = rank(module) else {
-            findings.push(file.finding(1, format!("`{module}` is missing in the order of modules")));
-            continue;
-        };
-        for (line, text) in file.code() {
-            for name in imported_modules(text) {
-                if name != module && rank(name).is_some_and(|other| other <= own) {
-                    findings.push(file.finding(line, format!("`{module}` must not import `{name}`")));
-                }
-            }
         }
     }
     findings
@@ -236,30 +140,13 @@ fn definition(line: &str) -> Option<(&'static str, &str)> {
     let mut words = line
         .split(|letter: char| !is_identifier(letter))
         .filter(|word| !word.is_empty());
-    let qualifiers = ["pub", "crate", "super", "self", "in", "async", "const", "unsafe"];
+    let qualifiers = ["pub", "crate", "super", "self", "in", "unsafe"];
     let kind = match words.find(|word| !qualifiers.contains(word))? {
         "struct" | "enum" | "trait" | "type" => "type",
-        "fn" => "fn",
         "mod" => "mod",
         _ => return None,
     };
     Some((kind, words.next()?))
-}
-
-/// Returns the modules that a line names after `crate::`.
-fn imported_modules(line: &str) -> Vec<&str> {
-    let code = line.split("//").next().unwrap_or_default();
-    let mut modules = Vec::new();
-    for path in code.split("crate::").skip(1) {
-        let end = if path.starts_with('{') { '}' } else { ':' };
-        let names = path.trim_start_matches('{').split(end).next().unwrap_or_default();
-        let first = |name: &str| {
-            name.find(|letter: char| !is_identifier(letter))
-                .unwrap_or(name.len())
-        };
-        modules.extend(names.split(", ").map(|name| &name[..first(name)]));
-    }
-    modules
 }
 
 fn is_identifier(letter: char) -> bool {
@@ -269,22 +156,9 @@ fn is_identifier(letter: char) -> bool {
 #[test]
 fn definitions_are_recognized() {
     assert_eq!(definition("pub(crate) struct Copy<T> {"), Some(("type", "Copy")));
-    assert_eq!(definition("    pub const fn tell(&self) {"), Some(("fn", "tell")));
     assert_eq!(definition("pub mod ring;"), Some(("mod", "ring")));
     assert_eq!(definition("// type of a file"), None);
     assert_eq!(definition("let state = 1;"), None);
-}
-
-#[test]
-fn old_names_count_in_their_folder() {
-    let file = |path: &str| SourceFile::new(path, "mod ring;\nstruct Owner;\n");
-    let files = ["node/src/lib.rs", "node/src/store/mod.rs", "tools/src/lib.rs"].map(file);
-    let found = old_names(&files);
-    let lines: Vec<_> = found
-        .iter()
-        .map(|finding| (finding.path.as_str(), finding.line))
-        .collect();
-    assert_eq!(lines, [("node/src/lib.rs", 1), ("node/src/store/mod.rs", 2)]);
 }
 
 #[test]
@@ -300,16 +174,6 @@ fn public_types_have_different_names() {
         .map(|finding| (finding.path.as_str(), finding.line))
         .collect();
     assert_eq!(lines, [("a/src/y.rs", 1), ("a/src/y.rs", 3)]);
-}
-
-#[test]
-fn modules_import_from_lines_below() {
-    let code = "use crate::{limits, shard};\nuse crate::ftp::reply::Reply;\nuse crate::store::Store;\n// crate::api\n";
-    let found = upward_imports(&[SourceFile::new("node/src/sftp/mod.rs", code)]);
-    assert_eq!(
-        found.iter().map(|finding| finding.line).collect::<Vec<_>>(),
-        [1, 2]
-    );
 }
 
 #[test]

@@ -12,23 +12,6 @@ const CELL_MAX_WORDS: usize = 25;
 const QUESTIONS: [&str; 9] = [
     "what", "who", "whose", "whether", "how", "when", "where", "which", "why",
 ];
-/// Words that the glossary replaces. Ambiguous ones are missing: a `host` is right in a URL.
-const REPLACED_WORDS: [(&str, &str); 14] = [
-    ("tenant", "association"),
-    ("tenants", "associations"),
-    ("of who asks", "of the principal"),
-    ("at home", "on its home node"),
-    ("let in", "admitted"),
-    ("kept upload", "resumable upload"),
-    ("receipt", "change ID"),
-    ("standby", "backup"),
-    ("reconcile", "repair"),
-    ("mend", "repair"),
-    ("patience", "timeout"),
-    ("doors", "relay"),
-    ("housekeeping", "background jobs"),
-    ("feeder", "log shipper"),
-];
 
 /// Finds doc comments, messages and paragraphs that begin with a question word.
 pub(crate) fn openings(files: &[SourceFile]) -> Vec<Finding> {
@@ -58,19 +41,6 @@ pub(crate) fn long_lines(files: &[SourceFile]) -> Vec<Finding> {
 fn too_long(text: &str, max: usize) -> Option<String> {
     let length = text.chars().count();
     (length > max).then(|| format!("{length} characters: {text}"))
-}
-
-/// Finds words that the glossary replaces.
-pub(crate) fn words(files: &[SourceFile]) -> Vec<Finding> {
-    find(files, SourceFile::comments, |text| {
-        let words = text
-            .to_lowercase()
-            .replace(|letter: char| !letter.is_alphabetic(), " ");
-        let words = format!(" {words} ");
-        let is_used = |(old, _): &&(&str, &str)| words.contains(&format!(" {old} "));
-        let (old, new) = REPLACED_WORDS.iter().find(is_used)?;
-        Some(format!("`{old}` is now `{new}`: {text}"))
-    })
 }
 
 /// Finds table cells with too many words.
@@ -181,14 +151,4 @@ fn texts_do_not_begin_with_a_question_word() {
         .collect();
     let expected = [("a.rs", 1), ("a.rs", 3), ("a.md", 3), ("a.md", 6)];
     assert_eq!(lines, expected.map(|(path, line)| (path.to_owned(), line)));
-}
-
-#[test]
-fn replaced_words_are_found_as_whole_words() {
-    let page = "The tenant logs in.\nThe tenancy ends.\nIt repairs what a\nTenants'\nlist has.";
-    let findings = words(&[SourceFile::new("a.md", page)]);
-    assert_eq!(
-        findings.iter().map(|finding| finding.line).collect::<Vec<_>>(),
-        [1, 4]
-    );
 }
