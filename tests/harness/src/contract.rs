@@ -12,6 +12,7 @@ use crate::connection::Response;
 
 const DOCUMENT: &str = include_str!("../../../node/api/src/openapi/openapi.json");
 const OPERATOR_DOCUMENT: &str = include_str!("../../../node/api/src/openapi/operator.json");
+const SHARED_SCHEMAS: &str = include_str!("../../../node/api/src/openapi/shared_schemas.json");
 /// URI under which the schemas refer to each other. Nothing requests it.
 const URI: &str = "https://filegrid.example/openapi.json";
 /// Longer bodies are lists with the same entries as shorter ones, and would slow down the tests.
@@ -29,6 +30,8 @@ struct Contract {
 impl Contract {
     fn load(document: &str) -> Self {
         let mut document: Value = serde_json::from_str(document).unwrap();
+        let own = document["components"]["schemas"].as_object_mut().unwrap();
+        own.append(&mut serde_json::from_str(SHARED_SCHEMAS).unwrap());
         forbid_other_fields(&mut document["components"]["schemas"]);
         let registry = Registry::new().add(URI, document.clone()).unwrap();
         let registry = registry.prepare().unwrap();

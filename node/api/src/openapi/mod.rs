@@ -1,8 +1,8 @@
 //! `GET /openapi.json` describes the API to programs, and `GET /docs` to people.
 //!
-//! `openapi.json` and `operator.json`, for the listener of operators, are written by hand. Tests compare them with the
-//! tables of routes, and the black-box tests validate each response against them. The page shows the document of its
-//! listener, which `docs.js` requests and formats.
+//! `openapi.json` and `operator.json`, for the listener of operators, are written by hand. Each gets the schemas of
+//! `shared_schemas.json`. Tests compare the documents with the tables of routes, and the black-box tests validate each
+//! response against them. The page shows the document of its listener, which `docs.js` requests and formats.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -17,6 +17,9 @@ use crate::{Admin, Api};
 
 const DOCUMENT: &str = include_str!("openapi.json");
 const OPERATOR_DOCUMENT: &str = include_str!("operator.json");
+const SHARED_SCHEMAS: &str = include_str!("shared_schemas.json");
+/// Start of the schemas of a document.
+const SCHEMAS: &str = r#""schemas": {"#;
 /// Fields of the document that depend on the server.
 const VERSION: &str = r#""version": "0.0.0""#;
 const SERVERS: &str = r#""servers": [{"url": "/"}]"#;
@@ -43,7 +46,11 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
 fn document(text: &str, url: &str) -> String {
     let version = format!(r#""version": "{}""#, env!("CARGO_PKG_VERSION"));
     let servers = format!(r#""servers": [{{"url": {}}}]"#, serde_json::Value::from(url));
-    text.replacen(VERSION, &version, 1).replacen(SERVERS, &servers, 1)
+    let shared = SHARED_SCHEMAS.trim_end().trim_end_matches('}').trim_end();
+    let schemas = format!(r#""schemas": {shared},"#);
+    text.replacen(VERSION, &version, 1)
+        .replacen(SERVERS, &servers, 1)
+        .replacen(SCHEMAS, &schemas, 1)
 }
 
 /// Returns the response with a document.
