@@ -86,13 +86,13 @@ pub(crate) fn undeclared_files(files: &[SourceFile]) -> Vec<Finding> {
             }
         }
     }
-    let has_main = |directory: &str| {
-        let main = format!("{directory}/main.rs");
-        files.iter().any(|file| file.path == main)
+    let has_root = |directory: &str| {
+        let roots = ["main", "mod"].map(|name| format!("{directory}/{name}.rs"));
+        files.iter().any(|file| roots.contains(&file.path))
     };
     let is_module = |file: &&SourceFile| {
         let is_root = file.path.ends_with("/main.rs") || file.path.ends_with("/lib.rs");
-        file.is_rust() && !is_root && (file.path.contains("/src/") || has_main(file.directory()))
+        file.is_rust() && !is_root && (file.path.contains("/src/") || has_root(file.directory()))
     };
     let modules = files.iter().filter(is_module);
     modules
