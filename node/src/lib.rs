@@ -1,4 +1,4 @@
-//! The program `filegrid`: reads the configuration, and starts the crates beside this folder on its threads.
+//! The program `filegrid`: reads the configuration, and starts the other crates on its threads.
 //!
 //! Only this crate knows the configuration and all protocols. It serves no request itself.
 //! `docs/architecture.md` has a picture of the crates.

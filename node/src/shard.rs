@@ -6,33 +6,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
-use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService};
+use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
 use filegrid_auth::client_limits::ClientLimits;
 use filegrid_base::error::Error;
 use filegrid_base::mailbox::Mailbox;
-use filegrid_base::metrics::ClientProtocol;
-use filegrid_base::uring::{self, Listener, Socket};
+use filegrid_base::uring::{self};
 use filegrid_cluster::metadata::MetadataClient;
-use filegrid_cluster::relay::{NodeConnectionPool, RelayedFtpSession, RelayedSshSession};
+use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_dav::DavService;
-use filegrid_ftp::{self as ftp, FtpService, Sessions};
-use filegrid_http::exchange::{
-    self, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_tls,
-};
-use filegrid_http::relay::{RelayHandlers, RelayServer};
+use filegrid_ftp::{FtpService, Sessions, relayed_sessions};
+use filegrid_http::exchange::{self, TOO_MANY_CONNECTIONS, serve_plain};
+use filegrid_http::relay::RelayServer;
 use filegrid_lifecycle::recovery;
-use filegrid_net::{
-    Acceptor, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeLimiter, Stream, StreamReader,
-    TimeoutSweeper, Timeouts,
-};
-use filegrid_sftp::{self as sftp, SftpService};
+use filegrid_net::{Acceptor, Drain, Handoff, HandshakeLimiter, TimeoutSweeper, Timeouts};
+use filegrid_sftp::{SessionStart, SftpService};
 use filegrid_store::disk::Disk;
 use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
 use futures::channel::{mpsc, oneshot};
-use tokio::sync::mpsc::UnboundedSender;
 
 use crate::background::{
     self, AssociationSync, BinExpiry, ChecksumJob, Committers, EventExpiry, GarbageCollector, Heartbeat,
@@ -54,7 +47,7 @@ pub(crate) struct ShardParts {
     /// Connections from other shards.
     pub handoffs: Mailbox<Handoff>,
     /// New SFTP and SCP sessions.
-    pub ssh_sessions: Mailbox<sftp::SessionStart>,
+    pub ssh_sessions: Mailbox<SessionStart>,
 }
 
 /// Message of a shard to the node: first when its logs are recovered, then when it listens.
@@ -115,7 +108,7 @@ async fn live(
     let services = Services::start(context, number, &store, ssh_sessions);
     services.listen(context, sockets)?;
     let _ = ready.send(Ok(ShardReady));
-    services.take_over(handoffs);
+    services.http.take_over(Rc::clone(&services.clients), handoffs);
     spawn_jobs(context, number, &committers, &store, disk);
     run_jobs(context, &committers, store, space)
         .await
@@ -163,8 +156,7 @@ async fn open_logs(
         };
         let committer = Committer::open(options).await;
         let committer = Rc::new(committer.map_err(|error| error.to_string())?);
-        uring::spawn(Rc::clone(&committer).write());
-        uring::spawn(Rc::clone(&committer).run());
+        committer.start(&(Rc::new(uring::spawn) as Spawn));
         store.add_committer(log, Rc::clone(&committer));
         committers.push((log, committer));
     }
@@ -195,13 +187,12 @@ async fn serve_logs(
     // An earlier comparison would mark directories as lost, each for all of its contents. Restoring them removes these
     // marks, so nothing would list the files in them that are still lost.
     for shipper in shippers {
-        uring::spawn(shipper.run());
+        shipper.spawn();
     }
     create_roots(committers, &context.cluster).await?;
     let spawn: Spawn = Rc::new(uring::spawn);
     for ((_, requests), (_, committer)) in logs.into_iter().zip(committers.iter()) {
-        let (store, committer) = (store.clone(), Rc::clone(committer));
-        uring::spawn(store.serve(committer, requests, Rc::clone(&spawn)));
+        store.clone().serve(Rc::clone(committer), requests, &spawn);
     }
     Ok(())
 }
@@ -298,21 +289,14 @@ async fn run_jobs(
 
 /// Services of a shard.
 struct Services {
-    /// State that all HTTP connections share.
-    http: Rc<exchange::Shard>,
-    api: Rc<Api>,
+    http: HttpServer,
     ftp: Rc<FtpService>,
     /// Accepts connections of clients.
     clients: Rc<Acceptor>,
 }
 
 impl Services {
-    fn start(
-        context: &NodeContext,
-        shard: u8,
-        store: &Store,
-        ssh_sessions: Mailbox<sftp::SessionStart>,
-    ) -> Self {
+    fn start(context: &NodeContext, shard: u8, store: &Store, ssh_sessions: Mailbox<SessionStart>) -> Self {
         let config = &context.config;
         let links = NodeConnectionPool::new(
             Arc::clone(&context.registry),
@@ -397,15 +381,18 @@ impl Services {
             drain_time: Duration::from_secs(config.raw.drain_s),
             keeps_partials: config.raw.keep_partial_s > 0,
         });
-        uring::spawn(sftp.serve(ssh_sessions));
+        sftp.spawn(ssh_sessions);
         let clients = Rc::new(Acceptor {
             admission: Arc::clone(&context.clients),
             drain: Rc::clone(&http.drain),
             proxies: Arc::clone(&config.proxies),
         });
         Self {
-            http,
-            api,
+            http: HttpServer {
+                shard: http,
+                api,
+                tls: context.tls.clone(),
+            },
             ftp,
             clients,
         }
@@ -413,20 +400,37 @@ impl Services {
 
     fn listen(&self, context: &NodeContext, sockets: Addresses<OwnedFd>) -> Result<(), String> {
         self.listen_for_probes(context, sockets.metrics)?;
-        self.listen_for_operators(context, sockets.admin)?;
-        self.listen_for_nodes(context, sockets.relay)?;
-        self.listen_for_ftp(sockets.ftp, sockets.ftps)?;
-        self.listen_for_http(context, [sockets.http, sockets.https])
+        let acceptor = |admission, proxies| {
+            Rc::new(Acceptor {
+                admission: Arc::clone(admission),
+                drain: Rc::clone(&self.http.shard.drain),
+                proxies,
+            })
+        };
+        let operators = acceptor(&context.operators, Arc::clone(&context.config.proxies));
+        self.http.listen_for_operators(&operators, sockets.admin)?;
+        let relay = RelayServer {
+            shard: Rc::clone(&self.http.shard),
+            service: Rc::clone(&self.http.api),
+            ftp: relayed_sessions(Rc::clone(&self.ftp)),
+            ssh: context.relayed_ssh.clone(),
+            tls: context.node_tls.clone(),
+            clients: Arc::clone(&context.clients),
+        };
+        HttpServer::listen_for_nodes(relay, &acceptor(&context.nodes, Arc::default()), sockets.relay)?;
+        Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftp, false)?;
+        Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftps, true)?;
+        self.http.listen(&self.clients, sockets.http, sockets.https)
     }
 
     /// Serves metrics and health checks, also while the shard drains.
     fn listen_for_probes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
         let shard = Rc::new(exchange::Shard {
-            number: self.http.number,
+            number: self.http.shard.number,
             sweeper: start_sweeper(context.config.timeouts()),
             drain: Drain::new(),
-            peers: Rc::clone(&self.http.peers),
-            handshakes: Rc::clone(&self.http.handshakes),
+            peers: Rc::clone(&self.http.shard.peers),
+            handshakes: Rc::clone(&self.http.shard.handshakes),
             proxies: Arc::default(),
         });
         let acceptor = Rc::new(Acceptor {
@@ -437,123 +441,19 @@ impl Services {
         let service = Rc::new(HealthService {
             health: Arc::clone(&context.health),
         });
-        listen(fd, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
+        acceptor.spawn(fd, TOO_MANY_CONNECTIONS, move |socket, permit| {
             serve_plain(Rc::clone(&shard), Rc::clone(&service), socket, permit)
         })
     }
 
-    fn listen_for_operators(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
-        let acceptor = Rc::new(Acceptor {
-            admission: Arc::clone(&context.operators),
-            drain: Rc::clone(&self.http.drain),
-            proxies: Arc::clone(&context.config.proxies),
-        });
-        let (shard, admin) = (Rc::clone(&self.http), Rc::clone(&self.api.admin));
-        let tls = context.tls.clone();
-        listen(fd, &acceptor, TOO_MANY_CONNECTIONS, move |socket, permit| {
-            serve_plain_or_tls(Rc::clone(&shard), Rc::clone(&admin), tls.clone(), socket, permit)
-        })
-    }
-
-    fn listen_for_nodes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
-        let acceptor = Rc::new(Acceptor {
-            admission: Arc::clone(&context.nodes),
-            drain: Rc::clone(&self.http.drain),
-            proxies: Arc::default(),
-        });
-        let relay = Rc::new(RelayServer {
-            shard: Rc::clone(&self.http),
-            service: Rc::clone(&self.api),
-            handlers: SessionHandlers {
-                ftp: Rc::clone(&self.ftp),
-                ssh: context.relayed_ssh.clone(),
-            },
-            tls: context.node_tls.clone(),
-            clients: Arc::clone(&context.clients),
-        });
-        listen(fd, &acceptor, b"", move |socket, permit| {
-            Rc::clone(&relay).serve(socket, permit)
-        })
-    }
-
-    fn listen_for_ftp(&self, ftp: Option<OwnedFd>, ftps: Option<OwnedFd>) -> Result<(), String> {
-        let explicit = (ftp, ClientProtocol::Ftp, ftp::TOO_MANY, false);
-        let implicit = (ftps, ClientProtocol::Ftps, &b""[..], true);
-        for (fd, protocol, too_many, is_implicit) in [explicit, implicit] {
-            let ftp = Rc::clone(&self.ftp);
-            listen(fd, &self.clients, too_many, move |socket, permit| {
-                ftp::serve(Rc::clone(&ftp), socket, permit.counted(protocol), is_implicit)
-            })?;
-        }
-        Ok(())
-    }
-
-    fn listen_for_http(&self, context: &NodeContext, fds: [Option<OwnedFd>; 2]) -> Result<(), String> {
-        let [http, https] = fds;
-        let (shard, api) = (Rc::clone(&self.http), Rc::clone(&self.api));
-        listen(
-            http,
-            &self.clients,
-            TOO_MANY_CONNECTIONS,
-            move |socket, permit| {
-                let permit = permit.counted(ClientProtocol::Http);
-                serve_plain(Rc::clone(&shard), Rc::clone(&api), socket, permit)
-            },
-        )?;
-        let Some(tls) = context.tls.clone() else {
-            return Ok(());
-        };
-        let (shard, api) = (Rc::clone(&self.http), Rc::clone(&self.api));
-        listen(https, &self.clients, b"", move |socket, permit| {
-            let permit = permit.counted(ClientProtocol::Https);
-            serve_tls(
-                Rc::clone(&shard),
-                Rc::clone(&api),
-                Arc::clone(&tls),
-                socket,
-                permit,
-            )
-        })
-    }
-
-    /// Serves connections that other shards hand over.
-    fn take_over(&self, handoffs: Mailbox<Handoff>) {
-        let (shard, api) = (Rc::clone(&self.http), Rc::clone(&self.api));
-        let clients = Rc::clone(&self.clients);
-        uring::spawn(async move {
-            let serve = move |handoff| resume(Rc::clone(&shard), Rc::clone(&api), handoff);
-            clients.take_over(handoffs, serve).await;
-        });
-    }
-
     /// Accepts nothing new, and lets running transfers finish until the deadline.
     async fn drain(&self, context: &NodeContext) {
-        let sweepers = [Rc::clone(&self.http.sweeper), Rc::clone(&self.ftp.sweeper)];
+        let sweepers = [Rc::clone(&self.http.shard.sweeper), Rc::clone(&self.ftp.sweeper)];
         let deadline = Duration::from_secs(context.config.raw.drain_s);
-        let aborted = self.http.drain.drain(&sweepers, deadline).await;
+        let aborted = self.http.shard.drain.drain(&sweepers, deadline).await;
         if aborted > 0 {
             tracing::warn!(aborted, "aborted connections that did not finish in time");
         }
-    }
-}
-
-/// Handlers of FTP, SFTP and SCP sessions that other nodes relay.
-struct SessionHandlers {
-    ftp: Rc<FtpService>,
-    ssh: UnboundedSender<RelayedSshSession>,
-}
-
-impl RelayHandlers for SessionHandlers {
-    async fn serve_ftp(
-        &self,
-        session: RelayedFtpSession,
-        connection: (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
-    ) {
-        ftp::serve_relayed(Rc::clone(&self.ftp), session, connection).await;
-    }
-
-    fn start_ssh(&self, session: RelayedSshSession) -> bool {
-        self.ssh.send(session).is_ok()
     }
 }
 
@@ -562,22 +462,6 @@ fn start_sweeper(timeouts: Timeouts) -> Rc<TimeoutSweeper> {
     let sweeper = TimeoutSweeper::new(timeouts);
     uring::spawn(TimeoutSweeper::run(Rc::downgrade(&sweeper)));
     sweeper
-}
-
-/// Accepts connections at a listening socket, if there is one, until `acceptor` drains.
-fn listen<F: Future<Output = ()> + 'static>(
-    fd: Option<OwnedFd>,
-    acceptor: &Rc<Acceptor>,
-    too_many: &'static [u8],
-    serve: impl Fn(Socket, ConnectionPermit) -> F + 'static,
-) -> Result<(), String> {
-    let Some(fd) = fd else {
-        return Ok(());
-    };
-    let listener = Listener::of(fd).map_err(|error| format!("cannot poll a listening socket: {error}"))?;
-    let acceptor = Rc::clone(acceptor);
-    uring::spawn(async move { acceptor.listen(listener, too_many, serve).await });
-    Ok(())
 }
 
 /// Counts the shard as drained when it is dropped, also after an error.

@@ -15,6 +15,7 @@ mod health;
 mod home_node;
 pub mod limits;
 mod list;
+mod listeners;
 mod login;
 mod openapi;
 mod request;
@@ -63,6 +64,7 @@ pub use self::download::prepared_downloads::PreparedDownloads;
 pub use self::events::streams::EventStreams;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
+pub use self::listeners::HttpServer;
 pub use self::shares::{ShareVisits, forget_visits};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.

@@ -1,4 +1,4 @@
-//! Parts that every crate of the node uses: errors, clocks, metrics, the access log and the runtime of shards.
+//! Parts that every crate of the node uses: errors, clocks, metrics and the runtime of shards.
 //!
 //! It must not know files, users or a server of any protocol. A change here rebuilds the whole node.
 

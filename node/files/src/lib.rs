@@ -1,4 +1,4 @@
-//! Files and events as users see them: paths below a root, rights, quotas, resumable uploads and listings.
+//! Files and events as users see them: paths below a root, rights, quotas, uploads and listings.
 //!
 //! Protocols parse and format, and this crate decides. It must not know a connection or a status code.
 

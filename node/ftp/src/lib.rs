@@ -35,6 +35,5 @@ mod transfer_commands;
 mod upload;
 
 pub use self::public_address::{PublicAddresses, Rule};
-pub use self::relay_server::serve_relayed;
+pub use self::relay_server::relayed_sessions;
 pub use self::server::{FtpService, FtpSettings, Sessions};
-pub use self::session::{TOO_MANY, serve};

@@ -15,7 +15,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
-use filegrid_cluster::relay::RelayedFtpSession;
+use filegrid_cluster::relay::{RelayedFtpHandler, RelayedFtpSession};
 use filegrid_net::relay_frames::{
     FRAME_MAX_BYTES, FrameKind, consume_frame, next_frame, payload, send_frames,
 };
@@ -30,8 +30,14 @@ use super::server::FtpService;
 use super::session::Session;
 use super::session_state::{Policy, SessionState, TlsPolicy};
 
+/// Returns the handler of the FTP sessions that other nodes relay.
+#[must_use]
+pub fn relayed_sessions(ftp: Rc<FtpService>) -> RelayedFtpHandler {
+    Box::new(move |session, connection| Box::pin(serve_relayed(Rc::clone(&ftp), session, connection)))
+}
+
 /// Serves a relayed session to its end.
-pub async fn serve_relayed(
+async fn serve_relayed(
     ftp: Rc<FtpService>,
     arrived: RelayedFtpSession,
     (stream, watch, inbound): (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),

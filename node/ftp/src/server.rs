@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::os::fd::OwnedFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,12 @@ use filegrid_base::uring::{self, Listener};
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
 use filegrid_net::tls::Tls;
-use filegrid_net::{ConnectionTimer, Drain, HandshakeLimiter, Proxies, TimeoutSweeper};
+use filegrid_net::{Acceptor, ConnectionTimer, Drain, HandshakeLimiter, Proxies, TimeoutSweeper};
 use filegrid_store::Store;
 
 use super::abort::Abort;
 use super::public_address::PublicAddresses;
+use super::session::{TOO_MANY, serve};
 use super::session_state::Policy;
 use crate::limits::{FTP_PORT_RETRY_MS, FTP_PORT_TRIES_MAX_COUNT, FTP_PORTS_SOUGHT_MAX_COUNT};
 
@@ -167,6 +169,27 @@ impl Sessions {
 }
 
 impl FtpService {
+    /// Starts to accept clients at a socket, if there is one. With `is_implicit` they begin with TLS.
+    ///
+    /// # Errors
+    ///
+    /// See [`Acceptor::spawn`].
+    pub fn accept_clients(
+        self: Rc<Self>,
+        clients: &Rc<Acceptor>,
+        fd: Option<OwnedFd>,
+        is_implicit: bool,
+    ) -> Result<(), String> {
+        let (protocol, too_many) = if is_implicit {
+            (ClientProtocol::Ftps, &b""[..])
+        } else {
+            (ClientProtocol::Ftp, TOO_MANY)
+        };
+        clients.spawn(fd, too_many, move |socket, permit| {
+            serve(Rc::clone(&self), socket, permit.counted(protocol), is_implicit)
+        })
+    }
+
     /// Ends sessions whose account has changed, and those that the operator ends.
     ///
     /// Runs until the service is dropped.

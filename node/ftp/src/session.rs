@@ -35,7 +35,7 @@ use super::session_state::{CommandOutcome, Context, SessionState};
 use crate::limits::FTP_CLIENT_DEATH_MAX;
 
 /// Reply to a client that exceeds the limit of connections.
-pub const TOO_MANY: &[u8] = b"421 Too many connections\r\n";
+pub(super) const TOO_MANY: &[u8] = b"421 Too many connections\r\n";
 /// Reply to a client that sends plain text instead of a TLS handshake.
 const TLS_EXPECTED: &[u8] = b"421 TLS is expected here\r\n";
 
@@ -87,7 +87,7 @@ impl From<Error> for CommandResult {
 }
 
 /// Serves a connection to its end. If `implicit`, a TLS handshake comes before the greeting.
-pub async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: ConnectionPermit, implicit: bool) {
+pub(super) async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: ConnectionPermit, implicit: bool) {
     let _permit = permit;
     let Ok(local) = socket.local() else { return };
     socket.keep_for_long();

@@ -52,6 +52,27 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
+    /// Runs [`Acceptor::listen`] in a task of its own, if there is a listening socket.
+    ///
+    /// # Errors
+    ///
+    /// A message for the operator if the socket cannot be polled.
+    pub fn spawn<F: Future<Output = ()> + 'static>(
+        self: &Rc<Self>,
+        fd: Option<OwnedFd>,
+        too_many: &'static [u8],
+        serve: impl Fn(Socket, ConnectionPermit) -> F + 'static,
+    ) -> Result<(), String> {
+        let Some(fd) = fd else {
+            return Ok(());
+        };
+        let listener =
+            Listener::of(fd).map_err(|error| format!("cannot poll a listening socket: {error}"))?;
+        let acceptor = Rc::clone(self);
+        uring::spawn(async move { acceptor.listen(listener, too_many, serve).await });
+        Ok(())
+    }
+
     /// Accepts connections until draining begins, and then those that are already pending.
     ///
     /// `serve` serves a connection until it closes. Connections beyond the limits get the reply `too_many` if the

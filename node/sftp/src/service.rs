@@ -60,10 +60,12 @@ pub struct SftpService {
 }
 
 impl SftpService {
-    /// Serves arriving sessions until all senders are dropped.
-    pub async fn serve(self: Rc<Self>, mut starts: Mailbox<SessionStart>) {
-        while let Some(start) = starts.next().await {
-            uring::spawn(session::serve(Rc::clone(&self), start));
-        }
+    /// Starts a task that serves arriving sessions until all senders are dropped.
+    pub fn spawn(self: Rc<Self>, mut starts: Mailbox<SessionStart>) {
+        uring::spawn(async move {
+            while let Some(start) = starts.next().await {
+                uring::spawn(session::serve(Rc::clone(&self), start));
+            }
+        });
     }
 }

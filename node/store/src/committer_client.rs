@@ -205,16 +205,21 @@ pub(super) async fn request_shard<T>(
 }
 
 impl Store {
-    /// Serves requests of other threads to a committer of this shard, until all senders are dropped.
-    pub async fn serve(
+    /// Starts a task that serves requests of other threads to a committer of this shard.
+    ///
+    /// It ends when all senders are dropped.
+    pub fn serve(
         self,
         committer: Rc<Committer>,
         mut requests: mpsc::UnboundedReceiver<CommitterRequest>,
-        spawn: Spawn,
+        spawn: &Spawn,
     ) {
-        while let Some(request) = requests.next().await {
-            spawn(Box::pin(request.run(Rc::clone(&committer), self.clone())));
-        }
+        let spawn_request = Rc::clone(spawn);
+        spawn(Box::pin(async move {
+            while let Some(request) = requests.next().await {
+                spawn_request(Box::pin(request.run(Rc::clone(&committer), self.clone())));
+            }
+        }));
     }
 
     /// Commits a command. Returns when its change is durable and applied.

@@ -14,7 +14,7 @@ use filegrid_auth::RegistryCache;
 
 pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
 pub use self::node_dialer::NodeDialer;
-pub use self::sessions::{RelayedFtpSession, RelayedSshSession};
+pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
 /// Returns the address of a node's relay, as host and port.
 fn relay_address(registry: &RegistryCache, node: u64) -> Result<String, &'static str> {

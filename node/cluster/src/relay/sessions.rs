@@ -1,7 +1,10 @@
 //! Sessions that another node has authenticated and relays to this one.
 
+use std::rc::Rc;
+
 use filegrid_auth::session_log::SessionLog;
-use filegrid_net::AccountRef;
+use filegrid_net::{AccountRef, ConnectionTimer, Stream, StreamReader};
+use futures::future::LocalBoxFuture;
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
 
@@ -15,6 +18,11 @@ pub struct RelayedFtpSession {
     /// True if the client's control connection uses TLS.
     pub is_secure: bool,
 }
+
+/// Serves an FTP session to its end. The client is already admitted and counted.
+pub type RelayedFtpHandler = Box<
+    dyn Fn(RelayedFtpSession, (Rc<Stream>, Rc<ConnectionTimer>, StreamReader)) -> LocalBoxFuture<'static, ()>,
+>;
 
 /// SFTP or SCP session that another node relays.
 pub struct RelayedSshSession {

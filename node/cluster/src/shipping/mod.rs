@@ -98,8 +98,12 @@ impl LogShipper {
         }
     }
 
-    /// Ships changes until the node stops or is fenced.
-    pub async fn run(mut self) {
+    /// Starts a task that ships changes until the node stops or is fenced.
+    pub fn spawn(self) {
+        uring::spawn(self.run());
+    }
+
+    async fn run(mut self) {
         let ended = self.feed().await;
         match ended {
             StopReason::Stopped => {}

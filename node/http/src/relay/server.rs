@@ -6,52 +6,35 @@ use std::sync::Arc;
 use filegrid_auth::session_log::SessionLog;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
-use filegrid_cluster::relay::{RelayedFtpSession, RelayedSshSession};
+use filegrid_cluster::relay::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 use filegrid_net::tls::{NodeTls, Session, is_node};
 use filegrid_net::{
     AccountRef, ConnectionLimiter, ConnectionPermit, ConnectionTimer, RelayPayload, Stream, StreamReader,
     accept_tls,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::tokio_bridge::copy_both_ways;
 use crate::exchange::{self, Service, next_relay_header, serve_relayed};
 use crate::limits::RELAY_PIPE_BYTES;
 
-/// Handlers of relayed sessions.
-///
-/// `shard.rs` implements them, because `ftp` and `sftp` import this module. Each handler is a single call.
-pub trait RelayHandlers {
-    /// Serves an FTP session to its end, by [`ftp::serve_relayed`](filegrid_ftp::serve_relayed).
-    ///
-    /// The client is already admitted and counted.
-    fn serve_ftp(
-        &self,
-        session: RelayedFtpSession,
-        connection: (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
-    ) -> impl Future<Output = ()>;
-
-    /// Sends an SFTP or SCP session to [`sftp::ServerParts::arriving`](filegrid_sftp::ServerParts::arriving).
-    ///
-    /// Returns false if the SFTP server has stopped. That server admits and counts the client.
-    fn start_ssh(&self, session: RelayedSshSession) -> bool;
-}
-
 /// Relay server of a shard.
-pub struct RelayServer<S, H> {
+pub struct RelayServer<S> {
     /// State that all HTTP connections of the shard share.
     pub shard: Rc<exchange::Shard>,
     /// Handler of HTTP requests.
     pub service: Rc<S>,
-    /// Handlers of FTP, SFTP and SCP sessions.
-    pub handlers: H,
+    /// Handler of FTP sessions.
+    pub ftp: RelayedFtpHandler,
+    /// Sends SFTP and SCP sessions to their server, which admits and counts the clients.
+    pub ssh: mpsc::UnboundedSender<RelayedSshSession>,
     /// Certificates of the nodes; `None` without TLS, which is allowed on loopback only.
     pub tls: Option<Arc<NodeTls>>,
     /// Limits the connections of clients, regardless of the node to which they are connected.
     pub clients: Arc<ConnectionLimiter>,
 }
 
-impl<S: Service, H: RelayHandlers> RelayServer<S, H> {
+impl<S: Service> RelayServer<S> {
     /// Serves a connection of another node until it closes.
     pub async fn serve(self: Rc<Self>, socket: Socket, permit: ConnectionPermit) {
         socket.notice_loss();
@@ -93,7 +76,7 @@ impl<S: Service, H: RelayHandlers> RelayServer<S, H> {
                         log,
                         is_secure: secure,
                     };
-                    self.handlers.serve_ftp(session, connection).await;
+                    (self.ftp)(session, connection).await;
                 }
             }
             RelayPayload::Sftp(account) => self.serve_ssh(account, None, log, connection).await,
@@ -118,7 +101,7 @@ impl<S: Service, H: RelayHandlers> RelayServer<S, H> {
             stream,
             ended,
         };
-        if self.handlers.start_ssh(session) {
+        if self.ssh.send(session).is_ok() {
             copy_both_ways(connection, pipe, status).await;
         }
     }

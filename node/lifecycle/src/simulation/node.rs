@@ -16,7 +16,7 @@ use filegrid_outbound::AllowedNetworks;
 use filegrid_store::disk::Disk;
 use filegrid_store::log::{Durability, LogOptions};
 use filegrid_store::{
-    AllPins, ChangeSource, Committer, CommitterOptions, FileChunk, InlineBlob, NodeState, Shared,
+    AllPins, ChangeSource, Committer, CommitterOptions, FileChunk, InlineBlob, NodeState, Shared, Spawn,
     StartNumbers, Store, StoreError, UploadLocks, log_directory,
 };
 use filegrid_targets::{TargetOptions, Targets};
@@ -119,13 +119,11 @@ impl Node {
         prepare_log(&committer, &cluster, &storage.context.registrar.current())
             .await
             .unwrap();
-        uring::spawn(shipper.run());
+        shipper.spawn();
         committer.ensure_root(ASSOCIATION).await.unwrap();
-        uring::spawn(
-            store
-                .clone()
-                .serve(Rc::clone(&committer), requests, Rc::new(uring::spawn)),
-        );
+        store
+            .clone()
+            .serve(Rc::clone(&committer), requests, &(Rc::new(uring::spawn) as Spawn));
         Self {
             store,
             storage,
@@ -306,7 +304,6 @@ async fn open_log(shared: &Shared, disk: Rc<dyn Disk>, first_sequence: u64) -> R
         events: Arc::clone(&shared.events),
     };
     let committer = Rc::new(Committer::open(options).await.unwrap());
-    uring::spawn(Rc::clone(&committer).write());
-    uring::spawn(Rc::clone(&committer).run());
+    committer.start(&(Rc::new(uring::spawn) as Spawn));
     committer
 }

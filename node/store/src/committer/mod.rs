@@ -39,13 +39,13 @@ use self::events::StoredAssociations;
 use self::lost_entries::LostEntries;
 use self::offload::OffloadedBlobs;
 use self::queue::Queued;
-use super::StoreError;
 use super::event_log::EventSignal;
 use super::kv::KvStore;
 use super::log::{Log, Position};
 use super::pins::{AllPins, PinSet, Pins};
 use super::resumable::ResumableIndex;
 use super::usage::{QuotaCheck, UsageTable};
+use super::{Spawn, StoreError};
 use crate::disk::Disk;
 
 pub(crate) use self::apply::read_row;
@@ -232,9 +232,13 @@ impl Committer {
         self.log.retry();
     }
 
-    /// Writes the log and keeps segments ready. Runs beside [`Committer::run`], and never returns.
-    pub async fn write(self: Rc<Self>) {
-        futures::join!(self.log.run(), self.log.maintain());
+    /// Starts the tasks that write the log, keep segments ready and apply durable changes.
+    pub fn start(self: &Rc<Self>, spawn: &Spawn) {
+        let writer = Rc::clone(self);
+        spawn(Box::pin(async move {
+            futures::join!(writer.log.run(), writer.log.maintain());
+        }));
+        spawn(Box::pin(Rc::clone(self).run()));
     }
 
     /// Flushes the log for a clean stop, and returns its end for `DATA/state`.

@@ -78,7 +78,7 @@ impl Queued {
 
 impl Committer {
     /// Applies durable changes and sends the replies. Returns when the log is fenced or closed.
-    pub async fn run(self: Rc<Self>) {
+    pub(super) async fn run(self: Rc<Self>) {
         loop {
             let applied = match self.log.durable().await {
                 Ok(batch) => self.apply_up_to(batch).await,

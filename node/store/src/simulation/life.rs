@@ -147,10 +147,8 @@ impl Life {
         for ((committer, store), requests) in self.committers.iter().zip(&self.stores).zip(requests) {
             let on = spawner.clone();
             let spawn: Spawn = Rc::new(move |task| on.spawn_local(task).unwrap());
-            spawner.spawn_local(Rc::clone(committer).write()).unwrap();
-            spawner.spawn_local(Rc::clone(committer).run()).unwrap();
-            let serve = store.clone().serve(Rc::clone(committer), requests, spawn);
-            spawner.spawn_local(serve).unwrap();
+            committer.start(&spawn);
+            store.clone().serve(Rc::clone(committer), requests, &spawn);
         }
         for log in 0..LOGS {
             let committer = Rc::clone(&self.committers[usize::from(log)]);
