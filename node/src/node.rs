@@ -106,8 +106,8 @@ impl Node {
         if config.is_passive {
             tracing::info!("passive start: no mirrors, webhooks or retention; storage targets are only read");
         } else {
-            context.webhooks.begin();
-            context.storage.begin();
+            context.webhooks.thread.begin();
+            context.storage.thread.begin();
         }
         let (addresses, mut sockets) = ports::listen(config.addresses, config.shards)?;
         let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
@@ -145,8 +145,9 @@ impl Node {
     pub fn stop(mut self) -> Result<(), String> {
         let context = self.context;
         // These store their state in the logs, which the shards close.
-        block_on(context.webhooks.stop());
-        context.storage.stop();
+        context.webhooks.thread.stop();
+        context.webhooks.thread.close();
+        context.storage.thread.stop();
         context.stop.store(true, Ordering::Release);
         self.sftp.stop_listening();
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];
@@ -158,7 +159,7 @@ impl Node {
                 }
             }
         }
-        context.storage.close();
+        context.storage.thread.close();
         drop(self.sftp);
         let starts = &context.shared.starts;
         data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await })?;
@@ -222,10 +223,10 @@ impl Node {
         if !self.sftp.is_running() {
             return Err("the SFTP server has stopped: see the log above".to_owned());
         }
-        if !self.context.webhooks.is_running() {
+        if !self.context.webhooks.thread.is_running() {
             return Err("the delivery of webhooks has stopped: see the log above".to_owned());
         }
-        if !self.context.storage.is_running() {
+        if !self.context.storage.thread.is_running() {
             return Err("the thread for storage targets has stopped: see the log above".to_owned());
         }
         if !self.context.cluster.is_running() {
@@ -337,7 +338,7 @@ fn create_context(
     let (relayed_ssh, arriving) = tokio::sync::mpsc::unbounded_channel();
     let stop = Arc::new(AtomicBool::new(false));
     let health = Health::new(raw.durability.clone(), uring::driver().name(), Arc::clone(&stop));
-    let webhooks = start_webhooks(&config, &shared, &registrar, &secrets, &health)?;
+    let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
     let targets = open_targets(&config, &registry, &secrets)?;
     let storage = StorageService::start(&shared, &registrar, &targets, &cluster, &health)?;
     if !cluster.is_embedded() && config.addresses.relay.is_none() {
@@ -407,17 +408,14 @@ fn start_webhooks(
     config: &Config,
     shared: &Shared,
     registrar: &Arc<RegistryWriter>,
-    secrets: &Arc<SecretBox>,
     health: &Arc<Health>,
 ) -> Result<Arc<WebhookService>, String> {
     let ca = &config.raw.outbound_ca;
     WebhookService::start(WebhookOptions {
         registrar: Arc::clone(registrar),
         events: shared.event_log(),
-        secrets: Arc::clone(secrets),
         health: Arc::clone(health),
         node: shared.state.node,
-        logs: shared.state.logs,
         allowed: config.webhook_networks.clone(),
         proxy: config.outbound_proxy.clone(),
         ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use filegrid_common::registry::RegistryError;
-use filegrid_tree::TreeError;
+use filegrid_tree::{TreeError, ViewError};
 
 use crate::limits::IDS_RETRY_S;
 
@@ -172,6 +172,12 @@ impl From<TreeError> for Error {
             TreeError::Damaged(_) | TreeError::WrongContent(_) => Self::Damaged(text),
             TreeError::View(_) => Self::Disk(text),
         }
+    }
+}
+
+impl From<ViewError> for Error {
+    fn from(error: ViewError) -> Self {
+        Self::Disk(error.to_string())
     }
 }
 

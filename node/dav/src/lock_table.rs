@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_store::{CONSUMER, Committer, EventLog, StoreError};
+use filegrid_store::{Committer, Consumer, EventLog, StoreError};
 use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -24,8 +24,6 @@ use crate::limits::{
     DAV_ENTRY_LOCKS_MAX_COUNT, DAV_LOCK_MAX_S, DAV_LOCKS_MAX_BYTES, DAV_LOCKS_MAX_COUNT, DAV_LOCKS_RETRY_S,
 };
 
-/// Second byte of the keys of locks, after that of all consumers.
-const LOCK: u8 = b'l';
 /// Beginning of all tokens. The ID of the lock follows.
 const TOKEN_PREFIX: &str = "opaquelocktoken:";
 /// Number of locks from which expired ones are searched.
@@ -60,7 +58,7 @@ impl Lock {
     }
 
     fn key(&self, association: AssociationId) -> Vec<u8> {
-        [&[CONSUMER, LOCK][..], association.as_bytes(), self.id.as_bytes()].concat()
+        Consumer::DavLock.key(&[association.as_bytes(), self.id.as_bytes()])
     }
 
     /// Returns an estimate of the memory of the lock. The table has its path twice.
@@ -316,7 +314,7 @@ impl LockTable {
         let now_ms = clock::now_ms();
         // The clock may have been set back since, and no lock may last longer than the limit.
         let latest_ms = now_ms.saturating_add_unsigned(1000 * DAV_LOCK_MAX_S);
-        let (from, to) = ([CONSUMER, LOCK], [CONSUMER, LOCK + 1]);
+        let (from, to) = Consumer::DavLock.range();
         self.rows.view().scan(&from, &to, &mut |key, value| {
             let association = key.get(2..).and_then(AssociationId::split_from);
             if let (Some((association, _)), Ok(lock)) = (association, serde_json::from_slice::<Lock>(value))
@@ -440,7 +438,7 @@ fn stored_row(association: AssociationId, lock: &Lock) -> Result<(Vec<u8>, Optio
 ///
 /// If the tree cannot be read or written.
 pub fn forget_locks(committer: &Committer, cursor: &mut Vec<u8>, now_ms: i64) -> Result<(), StoreError> {
-    committer.forget_consumer_rows(LOCK, cursor, &|value| has_expired(value, now_ms))
+    committer.forget_consumer_rows(Consumer::DavLock, cursor, &|value| has_expired(value, now_ms))
 }
 
 fn has_expired(value: &[u8], now_ms: i64) -> bool {

@@ -1,4 +1,4 @@
-//! State that all tasks of the storage thread share.
+//! State that all jobs with storage targets share.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use filegrid_auth::RegistryWriter;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
-use filegrid_store::{EventLog, RemoteFile, StoreClient, StoreError, log_of};
+use filegrid_jobs::{JobKind, Supervisor};
+use filegrid_store::{EventLog, StoreClient, StoreError, log_of};
 use filegrid_targets::Targets;
 use filegrid_tree::{AssociationId, TreePath};
-use tokio::sync::{mpsc, watch};
 
 use crate::mirrors::TargetJobs;
 
@@ -36,16 +36,12 @@ pub struct StorageContext {
     pub node: u64,
     /// Number of its logs.
     pub logs: u8,
-    /// Receives files whose content has to come back from a target, in the background.
-    pub recalls: mpsc::Sender<RemoteFile>,
 }
 
 impl StorageContext {
-    /// Returns true if this node has the files of an association, and may change them.
-    #[must_use]
-    pub fn is_home(&self, association: AssociationId) -> bool {
-        let registry = self.registrar.registry();
-        registry.current().is_home_node(association, self.node) && !registry.is_cut_off()
+    /// Creates the supervisor of a kind of job.
+    pub(crate) fn supervise<K: JobKind>(&self, kind: K) -> Arc<Supervisor<K>> {
+        Supervisor::new(kind, self.registrar.registry(), &self.events, self.node)
     }
 
     /// Waits until the log of an association serves requests, and has counted the changes that are visible.
@@ -67,41 +63,5 @@ impl StorageContext {
         self.wait_for_log(association).await?;
         self.cluster.wait_shipped(log_of(association, self.logs)).await;
         Ok(())
-    }
-}
-
-/// Stops the tasks that have its [`StopSignal`]. Dropping it stops them too.
-#[derive(Debug)]
-pub struct StopSender(watch::Sender<bool>);
-
-impl StopSender {
-    /// Stops the tasks.
-    pub fn stop(&self) {
-        self.0.send_replace(true);
-    }
-}
-
-/// Tells a task that it must end.
-#[derive(Debug, Clone)]
-pub struct StopSignal(watch::Receiver<bool>);
-
-impl StopSignal {
-    /// Creates a signal and its sender.
-    #[must_use]
-    pub fn channel() -> (StopSender, Self) {
-        let (sender, receiver) = watch::channel(false);
-        (StopSender(sender), Self(receiver))
-    }
-
-    /// Returns true if the task must end.
-    #[must_use]
-    pub fn is_stopped(&self) -> bool {
-        *self.0.borrow() || self.0.has_changed().is_err()
-    }
-
-    /// Waits until the task must end.
-    pub async fn stopped(&mut self) {
-        // An error means that the sender is gone.
-        let _ = self.0.wait_for(|is_stopped| *is_stopped).await;
     }
 }

@@ -12,104 +12,154 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use filegrid_base::error::Error;
+use filegrid_common::registry::Registry;
+use filegrid_jobs::rows::REMOVED_ROWS_MAX_COUNT;
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turn, Turns};
 use filegrid_store::{ChangeSource, RemoteFile, StoreError};
 use filegrid_targets::FileAccess;
 use filegrid_tree::{AssociationId, Command, Protocol, TreeError};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use self::queue::{RecallQueue, RecalledFile};
 use self::quota::{Room, find_room};
-use super::RecallRequests;
-use crate::context::{StopSignal, StorageContext};
+use crate::context::StorageContext;
 use crate::retention::{expired_reads, recent_read};
 
-/// Interval at which files are fetched that had to wait.
-const TICK: Duration = Duration::from_secs(1);
-/// Ticks between two searches for old marks of read files: an hour.
-const TICKS_PER_CLEANING: u64 = 3600;
-/// Marks that are removed at a time.
-const REMOVED_MARKS_MAX_COUNT: usize = 1000;
+/// Transfers of small files at a time, which mostly wait for the target. A dead one leaves room for the others.
+const SMALL_LIMIT: Limit = Limit::Fixed {
+    all: 32,
+    association: 16,
+};
+/// Transfers of large files at a time, which use the whole connection, and memory for their chunks.
+const LARGE_LIMIT: Limit = Limit::Fixed {
+    all: 4,
+    association: 2,
+};
 /// Pause after a failure, for each failure so far.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Failures after which a file waits for its next access.
 const FAILURES_MAX_COUNT: u32 = 10;
 /// Files that wait for a later attempt, for example because a cold storage class needs hours.
-const LATER_MAX_COUNT: usize = 100_000;
+const LATER_LIMIT: Limit = Limit::Fixed {
+    all: 100_000,
+    association: usize::MAX,
+};
 
-/// Brings back the content of files from their storage targets.
-pub struct Recalls {
+/// State that the recalls of all associations share. The job of an association starts with its first file.
+pub(crate) struct Recalls {
     context: StorageContext,
-    /// Files to fetch, until the thread runs.
-    requests: Mutex<Option<RecallRequests>>,
+    small: Arc<Turns>,
+    large: Arc<Turns>,
+    later: Arc<Turns>,
 }
 
 /// Files that wait for a later attempt, by its time.
-type LaterFiles = BTreeMap<(Instant, u64), RecalledFile>;
+type LaterFiles = BTreeMap<(Instant, u64), (RecalledFile, Turn)>;
 
-impl Recalls {
-    /// Prepares the work on these requests.
-    #[must_use]
-    pub fn new(context: &StorageContext, requests: RecallRequests) -> Arc<Self> {
-        Arc::new(Self {
-            context: context.clone(),
-            requests: Mutex::new(Some(requests)),
-        })
+/// Requests the content of a file. `is_background` is true unless a client has read it.
+pub(crate) fn request(recalls: &Supervisor<Recalls>, file: RemoteFile, is_background: bool) {
+    let job = recalls.job(JobKey::whole(file.association));
+    if let Some(job) = job.filter(|job| job.may_run()) {
+        job.send(RecalledFile {
+            file,
+            is_background,
+            failures: 0,
+        });
+    }
+}
+
+/// Requests the archived files that clients read.
+pub(crate) async fn follow_accesses(
+    recalls: &Supervisor<Recalls>,
+    mut accesses: mpsc::UnboundedReceiver<FileAccess>,
+) {
+    while let Some(access) = accesses.recv().await {
+        if let Some(file) = recalls.kind.find(&access) {
+            request(recalls, file, false);
+        }
+    }
+}
+
+impl JobKind for Recalls {
+    const NAME: &'static str = "queue of recalls";
+
+    type Settings = ();
+    type Request = RecalledFile;
+    type Status = ();
+
+    fn settings(_: &Registry, _: JobKey) -> Option<()> {
+        Some(())
     }
 
-    /// Fetches files until the node stops. Unfinished ones come back after their next access.
-    pub async fn run(self: Arc<Self>, mut stop: StopSignal) {
-        let requests = self.requests.lock().take();
-        let Some(mut requests) = requests else { return };
-        let (mut queue, mut active) = (RecallQueue::new(), FuturesUnordered::new());
-        let mut later = LaterFiles::new();
-        let (mut ticks, mut tick) = (interval(TICK), 0_u64);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    /// Fetches files until the job must stop. Unfinished ones come back after their next access.
+    async fn run(supervisor: &Supervisor<Self>, job: &Arc<Job<Self>>, (): ()) -> Result<(), Error> {
+        let (recalls, association) = (&supervisor.kind, job.key.association);
+        let (mut queue, mut later) = (RecallQueue::default(), LaterFiles::new());
+        let mut active = FuturesUnordered::new();
         loop {
-            while let Some(file) = queue.next() {
-                if self.context.health.has_spare_space(queue.active_bytes()) {
-                    active.push(self.fetch(file));
-                } else {
-                    // Uploads need the room more. The file is still readable at its target.
-                    queue.end(&file);
-                }
-            }
-            tokio::select! {
+            let [small, large] = [false, true].map(|is_large| queue.next_size(is_large));
+            let retry = later.first_key_value().map(|((time, _), _)| *time);
+            let (turn, is_large) = tokio::select! {
                 biased;
-                () = stop.stopped() => return,
-                _ = ticks.tick() => {
-                    while let Some(first) = later.first_entry().filter(|first| first.key().0 <= Instant::now()) {
-                        queue.add(first.remove());
+                turn = recalls.small.take(association, small.unwrap_or(0)), if small.is_some() => (turn, false),
+                turn = recalls.large.take(association, large.unwrap_or(0)), if large.is_some() => (turn, true),
+                signal = job.next_signal() => {
+                    match signal {
+                        Signal::Stop => return Ok(()),
+                        Signal::Request(file) => queue.add(file),
+                        Signal::NewSettings(()) | Signal::Notice(_) | Signal::Events => {}
                     }
-                    if tick.is_multiple_of(TICKS_PER_CLEANING)
-                        && let Err(error) = self.clean().await
-                    {
-                        tracing::warn!(%error, "cannot remove old marks of archived files; retrying in an hour");
-                    }
-                    tick += 1;
+                    continue;
                 }
                 Some((file, result)) = active.next() => {
                     queue.end(&file);
                     if let Err(error) = result {
-                        note_failure(file, &error, &mut later);
+                        recalls.note_failure(file, &error, &mut later);
                     }
+                    continue;
                 }
-                Some(file) = requests.background.recv() => self.add(&mut queue, Some(file), true),
-                Some(access) = requests.accesses.recv() => self.add(&mut queue, self.find(&access), false),
+                () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
+                    later.pop_first().into_iter().for_each(|(_, (file, _))| queue.add(file));
+                    continue;
+                }
+            };
+            let Some(file) = queue.pop(is_large) else { continue };
+            let active_bytes = recalls.small.used_bytes() + recalls.large.used_bytes();
+            if recalls.context.health.has_spare_space(active_bytes as u64) {
+                active.push(recalls.fetch(file, turn));
+            } else {
+                // Uploads need the room more. The file is still readable at its target.
+                queue.end(&file);
             }
         }
     }
 
-    fn add(&self, queue: &mut RecallQueue, file: Option<RemoteFile>, is_background: bool) {
-        if let Some(file) = file.filter(|file| self.context.is_home(file.association)) {
-            queue.add(RecalledFile {
-                file,
-                is_background,
-                failures: 0,
-            });
+    /// Removes marks of read files that have no effect any more.
+    async fn clean(&self) -> Result<(), Error> {
+        let expired = expired_reads(self.context.client.view().as_ref(), REMOVED_ROWS_MAX_COUNT)?;
+        let mut by_association: BTreeMap<AssociationId, Vec<_>> = BTreeMap::new();
+        for (association, key) in expired {
+            by_association.entry(association).or_default().push((key, None));
         }
+        for (association, rows) in by_association {
+            self.context.events.write(association, rows).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Recalls {
+    pub(crate) fn supervisor(context: &StorageContext) -> Arc<Supervisor<Self>> {
+        context.supervise(Self {
+            context: context.clone(),
+            small: Turns::new(SMALL_LIMIT),
+            large: Turns::new(LARGE_LIMIT),
+            later: Turns::new(LATER_LIMIT),
+        })
     }
 
     /// Returns the file that a client has read, if it still has this version, and its content at a target.
@@ -123,7 +173,7 @@ impl Recalls {
     }
 
     /// Brings a file back, and returns it with the result.
-    async fn fetch(&self, file: RecalledFile) -> (RecalledFile, Result<(), StoreError>) {
+    async fn fetch(&self, file: RecalledFile, _turn: Turn) -> (RecalledFile, Result<(), StoreError>) {
         let result = self.recall(&file).await;
         (file, result)
     }
@@ -178,37 +228,26 @@ impl Recalls {
         }
     }
 
-    /// Removes marks of read files that have no effect any more.
-    async fn clean(&self) -> Result<(), Error> {
-        let expired = expired_reads(self.context.client.view().as_ref(), REMOVED_MARKS_MAX_COUNT)?;
-        let mut by_association: BTreeMap<AssociationId, Vec<_>> = BTreeMap::new();
-        for (association, key) in expired {
-            by_association.entry(association).or_default().push((key, None));
+    /// Decides what happens to a file that could not be fetched.
+    fn note_failure(&self, mut file: RecalledFile, error: &StoreError, later: &mut LaterFiles) {
+        let (association, key) = (file.file.association, &file.file.remote.key);
+        let pause = match error {
+            StoreError::Restoring { retry_after } => *retry_after,
+            StoreError::Unavailable(_) | StoreError::Behind => {
+                file.failures += 1;
+                RETRY_PAUSE * file.failures
+            }
+            // The next access tries again. The store has reported the damage.
+            StoreError::Full | StoreError::Quota(_) | StoreError::Fenced | StoreError::Damaged(_) => return,
+            error => {
+                tracing::error!(%association, ?key, %error, "cannot bring back a file from its storage target");
+                return;
+            }
+        };
+        if file.failures < FAILURES_MAX_COUNT
+            && let Some(turn) = self.later.try_take(association, 0)
+        {
+            later.insert((Instant::now() + pause, file.file.row.version), (file, turn));
         }
-        for (association, rows) in by_association {
-            self.context.events.write(association, rows).await?;
-        }
-        Ok(())
-    }
-}
-
-/// Decides what happens to a file that could not be fetched.
-fn note_failure(mut file: RecalledFile, error: &StoreError, later: &mut LaterFiles) {
-    let (association, key) = (file.file.association, &file.file.remote.key);
-    let pause = match error {
-        StoreError::Restoring { retry_after } => *retry_after,
-        StoreError::Unavailable(_) | StoreError::Behind => {
-            file.failures += 1;
-            RETRY_PAUSE * file.failures
-        }
-        // The next access tries again. The store has reported the damage.
-        StoreError::Full | StoreError::Quota(_) | StoreError::Fenced | StoreError::Damaged(_) => return,
-        error => {
-            tracing::error!(%association, ?key, %error, "cannot bring back a file from its storage target");
-            return;
-        }
-    };
-    if file.failures < FAILURES_MAX_COUNT && later.len() < LATER_MAX_COUNT {
-        later.insert((Instant::now() + pause, file.file.row.version), file);
     }
 }

@@ -21,7 +21,7 @@ use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::metrics::{Health, UsageHealth};
 use filegrid_common::registry::{AssociationState, Limits};
 use filegrid_files::events::QUOTA_REACHED;
-use filegrid_store::{CONSUMER, EventLog, Notice, Quota, Store, StoreError};
+use filegrid_store::{Consumer, EventLog, Notice, Quota, Store, StoreError};
 use filegrid_tree::{AssociationId, TreePath};
 use serde_json::json;
 use uuid::Uuid;
@@ -33,8 +33,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 const MEASURED_MAX_COUNT: usize = 500;
 /// Quotas that are checked in one run: about 10 milliseconds.
 const CHECKED_MAX_COUNT: usize = 2000;
-/// Letter of the job's rows.
-const REPORTED: u8 = b'q';
 /// Percentages that are reported, the highest first.
 const PERCENTAGES: [u8; 2] = [100, 80];
 
@@ -139,7 +137,7 @@ impl QuotaEvents {
     /// Reads what earlier starts have reported.
     fn read_reported(&self) -> Result<HashMap<LimitOwner, Reported>, Error> {
         let mut reported = HashMap::new();
-        let (from, to) = ([CONSUMER, REPORTED], [CONSUMER, REPORTED + 1]);
+        let (from, to) = Consumer::ReportedQuota.range();
         let view = self.store.view();
         let read = view.scan(&from, &to, &mut |key, value| {
             if let (Some(owner), [bytes, files]) = (owner_of(key), value)
@@ -309,7 +307,7 @@ fn notice(watched: &WatchedQuota, limit: &str, percent: u8) -> Notice {
 }
 
 fn row_key((association, account): &LimitOwner) -> Vec<u8> {
-    let mut key = [&[CONSUMER, REPORTED][..], association.as_bytes()].concat();
+    let mut key = Consumer::ReportedQuota.key(&[association.as_bytes()]);
     if let Some(id) = account {
         key.extend_from_slice(&id.to_be_bytes());
     }

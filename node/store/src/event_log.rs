@@ -11,7 +11,7 @@
 //! - Checksum that was computed after the events of its file: `k`, association (16), version of the file (8, big
 //!   endian): sequence of the association's last event at that time (8, little endian), SHA-256 (32). It expires with
 //!   that event.
-//! - State of a consumer: `w`, then a key and a value that the consumer defines.
+//! - State of a consumer: see [`Consumer`](super::Consumer).
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -27,12 +27,10 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::committer_client::request_shard;
+use super::consumer::CONSUMER;
 use super::kv::KvStore;
 use super::notices::NoticeLog;
 use super::{CommitterRequest, CommitterSender, PinSet, StoreError, log_of};
-
-/// First byte of the keys of consumers.
-pub const CONSUMER: u8 = b'w';
 
 /// Bytes in front of the JSON of an event.
 const HEADER_BYTES: usize = 16;
@@ -436,7 +434,7 @@ impl EventLog {
         self.rows.snapshot()
     }
 
-    /// Sets rows of a consumer durably, or removes them. Their keys begin with [`CONSUMER`].
+    /// Sets rows of a consumer durably, or removes them. Their keys are those of a [`Consumer`](super::Consumer).
     ///
     /// # Errors
     ///
@@ -451,6 +449,27 @@ impl EventLog {
             reply,
         })
         .await
+    }
+
+    /// Waits until earlier writes to the log of an association are applied, also those whose callers are gone.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced.
+    pub async fn wait_for_writes(&self, association: AssociationId) -> Result<(), StoreError> {
+        // No consumer has this row, and the log applies its records in order.
+        self.write(association, vec![(vec![CONSUMER], None)]).await
+    }
+
+    /// Returns the events in some rows, without a log: all writes fail.
+    #[cfg(feature = "simulation")]
+    #[must_use]
+    pub fn without_log(rows: impl KvStore + 'static) -> Self {
+        Self {
+            rows: Arc::new(rows),
+            signal: Arc::default(),
+            committers: Vec::new(),
+        }
     }
 
     async fn request<T>(

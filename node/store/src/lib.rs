@@ -15,6 +15,7 @@ mod chunk_buffers;
 mod client;
 mod committer;
 mod committer_client;
+mod consumer;
 mod damaged_content;
 pub mod disk;
 mod error;
@@ -76,11 +77,10 @@ pub use self::committer::{
     share_usage, uses_forgotten_at,
 };
 pub use self::committer_client::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
+pub use self::consumer::Consumer;
 pub use self::damaged_content::{DamagedContent, Recheck};
 pub use self::error::StoreError;
-pub use self::event_log::{
-    CONSUMER, EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent,
-};
+pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
 pub use self::garbage::collect_garbage;

@@ -32,15 +32,6 @@ pub fn needs_new_creator(registry: &Registry, webhook: &Webhook) -> bool {
     auth::missing_right(registry, association, created_by, &webhook.root, scopes(webhook)).is_some()
 }
 
-/// Returns the time at which the next creator of a webhook expires, in Unix milliseconds.
-pub(super) fn next_expiry(registry: &Registry, now_ms: i64) -> i64 {
-    let creators = registry
-        .webhooks()
-        .filter_map(|webhook| registry.user(webhook.association, &webhook.created_by));
-    let ends = creators.filter_map(|user| user.expires_at);
-    ends.filter(|end| *end > now_ms).min().unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use filegrid_common::credentials::new_user;
@@ -170,23 +161,6 @@ mod tests {
         registry.apply(&delete).unwrap();
         assert!(reason(&registry).unwrap().contains("does not exist"));
         assert!(needs_new_creator(&registry));
-    }
-
-    #[test]
-    fn the_next_expiry_of_a_creator_is_found() {
-        let (mut registry, access_key) = registry();
-        assert_eq!(next_expiry(&registry, 0), i64::MAX);
-        let update = RegistryCommand::UpdateUser {
-            association: ASSOCIATION,
-            access_key,
-            change: UserChange {
-                expires_at: Some(20),
-                ..UserChange::default()
-            },
-        };
-        registry.apply(&update).unwrap();
-        assert_eq!(next_expiry(&registry, 19), 20);
-        assert_eq!(next_expiry(&registry, 20), i64::MAX);
     }
 
     #[test]

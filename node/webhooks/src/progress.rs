@@ -1,16 +1,10 @@
 //! Progress of a webhook, which is stored with its deliveries.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
+use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Webhook;
 use filegrid_files::events::EventCursor;
-use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use super::rows::WebhookKey;
-
-const DAY_MS: i64 = 24 * 3_600_000;
 /// Time of failures after which a webhook is disabled, part of the API contract.
 const FAILING_MAX_MS: i64 = 5 * DAY_MS;
 /// Time without requests after which earlier failures no longer count.
@@ -92,28 +86,6 @@ impl Progress {
         self.failed_at = now_ms;
         self.last_error = error;
         now_ms.saturating_sub(since_ms) >= FAILING_MAX_MS
-    }
-}
-
-/// Progress of all webhooks of this node, for the shards.
-#[derive(Clone, Default)]
-pub(super) struct SharedProgress(Arc<Mutex<BTreeMap<WebhookKey, Progress>>>);
-
-impl SharedProgress {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<WebhookKey, Progress>> {
-        self.0.lock()
-    }
-
-    pub(super) fn get(&self, key: WebhookKey) -> Option<Progress> {
-        self.all().get(&key).cloned()
-    }
-
-    pub(super) fn set(&self, key: WebhookKey, progress: Progress) {
-        self.all().insert(key, progress);
-    }
-
-    pub(super) fn retain(&self, is_kept: impl Fn(&WebhookKey) -> bool) {
-        self.all().retain(|key, _| is_kept(key));
     }
 }
 

@@ -3,15 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use filegrid_auth::SecretBox;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Webhook;
 use filegrid_files::events::{ClientEvent, EventCursor, EventFilter};
+use filegrid_jobs::JobKey;
 use filegrid_tree::{TreePath, View};
 
+use super::kind::Webhooks;
 use super::progress::Progress;
 use super::receivers::ReceiverLink;
-use super::rows::{WebhookKey, read_open, read_progress};
+use super::rows::{read_open, read_progress};
 use super::schedule::Schedule;
 
 /// Events of a webhook that wait for a SHA-256 in memory. One with the longest paths takes 16 KiB.
@@ -30,18 +31,19 @@ pub(super) const POSITION_MAX_BYTES: usize = 8 << 10;
 pub(super) struct ReceiverSettings {
     pub webhook: Arc<Webhook>,
     pub filter: EventFilter,
+    pub receiver: ReceiverLink,
     /// Signing secrets with the times at which they expire, in Unix milliseconds.
     secrets: Vec<(Vec<u8>, Option<i64>)>,
 }
 
 impl ReceiverSettings {
-    pub(super) fn new(webhook: &Arc<Webhook>, secrets: &SecretBox) -> Result<Self, Error> {
+    pub(super) fn new(webhook: &Arc<Webhook>, shared: &Webhooks) -> Result<Self, Error> {
         let root = TreePath::parse(&webhook.root).map_err(|error| Error::Internal(error.to_string()))?;
         let exclude = webhook.exclude.as_deref();
         let context = format!("webhook/{}", webhook.id);
         let mut unsealed = Vec::new();
         for secret in &webhook.secrets {
-            match secrets.unseal(&context, &secret.sealed) {
+            match shared.registrar.secrets().unseal(&context, &secret.sealed) {
                 Ok(bytes) => unsealed.push((bytes, secret.expires_at)),
                 // The secret was replaced, perhaps just because the node has lost its key.
                 Err(_) if secret.expires_at.is_some() => {}
@@ -51,6 +53,7 @@ impl ReceiverSettings {
         Ok(Self {
             webhook: Arc::clone(webhook),
             filter: EventFilter::new(&root, &webhook.types, &webhook.paths, exclude)?,
+            receiver: shared.receivers.lock().link(webhook.association, &webhook.url),
             secrets: unsealed,
         })
     }
@@ -65,12 +68,22 @@ impl ReceiverSettings {
     }
 }
 
+/// State of a webhook at a moment, for its status and the metrics.
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    pub progress: Progress,
+    /// Sequence up to which the events were read.
+    pub position: u64,
+    /// Number of the oldest unfinished delivery.
+    pub oldest: Option<u64>,
+    /// True if it is not stopped, and has deliveries or unread events.
+    pub is_busy: bool,
+    pub is_replaying: bool,
+}
+
 /// Position and unfinished deliveries of a webhook.
 pub(super) struct WebhookQueue {
     pub settings: ReceiverSettings,
-    /// Generation of the association's home node, which tells if another node was it meanwhile.
-    pub generation: u64,
-    pub receiver: ReceiverLink,
     /// Position up to which the events were read.
     pub cursor: EventCursor,
     pub progress: Progress,
@@ -85,18 +98,14 @@ pub(super) struct WebhookQueue {
     pub stopped_reason: Option<String>,
     /// True until the registry has disabled the webhook at the request of this node.
     pub is_disabling: bool,
-    /// True while it waits for its turn.
-    pub is_ready: bool,
 }
 
 impl WebhookQueue {
     /// Reads the state of a webhook.
     pub(super) fn load(
         view: &dyn View,
-        key: WebhookKey,
+        key: JobKey,
         settings: ReceiverSettings,
-        generation: u64,
-        receiver: ReceiverLink,
         now_ms: i64,
     ) -> Result<Self, Error> {
         let webhook = &settings.webhook;
@@ -115,10 +124,7 @@ impl WebhookQueue {
             unhashed: HashMap::new(),
             stopped_reason: None,
             is_disabling: false,
-            is_ready: false,
             settings,
-            generation,
-            receiver,
         })
     }
 
@@ -159,7 +165,17 @@ impl WebhookQueue {
 
     /// Returns true while it delivers events again.
     pub(super) fn is_replaying(&self) -> bool {
-        self.cursor.sequence < self.progress.replay_end
+        self.cursor.sequence < self.progress.replay_end && !self.is_stopped()
+    }
+
+    pub(super) fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            progress: self.current_progress(),
+            position: self.cursor.sequence,
+            oldest: self.schedule.oldest(),
+            is_busy: !self.is_stopped() && !self.schedule.is_idle(),
+            is_replaying: self.is_replaying(),
+        }
     }
 
     /// Returns the progress to store.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Arc, Weak};
 
+use filegrid_jobs::{Limit, Turns};
 use filegrid_outbound::Connector;
 use filegrid_tree::AssociationId;
 use hyper::Uri;
@@ -20,15 +21,9 @@ use crate::limits::{
 /// Links to the receivers of all webhooks.
 pub(super) struct Receivers {
     connector: Connector,
-    requests: Arc<Semaphore>,
-    associations: HashMap<AssociationId, Weak<AssociationSender>>,
+    requests: Arc<Turns>,
+    associations: HashMap<AssociationId, Weak<HttpSender>>,
     hosts: HashMap<(AssociationId, String), Weak<Semaphore>>,
-}
-
-/// Sends the messages of one association.
-struct AssociationSender {
-    sender: HttpSender,
-    requests: Semaphore,
 }
 
 impl Receivers {
@@ -36,7 +31,10 @@ impl Receivers {
     pub(super) fn new(connector: Connector) -> Self {
         Self {
             connector,
-            requests: Arc::new(Semaphore::new(WEBHOOK_REQUESTS_MAX_COUNT)),
+            requests: Turns::new(Limit::Fixed {
+                all: WEBHOOK_REQUESTS_MAX_COUNT,
+                association: WEBHOOK_ASSOCIATION_REQUESTS_MAX_COUNT,
+            }),
             associations: HashMap::new(),
             hosts: HashMap::new(),
         }
@@ -48,9 +46,9 @@ impl Receivers {
         let host = url.and_then(|url| url.authority().map(|host| host.as_str().to_ascii_lowercase()));
         let host = (association, host.unwrap_or_default());
         ReceiverLink {
-            association: shared(&mut self.associations, association, || AssociationSender {
-                sender: HttpSender::new(self.connector.for_customer()),
-                requests: Semaphore::new(WEBHOOK_ASSOCIATION_REQUESTS_MAX_COUNT),
+            association,
+            sender: shared(&mut self.associations, association, || {
+                HttpSender::new(self.connector.for_customer())
             }),
             host: shared(&mut self.hosts, host, || {
                 Semaphore::new(WEBHOOK_HOST_REQUESTS_MAX_COUNT)
@@ -79,28 +77,26 @@ fn shared<K: Eq + Hash, V>(values: &mut HashMap<K, Weak<V>>, key: K, create: imp
 /// Link of an association to a host that receives messages. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ReceiverLink {
-    association: Arc<AssociationSender>,
+    association: AssociationId,
+    sender: Arc<HttpSender>,
     host: Arc<Semaphore>,
-    requests: Arc<Semaphore>,
+    requests: Arc<Turns>,
 }
 
 impl ReceiverLink {
     /// Sends a message once, as soon as the limits permit it.
     pub(super) async fn send(&self, message: &Message) -> SendResult {
-        // These fail only if a semaphore is closed, and none is.
-        let _permits = (
-            self.host.acquire().await,
-            self.association.requests.acquire().await,
-            self.requests.acquire().await,
-        );
-        self.association.sender.send(message).await
+        // This fails only if the semaphore is closed, and none is.
+        let _permit = self.host.acquire().await;
+        let _turn = self.requests.take(self.association, 0).await;
+        self.sender.send(message).await
     }
 
     /// Sends a test at once.
     ///
     /// Its own limit is [`WEBHOOK_TEST_INTERVAL_MS`](crate::limits::WEBHOOK_TEST_INTERVAL_MS).
     pub(super) async fn send_test(&self, message: &Message) -> SendResult {
-        self.association.sender.send(message).await
+        self.sender.send(message).await
     }
 }
 
@@ -120,9 +116,9 @@ mod tests {
         let other_host = receivers.link(one, "https://example.com:8443/a");
         let other = receivers.link(two, "https://example.com/a");
         assert!(Arc::ptr_eq(&first.host, &same.host) && !Arc::ptr_eq(&first.host, &other_host.host));
-        assert!(Arc::ptr_eq(&first.association, &other_host.association));
+        assert!(Arc::ptr_eq(&first.sender, &other_host.sender));
         assert!(!Arc::ptr_eq(&first.host, &other.host));
-        assert!(!Arc::ptr_eq(&first.association, &other.association));
+        assert!(!Arc::ptr_eq(&first.sender, &other.sender));
         assert!(Arc::ptr_eq(&first.requests, &other.requests));
         drop((first, same, other_host));
         receivers.remove_unused();

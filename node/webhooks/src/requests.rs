@@ -1,10 +1,12 @@
 //! Requests of users: test a webhook, send a delivery again, and replay events.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_files::events::EventCursor;
+use filegrid_jobs::Job;
 use filegrid_store::EventLog;
 use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
@@ -12,11 +14,10 @@ use uuid::Uuid;
 
 use super::ReplayFrom;
 use super::delivery::{DeliveryState, TestResult};
-use super::engine::{Engine, Input};
+use super::job::{Finished, STORE_INTERVAL_MS, WebhookJob};
+use super::kind::Webhooks;
 use super::message::{self, TEST, content_type};
-use super::queue::WebhookQueue;
-use super::receivers::ReceiverLink;
-use super::rows::{StoredDelivery, WebhookKey};
+use super::rows::{StoredDelivery, delivery_key, open_key};
 use super::sender::Message;
 use super::steps::encode;
 use crate::limits::WEBHOOK_TEST_INTERVAL_MS;
@@ -39,67 +40,62 @@ pub(super) enum UserRequest {
     },
 }
 
-impl Engine {
+impl WebhookJob<'_> {
     /// Serves a request of a user.
-    pub(super) fn serve(&mut self, key: WebhookKey, request: UserRequest) {
-        self.sync();
+    pub(super) fn serve(&mut self, request: UserRequest) {
         // The client may have disconnected.
         match request {
-            UserRequest::Test { reply } => self.test(key, reply),
-            UserRequest::Retry { number, reply } => drop(reply.send(self.retry(key, number))),
-            UserRequest::Replay { from, reply } => drop(reply.send(self.replay(key, &from))),
+            UserRequest::Test { reply } => self.test(reply),
+            UserRequest::Retry { number, reply } => drop(reply.send(self.retry(number))),
+            UserRequest::Replay { from, reply } => drop(reply.send(self.replay(&from))),
         }
     }
 
     /// Sends a test message, also for a disabled webhook.
-    fn test(&mut self, key: WebhookKey, reply: oneshot::Sender<Result<TestResult, Error>>) {
-        let (message, receiver) = match self.test_message(key) {
-            Ok(prepared) => prepared,
+    fn test(&mut self, reply: oneshot::Sender<Result<TestResult, Error>>) {
+        let message = match self.test_message() {
+            Ok(message) => message,
             Err(error) => return drop(reply.send(Err(error))),
         };
-        let inputs = self.inputs.clone();
-        tokio::spawn(async move {
+        let receiver = self.queue.settings.receiver.clone();
+        self.tasks.push(Box::pin(async move {
             let result = receiver.send_test(&message).await.attempt;
-            if result.error.is_none() {
-                let _ = inputs.send(Input::Reached(key));
-            }
+            let is_accepted = result.error.is_none();
             let _ = reply.send(Ok(result));
-        });
+            Finished::Tested { is_accepted }
+        }));
     }
 
-    fn test_message(&mut self, key: WebhookKey) -> Result<(Message, ReceiverLink), Error> {
-        let now_ms = clock::now_ms();
-        self.tests
-            .retain(|_, tested_ms| (0..WEBHOOK_TEST_INTERVAL_MS).contains(&(now_ms - *tested_ms)));
-        let queue = self.queues.get(&key).ok_or_else(|| unusable(key))?;
-        if self.tests.contains_key(&key.association) {
+    fn test_message(&self) -> Result<Message, Error> {
+        let (now_ms, mut tests) = (clock::now_ms(), self.shared.tests.lock());
+        tests.retain(|_, tested_ms| (0..WEBHOOK_TEST_INTERVAL_MS).contains(&(now_ms - *tested_ms)));
+        if tests.contains_key(&self.key.association) {
             return Err(Error::TooManyRequests {
                 detail: "an association can test one webhook a second".to_owned(),
                 retry_after: Duration::from_secs(1),
             });
         }
-        self.tests.insert(key.association, now_ms);
+        tests.insert(self.key.association, now_ms);
         let id = format!("test-{}", Uuid::new_v4());
-        let webhook = &queue.settings.webhook;
-        let message = Message {
+        let webhook = &self.queue.settings.webhook;
+        Ok(Message {
             url: webhook.url.clone(),
             content_type: content_type(webhook.format),
-            body: message::encode(key.association, &id, TEST, now_ms, serde_json::json!({}))?,
+            body: message::encode(self.key.association, &id, TEST, now_ms, serde_json::json!({}))?,
             id,
-            secrets: queue.settings.valid_secrets(now_ms),
-        };
-        Ok((message, queue.receiver.clone()))
+            secrets: self.queue.settings.valid_secrets(now_ms),
+        })
     }
 
     /// Makes a delivery due at once, also a finished one.
-    fn retry(&mut self, key: WebhookKey, number: u64) -> Result<(), Error> {
-        check_running(self.queues.get(&key).ok_or_else(|| unusable(key))?)?;
-        let row = self.rows.get(key, &key.delivery(number))?;
+    fn retry(&mut self, number: u64) -> Result<(), Error> {
+        self.check_running()?;
+        let row = self.rows.get(&delivery_key(self.key, number))?;
         let row = row.ok_or_else(|| Error::NotFound(format!("the delivery {number} does not exist")))?;
         let mut stored = StoredDelivery::decode(&row)?;
         if stored.delivery.state != DeliveryState::Pending {
             if stored.body.is_none() {
-                let event = self.find_event(key, &stored)?.ok_or_else(|| {
+                let event = self.find_event(&stored)?.ok_or_else(|| {
                     Error::Conflict(format!(
                         "cannot send the delivery {number} again: its event is no longer stored"
                     ))
@@ -112,64 +108,46 @@ impl Engine {
         }
         stored.delivery.next_attempt_at = Some(clock::now_ms());
         let encoded = stored.encode()?;
-        if let Some(queue) = self
-            .queues
-            .get_mut(&key)
-            .filter(|queue| !queue.schedule.is_active(number))
-        {
-            queue.schedule.retry_now(number);
-            self.rows.put(key, key.delivery(number), encoded);
-            self.rows.put(key, key.open(number), Vec::new());
-            self.changed.insert(key);
-            self.make_ready(key);
+        if !self.queue.schedule.is_active(number) {
+            self.queue.schedule.retry_now(number);
+            self.rows.put(delivery_key(self.key, number), encoded);
+            self.rows.put(open_key(self.key, number), Vec::new());
         }
         Ok(())
     }
 
     /// Moves a webhook back to an earlier position.
-    fn replay(&mut self, key: WebhookKey, from: &ReplayFrom) -> Result<(), Error> {
-        let queue = self.queues.get(&key).ok_or_else(|| unusable(key))?;
-        check_running(queue)?;
-        let mut others = self
-            .queues
-            .iter()
-            .filter(|(other, _)| other.association == key.association);
-        if others.any(|(_, queue)| queue.is_replaying() && !queue.is_stopped()) {
+    fn replay(&mut self, from: &ReplayFrom) -> Result<(), Error> {
+        self.check_running()?;
+        let is_replaying =
+            |job: &Arc<Job<Webhooks>>| job.status().as_ref().is_some_and(|other| other.is_replaying);
+        let webhooks = self.supervisor.jobs_of(self.key.association);
+        if self.queue.is_replaying() || webhooks.iter().any(is_replaying) {
             return Err(Error::Conflict(
                 "the association has another replay; wait until that has ended".to_owned(),
             ));
         }
         let cursor = match from {
             ReplayFrom::Cursor(cursor) => cursor.clone(),
-            ReplayFrom::Since(time_ms) => position_at(&self.events, key.association, *time_ms)?,
+            ReplayFrom::Since(time_ms) => position_at(&self.shared.events, self.key.association, *time_ms)?,
         };
-        if cursor.sequence > queue.cursor.sequence {
+        if cursor.sequence > self.queue.cursor.sequence {
             return Err(Error::Conflict(
                 "the webhook has not reached this position yet; it continues without a replay".to_owned(),
             ));
         }
-        if let Some(queue) = self.queues.get_mut(&key) {
-            queue.progress.replay_end = queue.cursor.sequence;
-            queue.cursor = cursor;
-            queue.schedule.set_unread(true);
-        }
-        self.changed.insert(key);
-        self.make_ready(key);
+        self.queue.progress.replay_end = self.queue.cursor.sequence;
+        self.queue.cursor = cursor;
+        self.queue.schedule.set_unread(true);
+        self.store_within(STORE_INTERVAL_MS);
         Ok(())
     }
-}
 
-fn unusable(key: WebhookKey) -> Error {
-    Error::Conflict(format!(
-        "this node cannot use the webhook {}; its log has the reason",
-        key.id
-    ))
-}
-
-fn check_running(queue: &WebhookQueue) -> Result<(), Error> {
-    match &queue.stopped_reason {
-        Some(reason) => Err(Error::Conflict(format!("the webhook is stopped: {reason}"))),
-        None => Ok(()),
+    fn check_running(&self) -> Result<(), Error> {
+        match &self.queue.stopped_reason {
+            Some(reason) => Err(Error::Conflict(format!("the webhook is stopped: {reason}"))),
+            None => Ok(()),
+        }
     }
 }
 

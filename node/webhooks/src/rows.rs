@@ -11,59 +11,35 @@
 //! | `o` | number of a delivery that is not finished | empty |
 //! | `p` | | the [`Progress`] as JSON |
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
-use filegrid_store::CONSUMER;
-use filegrid_tree::{AssociationId, View, ViewError};
-use serde::de::DeserializeOwned;
+use filegrid_jobs::JobKey;
+use filegrid_jobs::rows::{decode, keys_between, read};
+use filegrid_store::Consumer;
+use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::delivery::{Delivery, DeliveryState};
 use super::progress::Progress;
 use crate::limits::WEBHOOK_DELIVERIES_MAX_COUNT;
 
-const DELIVERY: u8 = b'd';
-const OPEN: u8 = b'o';
-const PROGRESS: u8 = b'p';
 /// Deliveries that a list reads in one step: less than a millisecond.
 const LIST_STEP_COUNT: u64 = 50;
 
-/// A webhook with its association.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct WebhookKey {
-    pub association: AssociationId,
-    pub id: Uuid,
+/// Returns the key of a delivery.
+pub(super) fn delivery_key(key: JobKey, number: u64) -> Vec<u8> {
+    key.row(Consumer::Delivery, &number.to_be_bytes())
 }
 
-impl WebhookKey {
-    fn row(self, kind: u8) -> Vec<u8> {
-        let (association, id) = (self.association.as_bytes(), self.id.as_bytes());
-        [&[CONSUMER, kind][..], association, id].concat()
-    }
+/// Returns the key of the mark of an unfinished delivery.
+pub(super) fn open_key(key: JobKey, number: u64) -> Vec<u8> {
+    key.row(Consumer::OpenDelivery, &number.to_be_bytes())
+}
 
-    fn numbered_row(self, kind: u8, number: u64) -> Vec<u8> {
-        let mut key = self.row(kind);
-        key.extend_from_slice(&number.to_be_bytes());
-        key
-    }
-
-    /// Returns the key of a delivery.
-    pub(super) fn delivery(self, number: u64) -> Vec<u8> {
-        self.numbered_row(DELIVERY, number)
-    }
-
-    /// Returns the key of the mark of an unfinished delivery.
-    pub(super) fn open(self, number: u64) -> Vec<u8> {
-        self.numbered_row(OPEN, number)
-    }
-
-    /// Returns the key of the progress.
-    pub(super) fn progress(self) -> Vec<u8> {
-        self.row(PROGRESS)
-    }
+/// Returns the key of the progress.
+pub(super) fn progress_key(key: JobKey) -> Vec<u8> {
+    key.row(Consumer::WebhookProgress, &[])
 }
 
 /// A delivery with everything that further attempts need.
@@ -110,7 +86,7 @@ impl StoredDelivery {
 
     /// Decodes such a row.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        parse(bytes.get(1..).unwrap_or_default())
+        decode(bytes.get(1..).unwrap_or_default())
     }
 }
 
@@ -122,28 +98,24 @@ fn state_byte(state: DeliveryState) -> u8 {
     }
 }
 
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes)
-        .map_err(|error| Error::Damaged(format!("cannot read the state of a webhook: {error}")))
-}
-
 /// Reads the progress of a webhook; `None` if it has none yet.
-pub(super) fn read_progress(view: &dyn View, key: WebhookKey) -> Result<Option<Progress>, Error> {
-    let mut progress = None;
-    view.get(&key.progress(), &mut |value| progress = Some(parse(value)))
-        .map_err(unreadable)?;
-    progress.transpose()
+pub(super) fn read_progress(view: &dyn View, key: JobKey) -> Result<Option<Progress>, Error> {
+    read(view, &progress_key(key))
 }
 
 /// Reads the numbers of the unfinished deliveries of a webhook.
-pub(super) fn read_open(view: &dyn View, key: WebhookKey) -> Result<Vec<u64>, Error> {
-    let mut numbers = Vec::new();
-    view.scan(&key.open(0), &key.open(u64::MAX), &mut |key, _| {
-        numbers.extend(number_of(key));
-        ControlFlow::Continue(())
-    })
-    .map_err(unreadable)?;
-    Ok(numbers)
+pub(super) fn read_open(view: &dyn View, key: JobKey) -> Result<Vec<u64>, Error> {
+    let rows = keys_between(view, &open_key(key, 0), &open_key(key, u64::MAX), usize::MAX)?;
+    Ok(rows.iter().filter_map(|row| number_of(row)).collect())
+}
+
+/// Reads the time at which a delivery was created; `None` if it is not written yet, or damaged.
+pub(super) fn read_created_at(view: &dyn View, key: JobKey, number: u64) -> Result<Option<i64>, Error> {
+    let mut stored = None;
+    view.get(&delivery_key(key, number), &mut |row| {
+        stored = StoredDelivery::decode(row).ok()
+    })?;
+    Ok(stored.map(|stored| stored.delivery.created_at))
 }
 
 /// Page of deliveries, newest first, which is read in steps.
@@ -164,7 +136,7 @@ impl DeliveryReader {
     /// Creates a page of at most `max_count` deliveries before number `end`.
     pub(super) fn new(
         view: &dyn View,
-        key: WebhookKey,
+        key: JobKey,
         state: Option<DeliveryState>,
         end: u64,
         max_count: usize,
@@ -181,23 +153,22 @@ impl DeliveryReader {
     }
 
     /// Reads some further rows. Returns false once the page is complete.
-    pub(super) fn read(&mut self, view: &dyn View, key: WebhookKey) -> Result<bool, Error> {
+    pub(super) fn read(&mut self, view: &dyn View, key: JobKey) -> Result<bool, Error> {
         let begin = self.end.saturating_sub(LIST_STEP_COUNT).max(self.first);
         if begin >= self.end {
             return Ok(false);
         }
         let mut rows = Vec::new();
         view.scan(
-            &key.delivery(begin),
-            &key.delivery(self.end),
+            &delivery_key(key, begin),
+            &delivery_key(key, self.end),
             &mut |key, value| {
                 if self.state.is_none() || self.state == value.first().copied() {
                     rows.push((number_of(key), value.to_vec()));
                 }
                 ControlFlow::Continue(())
             },
-        )
-        .map_err(unreadable)?;
+        )?;
         for (number, row) in rows.into_iter().rev() {
             if self.items.len() >= self.max_count {
                 self.next = number.map(|number| number + 1);
@@ -213,96 +184,46 @@ impl DeliveryReader {
 /// Returns at most `max` keys of the finished deliveries that were created before a time, oldest first.
 pub(super) fn expired(
     view: &dyn View,
-    key: WebhookKey,
+    key: JobKey,
     before_ms: i64,
     max: usize,
 ) -> Result<Vec<Vec<u8>>, Error> {
     let mut expired = Vec::new();
-    view.scan(&key.delivery(0), &key.delivery(u64::MAX), &mut |key, value| {
-        let stored = StoredDelivery::decode(value);
-        let is_kept = stored.is_ok_and(|stored| stored.delivery.created_at >= before_ms);
-        if is_kept || expired.len() >= max {
-            return ControlFlow::Break(());
-        }
-        if value.first() != Some(&state_byte(DeliveryState::Pending)) {
-            expired.push(key.to_vec());
-        }
-        ControlFlow::Continue(())
-    })
-    .map_err(unreadable)?;
-    Ok(expired)
-}
-
-/// Returns all webhooks that have stored rows.
-pub(super) fn stored_webhooks(view: &dyn View) -> Result<BTreeSet<WebhookKey>, Error> {
-    let mut keys = BTreeSet::new();
-    // After a crash a webhook may have deliveries without progress.
-    for kind in [DELIVERY, OPEN, PROGRESS] {
-        let (mut from, to) = (vec![CONSUMER, kind], [CONSUMER, kind + 1]);
-        loop {
-            let mut found = None;
-            view.scan(&from, &to, &mut |row, _| {
-                found = webhook_of(row);
-                ControlFlow::Break(())
-            })
-            .map_err(unreadable)?;
-            let Some(key) = found else { break };
-            keys.insert(key);
-            // Skips the other rows of the webhook.
-            from = key.numbered_row(kind, u64::MAX);
-            from.push(0);
-        }
-    }
-    Ok(keys)
-}
-
-/// Returns at most `max` keys of the rows of a webhook.
-///
-/// The progress comes last, so that the others are found again.
-pub(super) fn rows_of(view: &dyn View, key: WebhookKey, max: usize) -> Result<Vec<Vec<u8>>, Error> {
-    let mut rows = Vec::new();
-    for kind in [DELIVERY, OPEN] {
-        let (from, to) = (key.numbered_row(kind, 0), key.numbered_row(kind, u64::MAX));
-        view.scan(&from, &to, &mut |row, _| {
-            if rows.len() >= max {
+    view.scan(
+        &delivery_key(key, 0),
+        &delivery_key(key, u64::MAX),
+        &mut |key, value| {
+            let stored = StoredDelivery::decode(value);
+            let is_kept = stored.is_ok_and(|stored| stored.delivery.created_at >= before_ms);
+            if is_kept || expired.len() >= max {
                 return ControlFlow::Break(());
             }
-            rows.push(row.to_vec());
+            if value.first() != Some(&state_byte(DeliveryState::Pending)) {
+                expired.push(key.to_vec());
+            }
             ControlFlow::Continue(())
-        })
-        .map_err(unreadable)?;
-    }
-    if rows.len() < max {
-        rows.push(key.progress());
-    }
-    Ok(rows)
-}
-
-fn webhook_of(row: &[u8]) -> Option<WebhookKey> {
-    let (association, rest) = AssociationId::split_from(row.get(2..)?)?;
-    let id = rest.first_chunk()?;
-    Some(WebhookKey {
-        association,
-        id: Uuid::from_bytes(*id),
-    })
+        },
+    )?;
+    Ok(expired)
 }
 
 fn number_of(row: &[u8]) -> Option<u64> {
     row.last_chunk().map(|bytes| u64::from_be_bytes(*bytes))
 }
 
-fn unreadable(error: ViewError) -> Error {
-    Error::Disk(error.to_string())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use filegrid_jobs::rows::stored_keys;
     use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+    use filegrid_tree::AssociationId;
+    use uuid::Uuid;
 
     use super::*;
 
-    fn key(id: u128) -> WebhookKey {
-        WebhookKey {
+    fn key(id: u128) -> JobKey {
+        JobKey {
             association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         }
@@ -337,9 +258,12 @@ mod tests {
                 _ if number % 2 == 0 => DeliveryState::Pending,
                 _ => DeliveryState::Delivered,
             };
-            batch.put(key(1).delivery(number), delivery(number, state).encode().unwrap());
+            batch.put(
+                delivery_key(key(1), number),
+                delivery(number, state).encode().unwrap(),
+            );
             if state == DeliveryState::Pending {
-                batch.put(key(1).open(number), Vec::new());
+                batch.put(open_key(key(1), number), Vec::new());
             }
         }
         let progress = Progress {
@@ -353,9 +277,9 @@ mod tests {
             replay_end: 0,
             resumed_at: 0,
         };
-        batch.put(key(1).progress(), serde_json::to_vec(&progress).unwrap());
+        batch.put(progress_key(key(1)), serde_json::to_vec(&progress).unwrap());
         batch.put(
-            key(2).delivery(3),
+            delivery_key(key(2), 3),
             delivery(3, DeliveryState::Failed).encode().unwrap(),
         );
         store.write(batch).unwrap();
@@ -417,13 +341,15 @@ mod tests {
         assert_eq!(read_open(view.as_ref(), key(1)).unwrap().len(), 490);
         assert_eq!(read_progress(view.as_ref(), key(1)).unwrap().unwrap().next, 1000);
         assert_eq!(read_progress(view.as_ref(), key(2)).unwrap(), None);
-        assert_eq!(
-            stored_webhooks(view.as_ref()).unwrap(),
-            BTreeSet::from([key(1), key(2)])
-        );
-        assert_eq!(rows_of(view.as_ref(), key(1), 100).unwrap().len(), 100);
-        let all = rows_of(view.as_ref(), key(1), 10_000).unwrap();
-        assert_eq!(all.len(), 1000 + 490 + 1);
-        assert_eq!(all.last(), Some(&key(1).progress()));
+        let stored = |consumer| stored_keys(view.as_ref(), consumer).unwrap();
+        assert_eq!(stored(Consumer::Delivery), BTreeSet::from([key(1), key(2)]));
+        assert_eq!(stored(Consumer::WebhookProgress), BTreeSet::from([key(1)]));
+        assert_eq!(read_created_at(view.as_ref(), key(2), 3).unwrap(), Some(3));
+    }
+
+    #[test]
+    fn the_progress_is_written_last() {
+        // A row buffer writes in the order of the keys.
+        assert!(delivery_key(key(1), u64::MAX).max(open_key(key(1), u64::MAX)) < progress_key(key(1)));
     }
 }

@@ -9,6 +9,9 @@
 //! - New events and retries take turns: a few events that always fail delay no others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use filegrid_common::backoff::Backoff;
 
 const SECOND_MS: i64 = 1000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
@@ -36,10 +39,8 @@ const ACTIVE_MAX_COUNT: usize = 8;
 const UNFINISHED_MAX_COUNT: usize = 5000;
 /// Failures in a row that pause the webhook.
 const PAUSE_AFTER_COUNT: u32 = 3;
-/// First pause. Each further one is twice as long.
-const PAUSE_MIN_MS: i64 = SECOND_MS;
-/// Longest pause, which is also the longest time until a receiver that works again gets events.
-const PAUSE_MAX_MS: i64 = 5 * MINUTE_MS;
+/// Pauses of a failing webhook. The longest is also the longest time until a receiver that works again gets events.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 /// Shortest time between two successes that bring retries forward, as some events may fail each time.
 const RECOVERY_INTERVAL_MS: i64 = MINUTE_MS;
 
@@ -110,7 +111,7 @@ pub(super) struct Schedule {
     is_turn_of_retry: bool,
     /// Failures since the last success.
     failures: u32,
-    pause_ms: i64,
+    backoff: Backoff,
     paused_until_ms: i64,
     recovered_ms: i64,
 }
@@ -130,7 +131,7 @@ impl Schedule {
             has_room: true,
             is_turn_of_retry: true,
             failures: 0,
-            pause_ms: 0,
+            backoff: BACKOFF,
             paused_until_ms: 0,
             recovered_ms: 0,
         }
@@ -199,7 +200,7 @@ impl Schedule {
     pub(super) fn resume(&mut self) {
         self.make_all_due();
         self.failures = 0;
-        self.pause_ms = 0;
+        self.backoff.reset();
         self.paused_until_ms = 0;
         self.recovered_ms = 0;
     }
@@ -275,7 +276,7 @@ impl Schedule {
             self.make_all_due();
         }
         self.failures = 0;
-        self.pause_ms = 0;
+        self.backoff.reset();
         self.active_max_count = (2 * self.active_max_count).min(ACTIVE_MAX_COUNT);
     }
 
@@ -295,8 +296,8 @@ impl Schedule {
         self.failures = self.failures.saturating_add(1);
         // Requests that were in flight when the pause began do not extend it.
         if self.failures >= PAUSE_AFTER_COUNT && now_ms >= self.paused_until_ms {
-            self.pause_ms = (2 * self.pause_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS);
-            self.pause_until(now_ms + spread(self.pause_ms, jitter));
+            let pause_ms = i64::try_from(self.backoff.next_delay().as_millis()).unwrap_or(HOUR_MS);
+            self.pause_until(now_ms + spread(pause_ms, jitter));
         }
         if let Some(wait_ms) = wait_ms {
             self.pause_until(now_ms.saturating_add(wait_ms.min(RETRIES_MS)));

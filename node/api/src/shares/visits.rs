@@ -18,15 +18,13 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 
-use filegrid_store::{CONSUMER, Committer, StoreError};
+use filegrid_store::{Committer, Consumer, StoreError};
 use filegrid_tree::{AssociationId, View};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 use crate::limits::{SHARE_VISIT_MS, SHARE_VISITS_MAX_COUNT};
 
-/// Second byte of the keys, after that of all consumers.
-const VISIT: u8 = b'v';
 /// Parallel requests that belong to one download: more than browsers and download managers make.
 const REQUESTS_MAX_COUNT: u32 = 8;
 
@@ -44,13 +42,7 @@ pub(super) struct Visitor {
 impl Visitor {
     fn key(&self, association: AssociationId) -> Vec<u8> {
         let text = format!("{} {}", self.client, self.etag);
-        [
-            &[CONSUMER, VISIT][..],
-            association.as_bytes(),
-            self.share.as_bytes(),
-            text.as_bytes(),
-        ]
-        .concat()
+        Consumer::ShareVisit.key(&[association.as_bytes(), self.share.as_bytes(), text.as_bytes()])
     }
 
     fn of_key(key: &[u8]) -> Option<Self> {
@@ -104,7 +96,9 @@ impl Visit {
 ///
 /// If the tree cannot be read or written.
 pub fn forget_visits(committer: &Committer, cursor: &mut Vec<u8>, now_ms: i64) -> Result<(), StoreError> {
-    committer.forget_consumer_rows(VISIT, cursor, &|value| Visit::decode(value, now_ms).is_none())
+    committer.forget_consumer_rows(Consumer::ShareVisit, cursor, &|value| {
+        Visit::decode(value, now_ms).is_none()
+    })
 }
 
 /// Downloads by share links on all shards.
@@ -119,7 +113,8 @@ impl ShareVisits {
     /// If the tree cannot be read.
     pub fn load(&self, view: &dyn View, now_ms: i64) -> Result<(), StoreError> {
         let mut visits = self.lock();
-        view.scan(&[CONSUMER, VISIT], &[CONSUMER, VISIT + 1], &mut |key, value| {
+        let (from, to) = Consumer::ShareVisit.range();
+        view.scan(&from, &to, &mut |key, value| {
             visits.extend(Visitor::of_key(key).zip(Visit::decode(value, now_ms)));
             if visits.len() < SHARE_VISITS_MAX_COUNT {
                 ControlFlow::Continue(())

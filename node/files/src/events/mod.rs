@@ -8,7 +8,6 @@ mod cursor;
 mod feed;
 mod filter;
 mod patterns;
-mod row_buffer;
 mod server_event;
 
 #[cfg(test)]
@@ -18,5 +17,4 @@ pub use self::client_event::{ChangeRef, ClientEvent, EventActor, EventData};
 pub use self::cursor::EventCursor;
 pub use self::feed::{ChecksumState, EventBatch, checksum_of, directory_path, next_events, oldest};
 pub use self::filter::{EventFilter, QUOTA_REACHED};
-pub use self::row_buffer::{RowBuffer, RowSnapshot};
 pub use self::server_event::ServerEvent;

@@ -3,13 +3,14 @@
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::ResourceKind;
+use filegrid_jobs::JobKey;
 use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
 use filegrid_tree::{AssociationId, FileRow};
 
 use super::holders::{awaits_search, has_lost_tree, search_key};
 use super::metadata::ObjectInfo;
 use super::mirror::Mirror;
-use super::rows::{ConflictKind, MirrorKey, ObjectRow, read_conflicts, read_progress};
+use super::rows::{ConflictKind, ObjectRow, conflict_row, read_conflicts, read_progress};
 use super::settings::stopped_reason;
 use crate::context::StorageContext;
 
@@ -26,7 +27,7 @@ impl Mirror {
         if self.progress.conflicts == 0 {
             return Ok(None);
         }
-        let row = self.rows.get(&self.key.conflict(path))?;
+        let row = self.rows.get(&conflict_row(self.key, path))?;
         Ok(row.map(|row| ConflictKind::decode(&row)))
     }
 
@@ -67,7 +68,8 @@ impl Mirror {
             self.end_links()?;
         }
         self.put_object(path, &object)?;
-        self.rows.put(self.key.conflict(path), kind.encode(shows_backup));
+        self.rows
+            .put(conflict_row(self.key, path), kind.encode(shows_backup));
         self.progress.conflicts += 1;
         self.progress.newer += u64::from(shows_backup);
         Ok(())
@@ -87,9 +89,9 @@ impl Mirror {
     /// Ends the conflict of a path, if it has one.
     pub(super) fn remove_conflict(&mut self, path: &str) -> Result<(), Error> {
         if self.progress.conflicts > 0
-            && let Some(row) = self.rows.get(&self.key.conflict(path))?
+            && let Some(row) = self.rows.get(&conflict_row(self.key, path))?
         {
-            self.rows.remove(self.key.conflict(path))?;
+            self.rows.remove(conflict_row(self.key, path))?;
             self.progress.conflicts -= 1;
             let newer = u64::from(ConflictKind::shows_backup(&row));
             self.progress.newer = self.progress.newer.saturating_sub(newer);
@@ -138,7 +140,7 @@ impl Mirror {
     ///
     /// Afterwards the mirror lists it, and adopts the objects.
     pub(super) fn follow_search(&mut self) -> Result<bool, Error> {
-        let MirrorKey { association, id } = self.key;
+        let JobKey { association, id } = self.key;
         let is_waiting = !self.rows.is_row_written(&search_key(association, id))
             || awaits_search(self.context.client.view().as_ref(), association, id)?;
         if is_waiting != self.progress.awaits_search {
@@ -195,9 +197,9 @@ pub fn is_checking_age(context: &StorageContext, association: AssociationId) -> 
         && !running_mirrors(context, association).into_iter().all(is_checked)
 }
 
-fn running_mirrors(context: &StorageContext, association: AssociationId) -> Vec<MirrorKey> {
+fn running_mirrors(context: &StorageContext, association: AssociationId) -> Vec<JobKey> {
     let registry = context.registrar.current();
     let mirrors = registry.resources_of(association, ResourceKind::Mirror);
     let running = mirrors.filter(|mirror| stopped_reason(&registry, mirror).is_none());
-    running.map(|mirror| MirrorKey::of(mirror)).collect()
+    running.map(|mirror| JobKey::of(mirror)).collect()
 }

@@ -10,12 +10,11 @@
 use std::ops::Range;
 
 use filegrid_base::error::Error;
+use filegrid_jobs::rows::read;
+use filegrid_store::Consumer;
 use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
 
-use super::rows::{parse, unreadable};
-
-const KEY: &[u8] = b"wyh";
 /// Gaps that are remembered. A start without a change since the one before adds none.
 const GAPS_MAX_COUNT: usize = 200;
 /// Largest difference between the clocks of a target and this node. Stores refuse requests beyond it.
@@ -38,17 +37,17 @@ impl DataHistory {
     ///
     /// If the tree cannot be read.
     pub fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
-        let mut history = None;
-        view.get(&[KEY, &[log]].concat(), &mut |value| history = Some(parse(value)))
-            .map_err(unreadable)?;
-        history.transpose()
+        read(view, &Consumer::DataHistory.key(&[&[log]]))
     }
 
     /// Returns the row that stores the history of a log.
     #[must_use]
     pub fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
         // The type always serialises.
-        ([KEY, &[log]].concat(), serde_json::to_vec(self).ok())
+        (
+            Consumer::DataHistory.key(&[&[log]]),
+            serde_json::to_vec(self).ok(),
+        )
     }
 
     /// Returns the history of a log that begins now.

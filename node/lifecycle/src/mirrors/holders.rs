@@ -16,21 +16,16 @@ use std::fmt;
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, ResourceKind};
-use filegrid_store::{RemoteFile, RemoteFileScan};
+use filegrid_jobs::JobKey;
+use filegrid_store::{Consumer, RemoteFile, RemoteFileScan};
 use filegrid_targets::ObjectPlace;
 use filegrid_tree::{AssociationId, RemoteContent, TreePath, View};
 use tokio::task::yield_now;
 use uuid::Uuid;
 
 use super::metadata::ObjectInfo;
-use super::rows::unreadable;
 use super::settings::MirroredFiles;
 use crate::context::StorageContext;
-
-/// Start of the keys of associations whose lost files are not recovered yet.
-pub const LOST_TREE: &[u8] = b"wyl";
-/// Start of the keys of mirrors and archives that have to be searched for files.
-pub const SEARCH: &[u8] = b"wys";
 
 /// Something at a target that is about to be removed or replaced.
 #[derive(Debug, Clone, Copy)]
@@ -164,14 +159,14 @@ fn names_of_object(registry: &Registry, files: &MirroredFiles, key: &str) -> Vec
 ///
 /// If the tree cannot be read.
 pub fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
-    let key = [LOST_TREE, association.as_bytes()].concat();
-    view.get(&key, &mut |_| {}).map_err(unreadable)
+    let key = Consumer::LostTree.key(&[association.as_bytes()]);
+    Ok(view.get(&key, &mut |_| {})?)
 }
 
 /// Returns the key of the request to search a mirror, or the archive of a target.
 #[must_use]
 pub fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
-    [SEARCH, association.as_bytes(), id.as_bytes()].concat()
+    JobKey { association, id }.row(Consumer::Search, &[])
 }
 
 /// Returns true if the recovery has to search a mirror before that may change anything.
@@ -181,5 +176,5 @@ pub(super) fn awaits_search(
     mirror: Uuid,
 ) -> Result<bool, Error> {
     let is_requested = view.get(&search_key(association, mirror), &mut |_| {});
-    Ok(is_requested.map_err(unreadable)? || has_lost_tree(view, association)?)
+    Ok(is_requested? || has_lost_tree(view, association)?)
 }

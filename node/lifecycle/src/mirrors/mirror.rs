@@ -8,56 +8,50 @@
 //!    requests since the last write.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Registry;
-use filegrid_files::events::RowBuffer;
-use filegrid_store::{StoreError, log_of};
+use filegrid_jobs::rows::{encode, remove_rows};
+use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, Turns};
+use filegrid_store::{Consumer, log_of};
 use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
-use futures::StreamExt as _;
-use futures::future::{BoxFuture, pending};
-use futures::stream::BoxStream;
+use futures::future::{LocalBoxFuture, pending};
+use futures::stream::{BoxStream, FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _};
 use object_store::ObjectMeta;
-use tokio::task::{JoinError, JoinSet, yield_now};
+use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::history::DataHistory;
+use super::kind::{MirrorKind, StartedWith};
 use super::missing_files::{Doubt, MissingFile, MissingFiles};
 use super::pace::Pace;
 use super::progress::Progress;
-use super::rows::{MirrorKey, ObjectRow, damaged, read_missing, read_progress, rows_of};
+use super::rows::{
+    ObjectRow, damaged_object, missing_row, object_row, progress_row, read_missing, read_progress,
+};
 use super::settings::{MirrorMode, MirrorSettings, MirroredFiles, settings_of};
-use super::shares::Shares;
-use super::status::{MirrorRequest, SharedState, Snapshot};
+use super::status::{MirrorRequest, Snapshot};
 use super::transfer::{Outcome, Transfer};
 use super::upload::{Refusals, TransferError};
-use crate::context::{StopSignal, StorageContext};
+use crate::context::StorageContext;
 
 /// Interval of periodic work, such as the check if all files have to be compared again.
 const TICK: Duration = Duration::from_secs(5);
 /// Shortest interval between two writes to the log: more would wake the disk for each small file.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
-/// Pause after a failed write, for example because the disk is full.
-const WRITE_RETRY: Duration = Duration::from_secs(1);
 /// Shortest interval between two updates of the status while the mirror is busy.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// Missing files that wait for their turns. Beyond, the mirror reads no further changes.
 const QUEUED_MAX_COUNT: usize = 256;
-/// Bytes of changed rows at which a mirror waits until they are written.
-const UNWRITTEN_MAX_BYTES: usize = 1 << 20;
-/// Rows that are removed at a time.
-const REMOVED_ROWS_MAX_COUNT: usize = 1000;
 /// Interval at which a mirror notices that the recovery has searched its target.
 const SEARCH_POLL: Duration = Duration::from_millis(250);
 /// Time that a stop waits for requests in flight. Others are repeated after the start.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time that a stop waits for the log.
-const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of a transfer.
 pub(super) type Finished = (Transfer, Result<Outcome, TransferError>);
@@ -67,11 +61,13 @@ pub(super) type Listed = Vec<object_store::Result<ObjectMeta>>;
 /// State of a running mirror.
 pub(super) struct Mirror {
     pub(super) context: Arc<StorageContext>,
-    pub(super) key: MirrorKey,
+    pub(super) key: JobKey,
     pub(super) files: Arc<MirroredFiles>,
     pub(super) settings: MirrorSettings,
-    pub(super) shares: Arc<Shares>,
-    pub(super) state: Arc<SharedState>,
+    /// Limit of the requests of all mirrors.
+    pub(super) requests: Arc<Turns>,
+    pub(super) job: Arc<Job<MirrorKind>>,
+    pub(super) started: StartedWith,
     pub(super) history: DataHistory,
     pub(super) rows: RowBuffer,
     pub(super) progress: Progress,
@@ -80,7 +76,7 @@ pub(super) struct Mirror {
     pub(super) refusals: Refusals,
     /// A version of the registry, and true if another association mirrors to the same place in it.
     pub(super) neighbour: Option<(u64, bool)>,
-    pub(super) transfers: JoinSet<Finished>,
+    pub(super) transfers: FuturesUnordered<LocalBoxFuture<'static, Finished>>,
     /// Objects of the target, while it is listed.
     pub(super) listing: Option<BoxStream<'static, Listed>>,
     /// True if there may be events that the mirror has not read.
@@ -90,10 +86,9 @@ pub(super) struct Mirror {
     /// The files of earlier ones may have been copied before a crash.
     pub(super) last_event_at_start: u64,
     /// True if the mirror waits for the end of requests of others.
-    pub(super) needs_share: bool,
+    pub(super) needs_turn: bool,
     pub(super) last_error: String,
     pub(super) failing_since: Option<i64>,
-    write: Option<BoxFuture<'static, Result<(), StoreError>>>,
     next_write: Instant,
     /// Encoded progress that was written last.
     written: Vec<u8>,
@@ -106,12 +101,12 @@ pub(super) struct Mirror {
 impl Mirror {
     /// Loads the state of a mirror. A new one, or one with a new target, begins from nothing.
     pub(super) async fn open(
-        context: Arc<StorageContext>,
-        shares: Arc<Shares>,
-        state: Arc<SharedState>,
+        kind: &MirrorKind,
+        job: &Arc<Job<MirrorKind>>,
+        started: StartedWith,
     ) -> Result<Self, Error> {
-        let (resource, home) = (Arc::clone(&state.started.resource), state.started.home);
-        let key = MirrorKey::of(&resource);
+        let (context, resource) = (Arc::clone(&kind.context), Arc::clone(&started.resource));
+        let (key, home) = (job.key, job.generation);
         let (files, settings) = (MirroredFiles::new(&resource)?, settings_of(&resource)?);
         let association = key.association;
         // The log has noted this start then.
@@ -122,7 +117,7 @@ impl Mirror {
             (old.target, old.prefix.trim_matches('/')) != (settings.target, settings.prefix.trim_matches('/'))
         };
         if progress.settings.as_ref().is_some_and(has_other_objects) {
-            remove_rows(&context, key).await?;
+            remove_rows(&context.events, Consumer::Mirror, key).await?;
             progress = Progress {
                 relocated_start: context.jobs.started,
                 ..Progress::default()
@@ -157,42 +152,41 @@ impl Mirror {
         progress.home = home;
         progress.target = target.or(progress.target);
         let now = clock::monotonic();
-        let events = context.events.clone();
         let mut mirror = Self {
             last_event_at_start: context.events.last(association)?,
             missing: load_missing(&context, key)?,
-            rows: RowBuffer::new(Arc::new(move || events.view())),
+            rows: RowBuffer::new(&context.events, key.association),
             context,
             key,
             files: Arc::new(files),
             settings,
-            shares,
-            state,
+            requests: Arc::clone(&kind.requests),
+            job: Arc::clone(job),
+            started,
             history: history.unwrap_or_default(),
             progress,
             pace: Pace::new(),
             refusals: Refusals::default(),
             neighbour: None,
-            transfers: JoinSet::new(),
+            transfers: FuturesUnordered::new(),
             listing: None,
             has_unread: true,
-            needs_share: false,
+            needs_turn: false,
             last_error: String::new(),
             failing_since: None,
-            write: None,
             next_write: now,
             written: Vec::new(),
             next_status: now,
             oldest: None,
-            recoveries: 0,
+            recoveries: job.status().recoveries,
         };
         mirror.publish(now);
         Ok(mirror)
     }
 
-    /// Copies files until the signal.
-    pub(super) async fn run(mut self, mut stop: StopSignal) -> Result<(), Error> {
-        let mut freed = self.shares.freed();
+    /// Copies files until the job must stop, or has new settings.
+    pub(super) async fn run(mut self) -> Result<(), Error> {
+        let mut freed = self.requests.freed();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -200,15 +194,19 @@ impl Mirror {
             let can_list = self.has_room();
             tokio::select! {
                 biased;
-                () = stop.stopped() => return self.close().await,
+                signal = self.job.next_signal() => match signal {
+                    Signal::Stop | Signal::NewSettings(_) => return self.close().await,
+                    Signal::Request(request) => self.serve(request)?,
+                    Signal::Events => self.note_events(),
+                    Signal::Notice(_) => {}
+                },
                 _ = ticks.tick() => self.tick()?,
-                written = next_of(self.write.as_mut()) => self.note_written(written)?,
-                Some(finished) = self.transfers.join_next() => self.note_finished(finished)?,
+                written = self.rows.written() => self.note_written(written)?,
+                Some(finished) = self.transfers.next() => self.note_finished(finished)?,
                 listed = next_listed(self.listing.as_mut()), if can_list => self.note_listed(listed)?,
-                () = self.state.wake.notified() => self.note_wake()?,
-                _ = freed.changed(), if self.needs_share => {}
+                _ = freed.changed(), if self.needs_turn => {}
                 () = sleep_until(wake.into()) => {}
-                // Others on this thread have their turns first.
+                // Yield to other tasks.
                 () = yield_now(), if has_more => {}
             }
         }
@@ -222,9 +220,8 @@ impl Mirror {
         let mut wake = now + TICK;
         wake = wake.min(self.missing.make_due(now).unwrap_or(wake));
         let mut has_more = false;
-        // Under old settings nothing is done: the supervisor is about to start the mirror again.
-        let may_run =
-            self.state.started.are_present(&self.context) && self.context.is_home(self.key.association);
+        // Under old settings nothing is done: the mirror is about to start again.
+        let may_run = self.job.has_settings(&self.started);
         if self.follow_search()? {
             wake = wake.min(now + SEARCH_POLL);
         } else if may_run && self.pace.active_max_count(now) > 0 {
@@ -236,7 +233,7 @@ impl Mirror {
             wake = wake.min(end);
         }
         self.begin_write(now, false)?;
-        if self.write.is_none() && !self.rows.is_written() {
+        if !self.rows.is_writing() && !self.rows.is_written() {
             wake = wake.min(self.next_write);
         }
         if self.transfers.is_empty() || now >= self.next_status {
@@ -247,43 +244,38 @@ impl Mirror {
 
     /// Returns true if there is room for further missing files.
     fn has_room(&self) -> bool {
-        self.missing.queued_count() < QUEUED_MAX_COUNT && !self.is_behind()
+        self.missing.queued_count() < QUEUED_MAX_COUNT && !self.rows.is_full()
     }
 
-    /// Returns true if too many rows are not written yet.
-    pub(super) fn is_behind(&self) -> bool {
-        self.rows.changed_bytes() >= UNWRITTEN_MAX_BYTES
-    }
-
-    fn note_finished(&mut self, finished: Result<Finished, JoinError>) -> Result<(), Error> {
+    fn note_finished(&mut self, finished: Finished) -> Result<(), Error> {
         let mut next = Some(finished);
-        while let Some(finished) = next {
-            let (transfer, result) = finished.map_err(|error| Error::Internal(error.to_string()))?;
+        while let Some((transfer, result)) = next {
             self.finish_step(transfer, result)?;
-            next = self.transfers.try_join_next();
+            next = self.transfers.next().now_or_never().flatten();
         }
         Ok(())
     }
 
-    fn note_wake(&mut self) -> Result<(), Error> {
+    fn note_events(&mut self) {
         self.has_unread = true;
-        if self.state.take_request(MirrorRequest::ConfirmDeletes) {
-            self.progress.safety_stop.confirm();
-            self.progress.compare_again();
-        }
-        if self.state.take_request(MirrorRequest::Verify) {
-            self.listing = None;
-            self.progress.begin_listing(true);
-        }
-        if self.state.take_request(MirrorRequest::Overwrite) {
-            self.progress.overwriting = Some(String::new());
-        }
-        if self.state.take_request(MirrorRequest::Recover) {
-            self.request_search()?;
-        }
-        let recoveries = self.state.recoveries.load(Ordering::Acquire);
+        let recoveries = self.job.status().recoveries;
         if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
             self.progress.compare_again();
+        }
+    }
+
+    fn serve(&mut self, request: MirrorRequest) -> Result<(), Error> {
+        match request {
+            MirrorRequest::ConfirmDeletes => {
+                self.progress.safety_stop.confirm();
+                self.progress.compare_again();
+            }
+            MirrorRequest::Verify => {
+                self.listing = None;
+                self.progress.begin_listing(true);
+            }
+            MirrorRequest::Overwrite => self.progress.overwriting = Some(String::new()),
+            MirrorRequest::Recover => self.request_search()?,
         }
         Ok(())
     }
@@ -317,7 +309,7 @@ impl Mirror {
         self.remove_object(path)?;
         self.progress.objects += 1;
         self.progress.bytes += object.size;
-        self.rows.put(self.key.object(path), object.encode());
+        self.rows.put(object_row(self.key, path), object.encode());
         Ok(())
     }
 
@@ -327,58 +319,56 @@ impl Mirror {
         if let Some(object) = self.object(path)? {
             self.progress.objects = self.progress.objects.saturating_sub(1);
             self.progress.bytes = self.progress.bytes.saturating_sub(object.size);
-            self.rows.remove(self.key.object(path))?;
+            self.rows.remove(object_row(self.key, path))?;
         }
         Ok(())
     }
 
     /// Returns the object of a path, if the mirror knows one.
     pub(super) fn object(&self, path: &str) -> Result<Option<ObjectRow>, Error> {
-        let row = self.rows.get(&self.key.object(path))?;
-        let invalid = || damaged(&"the row of an object is invalid");
-        row.map(|row| ObjectRow::decode(&row).ok_or_else(invalid))
+        let row = self.rows.get(&object_row(self.key, path))?;
+        row.map(|row| ObjectRow::decode(&row).ok_or_else(damaged_object))
             .transpose()
     }
 
     /// Notes that the object of a path may differ from its file.
     pub(super) fn add_missing(&mut self, path: &str, change: MissingFile) -> Result<(), Error> {
         let row = encode(self.missing.add(path, change))?;
-        self.rows.put(self.key.missing(path), row);
+        self.rows.put(missing_row(self.key, path), row);
         Ok(())
     }
 
     /// Begins to write the changed rows. A position that has only skipped events waits for `is_tick`.
     fn begin_write(&mut self, now: Instant, is_tick: bool) -> Result<(), Error> {
-        if self.write.is_some() || (now < self.next_write && !is_tick) || (self.rows.is_written() && !is_tick)
+        if self.rows.is_writing()
+            || (now < self.next_write && !is_tick)
+            || (self.rows.is_written() && !is_tick)
         {
             return Ok(());
         }
-        self.progress.missing = self.missing.len();
-        let progress = encode(&self.progress)?;
-        if progress != self.written {
-            self.rows.put(self.key.progress(), progress.clone());
-            self.written = progress;
-        }
-        let rows = self.rows.take(usize::MAX);
-        if !rows.is_empty() {
-            let (events, association) = (self.context.events.clone(), self.key.association);
-            let write = async move { events.write(association, rows).await };
-            self.write = Some(Box::pin(write));
+        self.put_progress()?;
+        if self.rows.begin_write(usize::MAX) {
             self.next_write = now + WRITE_INTERVAL;
         }
         Ok(())
     }
 
-    fn note_written(&mut self, result: Result<(), StoreError>) -> Result<(), Error> {
-        self.write = None;
-        self.rows.finish(result.is_ok());
+    fn put_progress(&mut self) -> Result<(), Error> {
+        self.progress.missing = self.missing.len();
+        let progress = encode(&self.progress)?;
+        if progress != self.written {
+            self.rows.put(progress_row(self.key), progress.clone());
+            self.written = progress;
+        }
+        Ok(())
+    }
+
+    fn note_written(&self, result: Result<(), Error>) -> Result<(), Error> {
         match result {
-            Ok(()) => Ok(()),
-            Err(StoreError::Fenced) => Err(Error::Fenced),
+            Ok(()) | Err(Error::Fenced) => result,
             // Metrics and the log already report the cause.
             Err(error) => {
                 tracing::debug!(%error, mirror = %self.key.id, "cannot store the state of a mirror yet");
-                self.next_write = clock::monotonic() + WRITE_RETRY;
                 Ok(())
             }
         }
@@ -387,19 +377,20 @@ impl Mirror {
     fn publish(&mut self, now: Instant) {
         self.next_status = now + STATUS_INTERVAL;
         self.progress.missing = self.missing.len();
-        self.state.publish(Snapshot {
+        let snapshot = Snapshot {
             progress: self.progress.clone(),
             oldest: self.oldest,
             last_error: self.last_error.clone(),
             failing_since: self.failing_since,
             recoveries: self.recoveries,
-        });
+        };
+        self.job.status().last = Some((self.started.clone(), snapshot));
     }
 
     /// Waits for requests in flight, and stores the state.
     async fn close(mut self) -> Result<(), Error> {
         let finished = async {
-            while let Some(finished) = self.transfers.join_next().await {
+            while let Some(finished) = self.transfers.next().await {
                 self.note_finished(finished)?;
             }
             Ok::<(), Error>(())
@@ -407,25 +398,9 @@ impl Mirror {
         // Large uploads continue after the start.
         let finished = timeout(STOP_TIMEOUT, finished).await;
         finished.unwrap_or(Ok(()))?;
-        let written = async {
-            loop {
-                self.begin_write(clock::monotonic(), true)?;
-                if self.write.is_none() {
-                    return Ok(());
-                }
-                let written = next_of(self.write.as_mut()).await;
-                self.note_written(written)?;
-            }
-        };
-        timeout(LAST_WRITE_TIMEOUT, written).await.unwrap_or(Ok(()))
-    }
-}
-
-/// Returns the result of a future; never ends without one.
-async fn next_of<T>(future: Option<&mut BoxFuture<'static, T>>) -> T {
-    match future {
-        Some(future) => future.await,
-        None => pending().await,
+        self.put_progress()?;
+        self.rows.flush(usize::MAX).await;
+        Ok(())
     }
 }
 
@@ -437,10 +412,6 @@ async fn next_listed(listing: Option<&mut BoxStream<'static, Listed>>) -> Option
     }
 }
 
-fn encode(value: &impl serde::Serialize) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))
-}
-
 /// Returns the settings of a target, if it exists.
 fn target_settings(registry: &Registry, association: AssociationId, target: Uuid) -> Option<TargetSettings> {
     let resource = registry.usable_resource(association, target)?;
@@ -448,7 +419,7 @@ fn target_settings(registry: &Registry, association: AssociationId, target: Uuid
 }
 
 /// Loads the missing files. Before a crash, their objects may have been written or not.
-fn load_missing(context: &StorageContext, key: MirrorKey) -> Result<MissingFiles, Error> {
+fn load_missing(context: &StorageContext, key: JobKey) -> Result<MissingFiles, Error> {
     let mut files = read_missing(context.client.view().as_ref(), key, None, usize::MAX)?;
     // A moved file needs its old object, which otherwise could be deleted first.
     files.sort_by_key(|(_, file)| file.from.is_none());
@@ -469,21 +440,4 @@ fn load_missing(context: &StorageContext, key: MirrorKey) -> Result<MissingFiles
         }
     }
     Ok(missing)
-}
-
-/// Removes all rows of a mirror.
-pub(super) async fn remove_rows(context: &StorageContext, key: MirrorKey) -> Result<(), Error> {
-    let mut after: Option<Vec<u8>> = None;
-    loop {
-        // A scan over removed rows is slow until the tree is compacted, so it begins after them.
-        let view = context.client.view();
-        let rows = rows_of(view.as_ref(), key, after.as_deref(), REMOVED_ROWS_MAX_COUNT)?;
-        drop(view);
-        let Some(last) = rows.last() else {
-            return Ok(());
-        };
-        after = Some(last.clone());
-        let removed = rows.into_iter().map(|row| (row, None)).collect();
-        context.events.write(key.association, removed).await?;
-    }
 }

@@ -6,13 +6,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `supervisor`, `started_with`, `context` | starts mirrors; their settings; state that all tasks share |
+//! | `kind` | settings that restart a mirror; limits and metrics of all mirrors |
 //! | `mirror`, `reading`, `steps` | a running mirror: its loop, the search for changes, and the steps for each file |
 //! | `settings`, `object_key` | settings, the files that a mirror copies, and the names of their objects |
 //! | `event_effect`, `comparison`, `next_step` | decisions without I/O |
 //! | `ownership`, `history`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
 //! | `holders`, `target_jobs`, `target_change` | files and jobs that need an object or a target |
-//! | `missing_files`, `pace`, `shares` | order, speed, and fairness among associations |
+//! | `missing_files`, `pace` | order and speed |
 //! | `safety_stop` | limit of deletes |
 //! | `transfer`, `upload`, `part_upload`, `metadata` | requests to the target |
 //! | `rows`, `progress`, `status` | stored state, and what users see of it |
@@ -22,6 +22,7 @@ mod conflicts;
 mod event_effect;
 mod history;
 mod holders;
+mod kind;
 mod metadata;
 mod mirror;
 mod missing_files;
@@ -35,37 +36,33 @@ mod reading;
 mod rows;
 mod safety_stop;
 mod settings;
-mod shares;
-mod started_with;
 mod status;
 mod steps;
-mod supervisor;
 mod target_change;
 mod target_jobs;
 mod transfer;
 mod upload;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::page::Page;
+use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::Resource;
+use filegrid_jobs::{JobKey, Supervisor};
 use filegrid_tree::AssociationId;
-use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-use self::rows::{MirrorKey, read_conflicts, read_missing, read_object, read_progress};
+use self::kind::MirrorKind;
+use self::rows::{read_conflicts, read_missing, read_object, read_progress};
 use self::settings::stopped_reason;
-use self::status::{SharedState, Snapshot};
-use self::supervisor::Supervisor;
-use crate::context::{StopSignal, StorageContext};
+use self::status::Snapshot;
+use crate::context::StorageContext;
 
 pub use self::conflicts::{is_checking_age, older_data_reason};
 pub use self::history::{CLOCK_OFFSET_MAX_MS, DataHistory};
-pub use self::holders::{LOST_TREE, SEARCH, has_lost_tree, search_key};
+pub use self::holders::{has_lost_tree, search_key};
 pub use self::metadata::{ObjectInfo, ObjectOwner};
 pub use self::object_key::{KeyError, archive_key, parse_archive_key};
 pub use self::rows::{ConflictKind, KnownObject, known_object};
@@ -76,24 +73,16 @@ pub use self::target_jobs::{JobGuard, TargetJobs};
 pub use self::upload::{FileToUpload, Refusals, TransferError, UploadedObject, has_content_of, upload};
 
 /// Mirrors of this node. All shards share them.
-pub struct Mirrors {
-    context: Arc<StorageContext>,
-    running: Mutex<BTreeMap<MirrorKey, Arc<SharedState>>>,
-}
+#[derive(Clone)]
+pub struct Mirrors(Arc<Supervisor<MirrorKind>>);
 
 impl Mirrors {
-    /// Prepares the mirrors. None runs before [`Mirrors::run`].
-    #[must_use]
-    pub fn new(context: &StorageContext) -> Arc<Self> {
-        Arc::new(Self {
-            context: Arc::new(context.clone()),
-            running: Mutex::default(),
-        })
+    pub(crate) fn new(context: &StorageContext) -> Self {
+        Self(context.supervise(MirrorKind::new(context)))
     }
 
-    /// Copies files until the signal. Must run on the storage thread, once all logs are recovered.
-    pub async fn run(self: Arc<Self>, stop: StopSignal) {
-        Supervisor::new(self).run(stop).await;
+    pub(crate) async fn run(&self, stop: StopSignal) {
+        self.0.run(stop).await;
     }
 
     /// Returns the status of a mirror.
@@ -102,30 +91,7 @@ impl Mirrors {
     ///
     /// [`Error::NotFound`], or if the tree cannot be read.
     pub fn status(&self, association: AssociationId, id: Uuid) -> Result<MirrorStatus, Error> {
-        let (registry, key) = (self.context.registrar.current(), MirrorKey { association, id });
-        let mirror = registry.resource(association, id);
-        let mirror = mirror.ok_or_else(|| Error::NotFound(format!("the mirror {id} does not exist")))?;
-        let state = self.running().get(&key).cloned();
-        let running = state.as_ref().and_then(|state| state.snapshot());
-        // Otherwise the progress was made with other settings, other files or during another start.
-        let is_valid = state
-            .as_ref()
-            .zip(running.as_ref())
-            .is_some_and(|(state, snapshot)| {
-                state.started.are_present(&self.context)
-                    && state.recoveries.load(Ordering::Acquire) == snapshot.recoveries
-            });
-        let snapshot = match running {
-            Some(snapshot) => snapshot,
-            None => Snapshot {
-                progress: read_progress(self.context.client.view().as_ref(), key)?.unwrap_or_default(),
-                ..Snapshot::default()
-            },
-        };
-        let last_event = self.context.events.last(association)?;
-        let mut status = snapshot.status(stopped_reason(&registry, mirror), last_event, clock::now_ms());
-        status.is_current &= is_valid;
-        Ok(status)
+        status_of(&self.0, JobKey { association, id })
     }
 
     /// Returns at most `max` files whose objects are missing or outdated.
@@ -141,8 +107,8 @@ impl Mirrors {
         cursor: Option<&str>,
         max: usize,
     ) -> Result<Page<MissingObject>, Error> {
-        let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
-        let files = read_missing(view.as_ref(), MirrorKey::of(mirror), cursor, max)?;
+        let (view, mirrored) = (self.0.kind.context.client.view(), MirroredFiles::new(mirror)?);
+        let files = read_missing(view.as_ref(), JobKey::of(mirror), cursor, max)?;
         page_of(files, max, |path, file| {
             Ok(MissingObject {
                 path: mirrored.full_path(path),
@@ -164,8 +130,8 @@ impl Mirrors {
         cursor: Option<&str>,
         max: usize,
     ) -> Result<Page<ConflictingObject>, Error> {
-        let (view, mirrored) = (self.context.client.view(), MirroredFiles::new(mirror)?);
-        let key = MirrorKey::of(mirror);
+        let (view, mirrored) = (self.0.kind.context.client.view(), MirroredFiles::new(mirror)?);
+        let key = JobKey::of(mirror);
         page_of(
             read_conflicts(view.as_ref(), key, cursor, max)?,
             max,
@@ -186,52 +152,55 @@ impl Mirrors {
     ///
     /// [`Error::Conflict`] if the mirror is stopped.
     pub fn request(&self, association: AssociationId, id: Uuid, request: MirrorRequest) -> Result<(), Error> {
-        self.find_running(association, id)?.request(request);
-        Ok(())
+        let job = self.0.job(JobKey { association, id });
+        if job.is_some_and(|job| job.send(request)) {
+            return Ok(());
+        }
+        let registry = self.0.kind.context.registrar.current();
+        let mirror = registry.resource(association, id);
+        let reason = mirror.and_then(|mirror| stopped_reason(&registry, mirror));
+        let reason = reason.unwrap_or_else(|| "it is starting; try again".to_owned());
+        Err(Error::Conflict(format!("the mirror is stopped: {reason}")))
     }
 
     /// Lets the mirrors of an association compare all files, because recovered ones have no events.
-    pub fn note_recovered(&self, association: AssociationId) {
-        self.for_each_of(association, |state| {
-            state.recoveries.fetch_add(1, Ordering::AcqRel);
-            state.wake.notify_one();
-        });
-    }
-
-    fn find_running(&self, association: AssociationId, id: Uuid) -> Result<Arc<SharedState>, Error> {
-        let running = self.running().get(&MirrorKey { association, id }).cloned();
-        running.ok_or_else(|| {
-            let registry = self.context.registrar.current();
-            let mirror = registry.resource(association, id);
-            let reason = mirror.and_then(|mirror| stopped_reason(&registry, mirror));
-            let reason = reason.unwrap_or_else(|| "it is starting; try again".to_owned());
-            Error::Conflict(format!("the mirror is stopped: {reason}"))
-        })
-    }
-
-    /// Wakes the mirrors of an association, because it has new events.
-    fn wake(&self, association: AssociationId) {
-        self.for_each_of(association, |state| state.wake.notify_one());
-    }
-
-    fn for_each_of(&self, association: AssociationId, visit: impl Fn(&SharedState)) {
-        let key = |id| MirrorKey { association, id };
-        for (_, state) in self.running().range(key(Uuid::nil())..=key(Uuid::max())) {
-            visit(state);
+    pub(crate) fn note_recovered(&self, association: AssociationId) {
+        for job in self.0.jobs_of(association) {
+            job.status().recoveries += 1;
+            job.wake();
         }
     }
+}
 
-    fn add(&self, key: MirrorKey, state: Arc<SharedState>) {
-        self.running().insert(key, state);
-    }
-
-    fn remove(&self, key: MirrorKey) {
-        self.running().remove(&key);
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<MirrorKey, Arc<SharedState>>> {
-        self.running.lock()
-    }
+fn status_of(supervisor: &Supervisor<MirrorKind>, key: JobKey) -> Result<MirrorStatus, Error> {
+    let (context, JobKey { association, id }) = (&supervisor.kind.context, key);
+    let registry = context.registrar.current();
+    let mirror = registry.resource(association, id);
+    let mirror = mirror.ok_or_else(|| Error::NotFound(format!("the mirror {id} does not exist")))?;
+    let running = supervisor.job(key).and_then(|job| {
+        let state = job.status().clone();
+        let (started, snapshot) = state.last?;
+        // Otherwise the progress was made with other settings, other files or during another start.
+        let is_valid = job.has_settings(&started) && state.recoveries == snapshot.recoveries;
+        Some((snapshot, is_valid))
+    });
+    let (snapshot, is_valid) = match running {
+        Some(running) => running,
+        None => {
+            let progress = read_progress(context.client.view().as_ref(), key)?.unwrap_or_default();
+            (
+                Snapshot {
+                    progress,
+                    ..Snapshot::default()
+                },
+                false,
+            )
+        }
+    };
+    let last_event = context.events.last(association)?;
+    let mut status = snapshot.status(stopped_reason(&registry, mirror), last_event, clock::now_ms());
+    status.is_current &= is_valid;
+    Ok(status)
 }
 
 /// Returns the page for at most `max` rows with their paths.

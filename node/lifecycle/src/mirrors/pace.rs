@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use filegrid_common::backoff::Backoff;
+
 /// Requests of one mirror in flight: 2,000 files a second at a round trip of 60 ms.
 const ACTIVE_MAX_COUNT: usize = 128;
 /// First pause after a failure of the target. Each further one is twice as long.
@@ -69,10 +71,10 @@ impl Pace {
         if self.paused_until.is_some_and(|end| now < end) {
             return;
         }
-        let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(16));
         self.failures += 1;
+        let pause = Backoff::new(PAUSE_MIN, PAUSE_MAX).delay_after(self.failures);
         self.active_max_count = (self.active_max_count / 4).max(1);
-        self.paused_until = Some(now + pause.min(PAUSE_MAX));
+        self.paused_until = Some(now + pause);
     }
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,22 +15,20 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_store::{CONSUMER, FileStream, StoreError};
+use filegrid_store::{Consumer, FileStream, StoreError};
 use filegrid_targets::{OpenTarget, PartSize, TargetError};
 use filegrid_tree::AssociationId;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, PutMultipartOptions, PutPayload};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::metadata::{ObjectInfo, attributes_of};
 use super::upload::{FileToUpload, TransferError, UploadedObject, location_of};
 use crate::context::StorageContext;
 
-const UPLOAD: u8 = b'u';
 /// Shortest interval between two writes of the row. It grows with the number of parts, as the row does.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without progress after which an upload is removed from the target. Its parts cost money there.
@@ -59,13 +58,7 @@ struct StoredPart {
 }
 
 fn upload_row(association: AssociationId, target: Uuid, key: &str) -> Vec<u8> {
-    [
-        &[CONSUMER, UPLOAD][..],
-        association.as_bytes(),
-        target.as_bytes(),
-        key.as_bytes(),
-    ]
-    .concat()
+    Consumer::TargetUpload.key(&[association.as_bytes(), target.as_bytes(), key.as_bytes()])
 }
 
 /// Upload of a large file.
@@ -174,35 +167,34 @@ impl<'a> PartUpload<'a> {
     /// Sends several parts at a time, while the next one is read.
     async fn send_parts(&mut self) -> Result<(), TransferError> {
         let part_bytes = self.stored.part_bytes;
-        let mut next = self.stored.parts.len();
-        let offset = part_bytes * next as u64;
+        let first = self.stored.parts.len();
+        let offset = part_bytes * first as u64;
         if offset >= self.file.row.size {
             return Ok(());
         }
-        let mut reader = PartReader {
+        let reader = PartReader {
             stream: self.file.read(self.context, offset).await?,
             rest: Bytes::new(),
         };
-        let (mut active, mut finished) = (JoinSet::new(), BTreeMap::new());
-        loop {
-            while active.len() < self.file.parts_in_memory.max(1)
-                && let Some((payload, crc32)) = reader.read(part_bytes).await?
-            {
-                let (parts, location) = (Arc::clone(&self.target.parts), self.location.clone());
-                let (id, number) = (self.stored.id.clone(), next);
-                active.spawn(async move {
-                    let sent = parts.put_part(&location, &id, number, payload).await;
-                    (number, crc32, sent)
-                });
-                next += 1;
-            }
-            let Some(sent) = active.join_next().await else {
-                return Ok(());
-            };
-            let (number, crc32, sent) =
-                sent.map_err(|_| TransferError::interrupted("an upload was aborted"))?;
-            let id = sent.map_err(upload_error)?.content_id;
-            finished.insert(number, StoredPart { id, crc32 });
+        let (parts, location, id) = (
+            Arc::clone(&self.target.parts),
+            self.location.clone(),
+            self.stored.id.clone(),
+        );
+        let (parts, location, id) = (&parts, &location, &id);
+        let requests = stream::try_unfold((reader, first), |(mut reader, number)| async move {
+            let part = reader.read(part_bytes).await?;
+            let request = part.map(|(payload, crc32)| async move {
+                let sent = parts.put_part(location, id, number, payload).await;
+                let id = sent.map_err(upload_error)?.content_id;
+                Ok((number, StoredPart { id, crc32 }))
+            });
+            Ok::<_, TransferError>(request.map(|request| (request, (reader, number + 1))))
+        });
+        let mut sent = pin!(requests.try_buffer_unordered(self.file.parts_in_memory.max(1)));
+        let mut finished = BTreeMap::new();
+        while let Some((number, part)) = sent.try_next().await? {
+            finished.insert(number, part);
             while let Some(part) = finished.remove(&self.stored.parts.len()) {
                 self.stored.parts.push(part);
             }
@@ -211,6 +203,7 @@ impl<'a> PartUpload<'a> {
                 self.save().await?;
             }
         }
+        Ok(())
     }
 
     /// Checks the CRC32 of all parts together.
@@ -326,7 +319,7 @@ impl PartReader {
 ///
 /// If the tree cannot be read, or the log not written.
 pub(super) async fn abort_abandoned(context: &StorageContext) -> Result<(), Error> {
-    let mut after = vec![CONSUMER, UPLOAD];
+    let mut after = Consumer::TargetUpload.key(&[]);
     loop {
         let (rows, last) = read_abandoned(context, &after)?;
         for (key, upload) in rows {
@@ -374,7 +367,7 @@ fn read_abandoned(context: &StorageContext, after: &[u8]) -> Result<(UploadRows,
     let read = context
         .client
         .view()
-        .scan(&from, &[CONSUMER, UPLOAD + 1], &mut |key, value| {
+        .scan(&from, &Consumer::TargetUpload.range().1, &mut |key, value| {
             let upload = serde_json::from_slice::<StoredUpload>(value).ok();
             if upload.as_ref().is_none_or(|upload| upload.saved_at < before_ms) {
                 rows.push((key.to_vec(), upload));

@@ -19,7 +19,7 @@ use super::history::CLOCK_OFFSET_MAX_MS;
 use super::metadata::plain_etag;
 use super::mirror::{Listed, Mirror};
 use super::missing_files::{Doubt, MissingFile};
-use super::rows::{ObjectRow, path_key, path_of, read_objects};
+use super::rows::{ObjectRow, object_row, path_key, path_of, read_objects};
 use super::settings::MirrorMode;
 use super::upload::location_of;
 
@@ -61,7 +61,7 @@ impl Mirror {
             self.progress.cursor = (cursor + page.expired).min(page.last);
         }
         for event in &page.events {
-            if self.progress.directories.len() >= DIRECTORIES_MAX_COUNT || self.is_behind() {
+            if self.progress.directories.len() >= DIRECTORIES_MAX_COUNT || self.rows.is_full() {
                 return Ok(true);
             }
             self.note_event(event)?;
@@ -372,7 +372,7 @@ impl Mirror {
             object.version = 0;
         }
         object.listing = self.progress.listing;
-        self.rows.put(self.key.object(path), object.encode());
+        self.rows.put(object_row(self.key, path), object.encode());
         Ok(!is_same || has_conflict)
     }
 }

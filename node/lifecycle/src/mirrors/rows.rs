@@ -15,18 +15,16 @@
 //! Paths begin at the mirrored directory and have the byte 0 instead of `/`. So a directory comes directly before its
 //! contents, as in a walk over the tree.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
-use filegrid_common::registry::Resource;
-use filegrid_files::events::RowBuffer;
-use filegrid_store::{CONSUMER, StoreError};
-use filegrid_tree::{AssociationId, View, ViewError};
+use filegrid_jobs::rows::{decode, read};
+use filegrid_jobs::{JobKey, RowBuffer};
+use filegrid_store::Consumer;
+use filegrid_tree::View;
 use object_store::ObjectMeta;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use uuid::Uuid;
 
 use super::comparison::Page;
 use super::metadata::plain_etag;
@@ -34,7 +32,6 @@ use super::missing_files::MissingFile;
 use super::progress::Progress;
 use super::settings::MirroredFiles;
 
-const MIRROR: u8 = b'm';
 const CONFLICT: u8 = b'c';
 const OBJECT: u8 = b'f';
 const MISSING: u8 = b'm';
@@ -42,55 +39,28 @@ const PROGRESS: u8 = b'p';
 /// Bytes of a key before its letter.
 const PREFIX_BYTES: usize = 2 + 16 + 16;
 
-/// A mirror with its association.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct MirrorKey {
-    pub association: AssociationId,
-    pub id: Uuid,
+fn row_key(key: JobKey, letter: u8, path: &str) -> Vec<u8> {
+    key.row(Consumer::Mirror, &[&[letter][..], &path_key(path)].concat())
 }
 
-impl MirrorKey {
-    pub(super) fn of(mirror: &Resource) -> Self {
-        Self {
-            association: mirror.association,
-            id: mirror.id,
-        }
-    }
+/// Returns the key of the row of an object.
+pub(super) fn object_row(key: JobKey, path: &str) -> Vec<u8> {
+    row_key(key, OBJECT, path)
+}
 
-    fn row(self, letter: u8, path: &[u8]) -> Vec<u8> {
-        let (association, id) = (self.association.as_bytes(), self.id.as_bytes());
-        [&[CONSUMER, MIRROR][..], association, id, &[letter], path].concat()
-    }
+/// Returns the key of a file whose object is missing or outdated.
+pub(super) fn missing_row(key: JobKey, path: &str) -> Vec<u8> {
+    row_key(key, MISSING, path)
+}
 
-    /// Returns the key of an object.
-    pub(super) fn object(self, path: &str) -> Vec<u8> {
-        self.row(OBJECT, &path_key(path))
-    }
+/// Returns the key of a conflict.
+pub(super) fn conflict_row(key: JobKey, path: &str) -> Vec<u8> {
+    row_key(key, CONFLICT, path)
+}
 
-    /// Returns the key of a file whose object is missing or outdated.
-    pub(super) fn missing(self, path: &str) -> Vec<u8> {
-        self.row(MISSING, &path_key(path))
-    }
-
-    /// Returns the key of a conflict.
-    pub(super) fn conflict(self, path: &str) -> Vec<u8> {
-        self.row(CONFLICT, &path_key(path))
-    }
-
-    /// Returns the key of the progress.
-    pub(super) fn progress(self) -> Vec<u8> {
-        self.row(PROGRESS, &[])
-    }
-
-    /// Reads the mirror from the key of one of its rows.
-    fn of_row(row: &[u8]) -> Option<Self> {
-        let (association, rest) = AssociationId::split_from(row.get(2..)?)?;
-        let id = rest.first_chunk()?;
-        Some(Self {
-            association,
-            id: Uuid::from_bytes(*id),
-        })
-    }
+/// Returns the key of the progress.
+pub(super) fn progress_row(key: JobKey) -> Vec<u8> {
+    row_key(key, PROGRESS, "")
 }
 
 /// Returns a path in the form in which a directory comes directly before its contents.
@@ -183,48 +153,38 @@ impl ConflictKind {
     }
 }
 
-pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes).map_err(|error| damaged(&error))
-}
-
-pub(super) fn damaged(cause: &dyn std::fmt::Display) -> Error {
-    Error::Damaged(format!("cannot read the state of a mirror: {cause}"))
-}
-
-pub(super) fn unreadable(error: ViewError) -> Error {
-    StoreError::from(error).into()
+pub(super) fn damaged_object() -> Error {
+    Error::Damaged("cannot read the state of a mirror: the row of an object is invalid".to_owned())
 }
 
 /// Reads the progress of a mirror; `None` if it has none yet.
-pub(super) fn read_progress(view: &dyn View, key: MirrorKey) -> Result<Option<Progress>, Error> {
-    let mut progress = None;
-    view.get(&key.progress(), &mut |value| progress = Some(parse(value)))
-        .map_err(unreadable)?;
-    progress.transpose()
+pub(super) fn read_progress(view: &dyn View, key: JobKey) -> Result<Option<Progress>, Error> {
+    read(view, &progress_row(key))
 }
 
 /// Reads an object that a mirror has stored.
-pub(super) fn read_object(view: &dyn View, key: MirrorKey, path: &str) -> Result<Option<ObjectRow>, Error> {
+pub(super) fn read_object(view: &dyn View, key: JobKey, path: &str) -> Result<Option<ObjectRow>, Error> {
     let mut object = None;
-    view.get(&key.object(path), &mut |value| object = ObjectRow::decode(value))
-        .map_err(unreadable)?;
+    view.get(&object_row(key, path), &mut |value| {
+        object = ObjectRow::decode(value)
+    })?;
     Ok(object)
 }
 
 /// Reads at most `max` files whose objects are missing or outdated, after a path.
 pub(super) fn read_missing(
     view: &dyn View,
-    key: MirrorKey,
+    key: JobKey,
     after: Option<&str>,
     max: usize,
 ) -> Result<Vec<(String, MissingFile)>, Error> {
-    read_paths(view, (key, MISSING), after, max, parse)
+    read_paths(view, (key, MISSING), after, max, decode)
 }
 
 /// Reads at most `max` conflicts after a path.
 pub(super) fn read_conflicts(
     view: &dyn View,
-    key: MirrorKey,
+    key: JobKey,
     after: Option<&str>,
     max: usize,
 ) -> Result<Vec<(String, ConflictKind)>, Error> {
@@ -235,25 +195,24 @@ pub(super) fn read_conflicts(
 
 fn read_paths<T>(
     view: &dyn View,
-    (key, letter): (MirrorKey, u8),
+    (key, letter): (JobKey, u8),
     after: Option<&str>,
     max: usize,
     decode: fn(&[u8]) -> Result<T, Error>,
 ) -> Result<Vec<(String, T)>, Error> {
-    let mut from = key.row(letter, &path_key(after.unwrap_or_default()));
+    let mut from = row_key(key, letter, after.unwrap_or_default());
     if after.is_some() {
         from.push(0);
     }
     let mut rows = Vec::new();
-    view.scan(&from, &key.row(letter + 1, &[]), &mut |row, value| {
+    view.scan(&from, &row_key(key, letter + 1, ""), &mut |row, value| {
         if rows.len() >= max {
             return ControlFlow::Break(());
         }
         let path = path_of(row.get(PREFIX_BYTES + 1..).unwrap_or_default());
         rows.push(decode(value).map(|value| (path, value)));
         ControlFlow::Continue(())
-    })
-    .map_err(unreadable)?;
+    })?;
     rows.into_iter().collect()
 }
 
@@ -263,15 +222,15 @@ fn read_paths<T>(
 pub(super) fn read_objects(
     view: &dyn View,
     rows: &RowBuffer,
-    key: MirrorKey,
+    key: JobKey,
     directory: &str,
     after: Option<&str>,
     max: usize,
 ) -> Result<Page<ObjectRow>, Error> {
-    let mut end = key.object(directory);
+    let mut end = object_row(key, directory);
     // Names have bytes above that of the separator. No name has the byte 0xff.
     end.push(if directory.is_empty() { 0xff } else { 1 });
-    let mut from = key.object(after.unwrap_or(directory));
+    let mut from = object_row(key, after.unwrap_or(directory));
     if after.is_some() {
         from.push(0);
     }
@@ -287,8 +246,7 @@ pub(super) fn read_objects(
         }
         page.end = Some(path.to_vec());
         ControlFlow::Break(())
-    })
-    .map_err(unreadable)?;
+    })?;
     let unwritten = rows.unwritten(&from, &end);
     if !unwritten.is_empty() {
         let mut objects: BTreeMap<_, _> = std::mem::take(&mut page.entries).into_iter().collect();
@@ -303,50 +261,9 @@ pub(super) fn read_objects(
         page.entries = objects.into_iter().collect();
     }
     if is_damaged {
-        return Err(damaged(&"the row of an object is invalid"));
+        return Err(damaged_object());
     }
     Ok(page)
-}
-
-/// Returns all mirrors that have stored rows.
-pub(super) fn stored_mirrors(view: &dyn View) -> Result<BTreeSet<MirrorKey>, Error> {
-    let (mut from, end) = (vec![CONSUMER, MIRROR], [CONSUMER, MIRROR + 1]);
-    let mut keys = BTreeSet::new();
-    loop {
-        let mut found = None;
-        view.scan(&from, &end, &mut |row, _| {
-            found = MirrorKey::of_row(row);
-            ControlFlow::Break(())
-        })
-        .map_err(unreadable)?;
-        let Some(key) = found else { return Ok(keys) };
-        keys.insert(key);
-        // Skips the other rows of the mirror.
-        from = key.row(0xff, &[]);
-    }
-}
-
-/// Returns at most `max` keys of the rows of a mirror, after one of them.
-///
-/// The progress comes last, so that the others are found again.
-pub(super) fn rows_of(
-    view: &dyn View,
-    key: MirrorKey,
-    after: Option<&[u8]>,
-    max: usize,
-) -> Result<Vec<Vec<u8>>, Error> {
-    let from = after.map_or_else(|| key.row(0, &[]), |after| [after, &[0]].concat());
-    let mut rows = Vec::new();
-    view.scan(&from, &key.row(0xff, &[]), &mut |row, _| {
-        rows.push(row.to_vec());
-        if rows.len() < max {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })
-    .map_err(unreadable)?;
-    Ok(rows)
 }
 
 /// Knowledge of a mirror about the object of a path.
@@ -371,7 +288,7 @@ pub fn known_object(
     path: &str,
     listed: &ObjectMeta,
 ) -> Result<KnownObject, Error> {
-    let key = MirrorKey {
+    let key = JobKey {
         association: files.association,
         id: files.mirror,
     };
@@ -385,26 +302,29 @@ pub fn known_object(
     } else {
         KnownObject::Unknown
     };
-    view.get(&key.conflict(path), &mut |value| {
+    view.get(&conflict_row(key, path), &mut |value| {
         if ConflictKind::decode(value) == ConflictKind::Newer {
             known = KnownObject::Newer(object.version);
         }
-    })
-    .map_err(unreadable)?;
+    })?;
     Ok(known)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::collections::BTreeSet;
 
+    use filegrid_jobs::rows::{keys_between, stored_keys};
+    use filegrid_store::EventLog;
     use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+    use filegrid_tree::AssociationId;
     use proptest::prelude::*;
+    use uuid::Uuid;
 
     use super::*;
 
-    fn key(id: u128) -> MirrorKey {
-        MirrorKey {
+    fn key(id: u128) -> JobKey {
+        JobKey {
             association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         }
@@ -422,18 +342,17 @@ mod tests {
     fn store(paths: &[&str]) -> MemoryStore {
         let (store, mut batch) = (MemoryStore::default(), KvBatch::default());
         for (path, version) in paths.iter().zip(0..) {
-            batch.put(key(2).object(path), object(version).encode());
+            batch.put(object_row(key(2), path), object(version).encode());
             let missing = serde_json::to_vec(&MissingFile::default()).unwrap();
-            batch.put(key(2).missing(path), missing);
+            batch.put(missing_row(key(2), path), missing);
         }
-        batch.put(key(3).object("a"), object(9).encode());
+        batch.put(object_row(key(3), "a"), object(9).encode());
         store.write(batch).unwrap();
         store
     }
 
     fn buffer(store: &MemoryStore) -> RowBuffer {
-        let store = store.clone();
-        RowBuffer::new(Arc::new(move || store.snapshot()))
+        RowBuffer::new(&EventLog::without_log(store.clone()), key(2).association)
     }
 
     const PATHS: [&str; 6] = ["a", "a/b", "a/b/c", "a-b", "a.txt", "b"];
@@ -462,9 +381,9 @@ mod tests {
     fn objects_are_read_before_their_rows_are_written() {
         let store = store(&PATHS);
         let (view, mut rows) = (store.snapshot(), buffer(&store));
-        rows.put(key(2).object("a/d"), object(7).encode());
-        rows.put(key(2).object("b"), object(8).encode());
-        rows.remove(key(2).object("a/b")).unwrap();
+        rows.put(object_row(key(2), "a/d"), object(7).encode());
+        rows.put(object_row(key(2), "b"), object(8).encode());
+        rows.remove(object_row(key(2), "a/b")).unwrap();
         let page = read_objects(view.as_ref(), &rows, key(2), "", None, 10).unwrap();
         let objects = page.entries.iter();
         let objects: Vec<_> = objects
@@ -500,14 +419,16 @@ mod tests {
     fn all_rows_of_a_mirror_are_found() {
         let view = store(&PATHS).snapshot();
         assert_eq!(
-            stored_mirrors(view.as_ref()).unwrap(),
+            stored_keys(view.as_ref(), Consumer::Mirror).unwrap(),
             BTreeSet::from([key(2), key(3)])
         );
-        let all = rows_of(view.as_ref(), key(2), None, 100).unwrap();
-        let first = rows_of(view.as_ref(), key(2), None, 5).unwrap();
-        let rest = rows_of(view.as_ref(), key(2), first.last().map(Vec::as_slice), 100).unwrap();
-        assert_eq!((all.len(), first.len()), (12, 5));
-        assert_eq!([first, rest].concat(), all);
+        let (from, to) = (
+            key(2).row(Consumer::Mirror, &[]),
+            key(2).row(Consumer::Mirror, &[0xff]),
+        );
+        let all = keys_between(view.as_ref(), &from, &to, 100).unwrap();
+        assert_eq!(all.len(), 12);
+        assert_eq!(keys_between(view.as_ref(), &from, &to, 5).unwrap(), all[..5]);
         assert!(read_progress(view.as_ref(), key(2)).unwrap().is_none());
     }
 

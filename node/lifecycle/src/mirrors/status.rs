@@ -1,16 +1,11 @@
 //! Status of mirrors, as users see it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::sync::Notify;
 
 use super::comparison::Comparison;
+use super::kind::StartedWith;
 use super::progress::Progress;
 use super::rows::ConflictKind;
-use super::started_with::StartedWith;
 
 /// Status of a mirror. Times are in Unix milliseconds, and paths begin at the root of the mirror.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -171,52 +166,13 @@ pub enum MirrorRequest {
     Overwrite,
 }
 
-/// State of a running mirror, which the shards read, and requests to it.
-#[derive(Debug)]
-pub(super) struct SharedState {
-    pub started: Arc<StartedWith>,
-    /// `None` until the state is loaded.
-    snapshot: Mutex<Option<Snapshot>>,
-    /// Wakes the mirror, for example after new events.
-    pub wake: Notify,
-    /// One flag for each [`MirrorRequest`].
-    requests: [AtomicBool; 4],
+/// State of a running mirror, which the shards read.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PublishedState {
+    /// Last snapshot, with the settings that it is for; `None` until the state is loaded.
+    pub last: Option<(StartedWith, Snapshot)>,
     /// Number of commits of recovered files, which have no events.
-    pub recoveries: AtomicU64,
-}
-
-impl SharedState {
-    pub(super) fn new(started: StartedWith) -> Self {
-        Self {
-            started: Arc::new(started),
-            snapshot: Mutex::default(),
-            wake: Notify::new(),
-            requests: Default::default(),
-            recoveries: AtomicU64::new(0),
-        }
-    }
-
-    pub(super) fn snapshot(&self) -> Option<Snapshot> {
-        self.snapshot.lock().clone()
-    }
-
-    pub(super) fn publish(&self, snapshot: Snapshot) {
-        *self.snapshot.lock() = Some(snapshot);
-    }
-
-    /// Passes a request to the mirror.
-    pub(super) fn request(&self, request: MirrorRequest) {
-        if let Some(flag) = self.requests.get(request as usize) {
-            flag.store(true, Ordering::Release);
-        }
-        self.wake.notify_one();
-    }
-
-    /// Returns true once after a request.
-    pub(super) fn take_request(&self, request: MirrorRequest) -> bool {
-        let flag = self.requests.get(request as usize);
-        flag.is_some_and(|flag| flag.swap(false, Ordering::AcqRel))
-    }
+    pub recoveries: u64,
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use super::next_step::{NextStep, PathState};
 use super::object_key::object_key;
 use super::ownership::Expectation;
 use super::pace::retry_pause;
-use super::rows::{ConflictKind, ObjectRow};
+use super::rows::{ConflictKind, ObjectRow, missing_row};
 use super::settings::MirrorMode;
 use super::transfer::{Operation, Outcome, Transfer};
 use super::upload::TransferError;
@@ -48,16 +48,16 @@ impl Mirror {
     ///
     /// Returns true if more can follow at once.
     pub(super) fn begin_steps(&mut self, now: Instant) -> Result<bool, Error> {
-        self.needs_share = false;
+        self.needs_turn = false;
         for _ in 0..STEPS_MAX_COUNT {
-            if self.transfers.len() >= self.pace.active_max_count(now) || self.is_behind() {
+            if self.transfers.len() >= self.pace.active_max_count(now) || self.rows.is_full() {
                 return Ok(false);
             }
             let Some((path, file)) = self.missing.next() else {
                 return Ok(false);
             };
             // After a crash, the row tells that the target may have an object.
-            if !self.rows.is_row_written(&self.key.missing(&path)) {
+            if !self.rows.is_row_written(&missing_row(self.key, &path)) {
                 self.missing.put_back(&path);
                 return Ok(false);
             }
@@ -71,7 +71,7 @@ impl Mirror {
             };
             if !self.begin_step(&path, &file, &target)? {
                 self.missing.put_back(&path);
-                self.needs_share = true;
+                self.needs_turn = true;
                 return Ok(false);
             }
         }
@@ -123,7 +123,7 @@ impl Mirror {
             0
         };
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let Some(share) = self.shares.take(self.key.association, bytes) else {
+        let Some(turn) = self.requests.try_take(self.key.association, bytes) else {
             return Ok(false);
         };
         // Asked last, because each answer counts.
@@ -145,7 +145,8 @@ impl Mirror {
             context: Arc::clone(&self.context),
             target: Arc::clone(target),
             files: Arc::clone(&self.files),
-            started: Arc::clone(&self.state.started),
+            job: Arc::clone(&self.job),
+            started: self.started.clone(),
             operation,
             path: Arc::clone(path),
             from,
@@ -155,17 +156,17 @@ impl Mirror {
             expected: may_have_object.then_some(expected),
             searched_until: self.progress.searched_until,
             parts_in_memory: usize::try_from(parts).unwrap_or(1),
-            share,
+            _turn: turn,
         };
-        self.transfers.spawn(async move {
+        self.transfers.push(Box::pin(async move {
             let result = transfer.run().await;
             (transfer, result)
-        });
+        }));
         Ok(true)
     }
 
     fn has_neighbour(&mut self) -> bool {
-        let (registrar, mirror) = (&self.context.registrar, &self.state.started.resource);
+        let (registrar, mirror) = (&self.context.registrar, &self.started.resource);
         let version = registrar.registry().version();
         self.neighbour.take_if(|(read_at, _)| *read_at != version);
         let find = || {
@@ -186,7 +187,7 @@ impl Mirror {
             may_be_sent: file.may_be_sent,
             is_unchecked: !is_checked || file.doubt == Doubt::Version,
             is_doubted: file.doubt == Doubt::Content,
-            is_inherited: self.state.started.resource.created_at.unsigned_abs() < started / 1000
+            is_inherited: self.started.resource.created_at.unsigned_abs() < started / 1000
                 && self.progress.relocated_start != started,
         })
     }
@@ -450,7 +451,7 @@ impl Mirror {
     fn finish_file(&mut self, path: &Arc<str>) -> Result<(), Error> {
         let from = self.missing.get(path).and_then(|file| file.from.clone());
         if self.missing.remove(path) {
-            self.rows.remove(self.key.missing(path))?;
+            self.rows.remove(missing_row(self.key, path))?;
             if let Some(from) = from {
                 let has_object = self.object(path)?.is_some() && self.conflict(path)?.is_none();
                 self.missing.release(&from, has_object);
@@ -471,14 +472,14 @@ impl Mirror {
             self.progress.has_unlisted = true;
             self.progress.has_unknown_objects = true;
             self.missing.forget(path);
-            return self.rows.remove(self.key.missing(path));
+            return self.rows.remove(missing_row(self.key, path));
         }
         let retry_at = clock::monotonic() + pause;
         let Some(failed) = self.missing.fail(path, reason, doubt, retry_at) else {
             return Ok(());
         };
         let row = serde_json::to_vec(failed).map_err(|error| Error::Internal(error.to_string()))?;
-        self.rows.put(self.key.missing(path), row);
+        self.rows.put(missing_row(self.key, path), row);
         Ok(())
     }
 

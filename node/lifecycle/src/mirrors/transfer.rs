@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use filegrid_base::error::Error;
+use filegrid_jobs::{Job, Turn};
 use filegrid_store::{StoreError, log_of};
 use filegrid_targets::OpenTarget;
 use filegrid_tree::{FileRow, TreePath};
@@ -13,12 +14,11 @@ use object_store::ObjectStoreExt as _;
 
 use super::history::DataHistory;
 use super::holders::{AtTarget, Holder, find_holder};
+use super::kind::{MirrorKind, StartedWith};
 use super::metadata::{ObjectInfo, ObjectOwner};
 use super::ownership::{Expectation, FoundObject, Verdict, Writer};
 use super::rows::{ConflictKind, ObjectRow};
 use super::settings::{MirroredFiles, may_share_place};
-use super::shares::Share;
-use super::started_with::StartedWith;
 use super::upload::{FileToUpload, TransferError, has_content_of, location_of, upload};
 use crate::context::StorageContext;
 
@@ -76,7 +76,9 @@ pub(super) struct Transfer {
     pub context: Arc<StorageContext>,
     pub target: Arc<OpenTarget>,
     pub files: Arc<MirroredFiles>,
-    pub started: Arc<StartedWith>,
+    pub started: StartedWith,
+    /// Job of the mirror, which has its present settings.
+    pub job: Arc<Job<MirrorKind>>,
     pub operation: Operation,
     /// Path of the file from the mirrored directory on.
     pub path: Arc<str>,
@@ -94,9 +96,8 @@ pub(super) struct Transfer {
     pub searched_until: u64,
     /// Parts of a large file that are in memory at a time.
     pub parts_in_memory: usize,
-    /// Share of the limits, which it returns at its end.
-    #[allow(dead_code, reason = "its end returns the share")]
-    pub share: Share,
+    /// Part of the limits of all mirrors, which it returns at its end.
+    pub _turn: Turn,
 }
 
 impl Transfer {
@@ -272,7 +273,7 @@ impl Transfer {
     }
 
     fn check_settings(&self) -> Result<(), TransferError> {
-        if self.started.are_present(&self.context) {
+        if self.job.has_settings(&self.started) {
             return Ok(());
         }
         Err(TransferError::interrupted(

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_auth::SecretBox;
 use filegrid_base::{clock, uring};
+use filegrid_common::backoff::Backoff;
 use filegrid_common::registry::{Registry, RegistryPosition, ResourceKind};
 use filegrid_common::{calendar, key_file, text_file};
 use filegrid_meta::backup::{applied_entries, write_store};
@@ -52,9 +53,8 @@ const KEY_FILE_MAX_BYTES: u64 = 64 << 10;
 
 /// Interval at which changes are noticed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Pause after a failure. It doubles each time.
-const RETRY_MIN: Duration = Duration::from_secs(5);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+/// Pauses after failures.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 /// Pause before the backup of a changed registry, as a multiple of the time that the last backup took.
 const PAUSE_FACTOR: u32 = 10;
 /// Longest such pause.
@@ -92,7 +92,7 @@ struct Schedule {
     next: Instant,
     /// Earliest time of any.
     not_before: Instant,
-    retry_pause: Duration,
+    backoff: Backoff,
     /// Registry and entries of the metadata member that the last backup of this start contains.
     written: Option<(RegistryPosition, u64)>,
 }
@@ -118,7 +118,7 @@ pub(super) async fn write_backups(context: &StorageContext) -> Infallible {
                 schedules.entry(target).or_insert_with(|| Schedule {
                     next: Instant::now(),
                     not_before: Instant::now(),
-                    retry_pause: RETRY_MIN,
+                    backoff: RETRY_BACKOFF,
                     written: None,
                 });
             }
@@ -126,8 +126,7 @@ pub(super) async fn write_backups(context: &StorageContext) -> Infallible {
         for (target, schedule) in &mut schedules {
             if let Err(error) = schedule.write_if_due(context, *target, registry.position()).await {
                 tracing::warn!(target = %target.1, error, "cannot write a cluster backup to a storage target");
-                schedule.not_before = Instant::now() + schedule.retry_pause;
-                schedule.retry_pause = (schedule.retry_pause * 2).min(RETRY_MAX);
+                schedule.not_before = Instant::now() + schedule.backoff.next_delay();
             }
         }
     }
@@ -201,7 +200,7 @@ impl Schedule {
         *self = Self {
             next: now + interval(bytes),
             not_before: now + ((now - begun) * PAUSE_FACTOR).min(PAUSE_MAX),
-            retry_pause: RETRY_MIN,
+            backoff: RETRY_BACKOFF,
             written: Some((registry, applied)),
         };
         Ok(())

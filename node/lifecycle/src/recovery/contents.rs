@@ -2,25 +2,26 @@
 //!
 //! Files in the bin count too: a mirror cannot follow their deletes while they need their objects.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
-use filegrid_store::{RemoteFile, RemoteFileScan, recovering_associations};
+use filegrid_common::backoff::Backoff;
+use filegrid_store::{RemoteFile, RemoteFileScan};
 use filegrid_tree::AssociationId;
 use tokio::time::{Instant, sleep};
 
+use super::Recovery;
 use crate::context::StorageContext;
 use crate::mirrors::has_lost_tree;
+use crate::recalls;
 
 /// Interval at which new recoveries are noticed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause before files are requested again that are still at a mirror. It doubles each time.
-const RETRY_MIN: Duration = Duration::from_secs(2);
-const RETRY_MAX: Duration = Duration::from_secs(3600);
-/// Files that are requested before other associations have their turn.
+/// Pauses before files are requested again that are still at a mirror.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
+/// Files that are requested at a time.
 const FILES_MAX_COUNT: usize = 1000;
 /// Longest time that the next files wait for the ones before them. Their target may be slow.
 const FILES_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,47 +36,38 @@ struct Fetch {
     /// File in the middle of those before, and the time until which the next ones wait for it.
     awaited: Option<(RemoteFile, Instant)>,
     next: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
-/// Requests the content of recovered files. Never returns.
+/// Requests the content of an association's recovered files. Never returns.
 ///
-/// `searched` receives the associations for which a search has ended.
+/// `has_searched` is set at the end of each search.
 pub(super) async fn fetch_contents(
-    context: &StorageContext,
-    searched: &RefCell<BTreeSet<AssociationId>>,
+    recovery: &Recovery,
+    association: AssociationId,
+    has_searched: &Cell<bool>,
 ) -> Infallible {
-    let mut fetches: BTreeMap<AssociationId, Fetch> = BTreeMap::new();
+    let mut active: Option<Fetch> = None;
     loop {
-        match recovering_associations(context.client.view().as_ref()) {
-            Ok(found) => {
-                fetches.retain(|key, fetch| fetch.found_before.is_some() || found.contains(key));
-                for association in found {
-                    fetches
-                        .entry(association)
-                        .or_insert_with(|| Fetch::new(association));
-                }
-            }
-            Err(error) => tracing::warn!(%error, "cannot read which files have to be fetched from mirrors"),
+        if recovery.recovering.lock().contains(&association) {
+            active.get_or_insert_with(|| Fetch::new(association));
+        } else {
+            active.take_if(|fetch| fetch.found_before.is_none());
         }
-        let (searched, mut is_idle) = (searched.take(), true);
-        for (association, fetch) in &mut fetches {
-            // A search adds files, also after long pauses.
-            if searched.contains(association) {
-                fetch.pause = RETRY_MIN;
-                fetch.next = fetch.next.min(Instant::now() + RETRY_MIN);
-            }
-            if fetch.next > Instant::now() || !context.is_home(*association) {
-                continue;
-            }
-            is_idle = false;
-            if let Err(error) = fetch.request_some(context, *association).await {
-                tracing::warn!(%association, %error, "cannot fetch recovered files; trying again");
-                fetch.end_round(*association);
-            }
+        // A search adds files, also after long pauses.
+        if has_searched.take()
+            && let Some(fetch) = &mut active
+        {
+            fetch.backoff.reset();
+            fetch.next = fetch.next.min(Instant::now() + BACKOFF.delay_after(1));
         }
-        if is_idle {
+        let Some(fetch) = active.as_mut().filter(|fetch| fetch.next <= Instant::now()) else {
             sleep(CHECK_INTERVAL).await;
+            continue;
+        };
+        if let Err(error) = fetch.request_some(recovery, association).await {
+            tracing::warn!(%association, %error, "cannot fetch recovered files; trying again");
+            fetch.end_round(association);
         }
     }
 }
@@ -88,16 +80,13 @@ impl Fetch {
             found_before: Some(0),
             awaited: None,
             next: Instant::now(),
-            pause: RETRY_MIN,
+            backoff: BACKOFF,
         }
     }
 
     /// Requests the next files, or reports that none is left.
-    async fn request_some(
-        &mut self,
-        context: &StorageContext,
-        association: AssociationId,
-    ) -> Result<(), Error> {
+    async fn request_some(&mut self, recovery: &Recovery, association: AssociationId) -> Result<(), Error> {
+        let context = &recovery.context;
         if let Some((file, until)) = &self.awaited
             && *until > Instant::now()
             && file.is_unchanged(context.client.view().as_ref())?
@@ -110,15 +99,14 @@ impl Fetch {
         let until = Instant::now() + FILES_TIMEOUT;
         self.awaited = files.get(files.len() / 2).map(|file| (file.clone(), until));
         for file in files {
-            // Nobody receives it while the node stops.
-            let _ = context.recalls.send(file).await;
+            recalls::request(&recovery.recalls, file, true);
         }
         if !is_end {
             return Ok(());
         }
         if self.found > 0 {
             if self.found_before.is_none_or(|before| self.found < before) {
-                self.pause = RETRY_MIN;
+                self.backoff.reset();
             }
             self.found_before = Some(self.found);
         } else if self.found_before.is_some() && is_complete(context, association).await? {
@@ -144,8 +132,7 @@ impl Fetch {
 
     /// Gives the requested files time to arrive.
     fn end_round(&mut self, association: AssociationId) {
-        self.next = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(RETRY_MAX);
+        self.next = Instant::now() + self.backoff.next_delay();
         self.scan = RemoteFileScan::of_mirrors(association);
         self.found = 0;
         self.awaited = None;

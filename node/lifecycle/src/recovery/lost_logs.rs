@@ -19,14 +19,13 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
-use filegrid_store::{Committer, PinSet, StoreError, forgotten_uses_row};
+use filegrid_store::{Committer, Consumer, PinSet, StoreError, forgotten_uses_row};
 use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View};
 use serde::{Deserialize, Serialize};
 
 use super::found_object::LostPeriod;
-use crate::mirrors::{DataHistory, LOST_TREE};
+use crate::mirrors::DataHistory;
 
-const KEY_END: &[u8] = b"wym";
 /// File of a restored `DATA` with the beginning of a lost period that was not searched everywhere.
 pub(super) const UNSEARCHED_FILE: &str = "unsearched";
 
@@ -55,7 +54,7 @@ impl LostTree {
 
 /// Returns the row of a lost tree, or the one that removes it.
 pub(super) fn row_of(association: AssociationId, lost: Option<&LostTree>) -> (Vec<u8>, Option<Vec<u8>>) {
-    let key = [LOST_TREE, association.as_bytes()].concat();
+    let key = Consumer::LostTree.key(&[association.as_bytes()]);
     // The type always serialises.
     (key, lost.map(|lost| serde_json::to_vec(lost).unwrap_or_default()))
 }
@@ -63,14 +62,21 @@ pub(super) fn row_of(association: AssociationId, lost: Option<&LostTree>) -> (Ve
 /// Reads the lost trees.
 pub(super) fn lost_trees(view: &dyn View) -> Result<BTreeMap<AssociationId, LostTree>, Error> {
     let mut found = BTreeMap::new();
-    view.scan(LOST_TREE, KEY_END, &mut |key, value| {
+    let (from, to) = Consumer::LostTree.range();
+    view.scan(&from, &to, &mut |key, value| {
         if let (Some(association), Ok(lost)) = (key.last_chunk(), serde_json::from_slice(value)) {
             found.insert(AssociationId::from_bytes(*association), lost);
         }
         ControlFlow::Continue(())
-    })
-    .map_err(StoreError::from)?;
+    })?;
     Ok(found)
+}
+
+/// Reads the lost tree of an association; `None` if it has none.
+pub(super) fn lost_tree(view: &dyn View, association: AssociationId) -> Result<Option<LostTree>, Error> {
+    let (mut lost, (key, _)) = (None, row_of(association, None));
+    view.get(&key, &mut |value| lost = serde_json::from_slice(value).ok())?;
+    Ok(lost)
 }
 
 /// Extends the periods of all lost trees to an earlier loss, if the backup of `DATA` has one.

@@ -22,41 +22,45 @@ mod restored_data;
 mod sealed_file;
 mod source;
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_common::backoff::Backoff;
 use filegrid_common::calendar::rfc3339;
-use filegrid_common::registry::RegistryCommand;
-use filegrid_store::{StoreError, log_of};
+use filegrid_common::registry::{Registry, RegistryCommand};
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
+use filegrid_store::{StoreError, log_of, recovering_associations};
 use filegrid_tree::AssociationId;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use self::lost_files::{Summary, TreeRecovery};
-use self::lost_logs::{LostTree, lost_trees, row_of};
-use self::source::{Source, search_requests, sources_of};
-use crate::context::{StopSignal, StorageContext};
+use self::lost_logs::{LostTree, lost_tree, lost_trees, row_of};
+use self::source::{Source, search_requests, search_requests_of, sources_of};
+use crate::context::StorageContext;
 use crate::mirrors::{DataHistory, Mirrors, search_key};
+use crate::recalls::Recalls;
 
 pub use self::lost_logs::{continue_lost_logs, include_unsearched, prepare_log};
 pub use self::restored_data::{RestoreOptions, RestoredData, restore};
 
 /// Interval at which requests of users and new mirrors are noticed.
 const TICK: Duration = Duration::from_secs(1);
-/// Pause after a failure. It doubles each time.
-const RETRY_MIN: Duration = Duration::from_secs(2);
-const RETRY_MAX: Duration = Duration::from_secs(3600);
-/// Pause before the sources are searched again for files that they did not have. It doubles each time.
-const SEARCH_AGAIN_MIN: Duration = Duration::from_secs(600);
-const SEARCH_AGAIN_MAX: Duration = Duration::from_secs(86_400);
+/// Pauses after failures.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(3600));
+/// Pauses before the sources are searched again for files that they did not have.
+const SEARCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(600), Duration::from_secs(86_400));
 /// Searches that run at a time.
-const SEARCHES_MAX_COUNT: usize = 4;
+const SEARCHES_LIMIT: Limit = Limit::Fixed {
+    all: 4,
+    association: 1,
+};
 
 /// Reason why lost files cannot be recovered now.
 #[derive(Debug, thiserror::Error)]
@@ -72,10 +76,21 @@ enum RecoveryError {
     Cluster(#[from] Error),
 }
 
-/// Recovers lost files, and writes backups of the cluster.
-pub struct Recovery {
+/// State that the recoveries of all associations share. The job of an association starts with its first loss.
+pub(crate) struct Recovery {
     context: StorageContext,
-    mirrors: Arc<Mirrors>,
+    mirrors: Mirrors,
+    recalls: Arc<Supervisor<Recalls>>,
+    searches: Arc<Turns>,
+    /// Associations with files whose content is only at a mirror.
+    recovering: Mutex<BTreeSet<AssociationId>>,
+}
+
+/// Causes that no row shows.
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// True if anti-entropy has found lost entries since the last look.
+    has_losses: bool,
 }
 
 /// Result of a search.
@@ -89,112 +104,132 @@ struct Searched {
 struct Search {
     /// Time of the next search; `None` until there is a cause.
     next: Option<Instant>,
-    is_running: bool,
     /// Earliest time of a search for the same files in the same sources.
     not_before: Instant,
-    pause: Duration,
-    retry_pause: Duration,
+    backoff: Backoff,
+    retry_backoff: Backoff,
     /// IDs and revisions of the sources while files are missing. Another one may have them.
     sources: Option<Vec<(Uuid, u64)>>,
     /// Sources that awaited a search when the last one began.
     requested: BTreeSet<Uuid>,
 }
 
-impl Recovery {
-    /// Prepares the recovery. It begins with [`Recovery::run`].
-    #[must_use]
-    pub fn new(context: &StorageContext, mirrors: &Arc<Mirrors>) -> Arc<Self> {
-        Arc::new(Self {
-            context: context.clone(),
-            mirrors: Arc::clone(mirrors),
-        })
+/// Starts the jobs of the associations with losses, and writes backups of the cluster. Never returns.
+pub(crate) async fn watch(supervisor: &Supervisor<Recovery>) -> Infallible {
+    let context = &supervisor.kind.context;
+    let losses = async {
+        loop {
+            if let Err(error) = start_jobs(supervisor) {
+                tracing::warn!(%error, "cannot read which lost files have to be recovered");
+            }
+            let found = timeout(TICK, context.cluster.wait_for_losses()).await;
+            for association in found.unwrap_or_default() {
+                if let Some(job) = supervisor.job(JobKey::whole(association)) {
+                    job.status().has_losses = true;
+                    job.wake();
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        never = losses => never,
+        never = cluster_backup::write_backups(context) => never,
+    }
+}
+
+fn start_jobs(supervisor: &Supervisor<Recovery>) -> Result<(), Error> {
+    let view = supervisor.kind.context.client.view();
+    let recovering = recovering_associations(view.as_ref())?;
+    let mut associations: BTreeSet<_> = recovering.into_iter().collect();
+    supervisor.kind.recovering.lock().clone_from(&associations);
+    associations.extend(lost_trees(view.as_ref())?.into_keys());
+    associations.extend(search_requests(view.as_ref())?.into_keys());
+    for association in associations {
+        supervisor.job(JobKey::whole(association));
+    }
+    Ok(())
+}
+
+impl JobKind for Recovery {
+    const NAME: &'static str = "recovery";
+
+    type Settings = ();
+    type Request = Infallible;
+    type Status = Findings;
+
+    fn settings(_: &Registry, _: JobKey) -> Option<()> {
+        Some(())
     }
 
-    /// Runs until the node stops.
-    pub async fn run(self: Arc<Self>, mut stop: StopSignal) {
-        let searched = RefCell::default();
-        let tasks = async {
-            tokio::join!(
-                self.recover_files(&searched),
-                contents::fetch_contents(&self.context, &searched),
-                cluster_backup::write_backups(&self.context),
-            )
+    async fn run(supervisor: &Supervisor<Self>, job: &Arc<Job<Self>>, (): ()) -> Result<(), Error> {
+        let (recovery, has_searched, wake) = (&supervisor.kind, Cell::new(false), Notify::new());
+        let stopped = async {
+            while !matches!(job.next_signal().await, Signal::Stop) {
+                wake.notify_one();
+            }
         };
         tokio::select! {
             biased;
-            () = stop.stopped() => {}
-            _ = tasks => {}
+            () = stopped => Ok(()),
+            never = recovery.recover_files(job, &wake, &has_searched) => match never {},
+            never = contents::fetch_contents(recovery, job.key.association, &has_searched) => match never {},
         }
+    }
+}
+
+impl Recovery {
+    pub(crate) fn supervisor(
+        context: &StorageContext,
+        mirrors: &Mirrors,
+        recalls: &Arc<Supervisor<Recalls>>,
+    ) -> Arc<Supervisor<Self>> {
+        context.supervise(Self {
+            context: context.clone(),
+            mirrors: mirrors.clone(),
+            recalls: Arc::clone(recalls),
+            searches: Turns::new(SEARCHES_LIMIT),
+            recovering: Mutex::default(),
+        })
     }
 
     /// Searches lost files after the loss of a log, when anti-entropy has found some, and on request.
-    async fn recover_files(&self, searched: &RefCell<BTreeSet<AssociationId>>) -> Infallible {
-        let mut searches: BTreeMap<AssociationId, Search> = BTreeMap::new();
-        let (mut running, mut ticks) = (FuturesUnordered::new(), interval(TICK));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn recover_files(&self, job: &Job<Self>, wake: &Notify, has_searched: &Cell<bool>) -> Infallible {
+        let (association, mut search) = (job.key.association, Search::default());
         loop {
-            tokio::select! {
-                biased;
-                _ = ticks.tick() => {
-                    if let Err(error) = self.find_causes(&mut searches) {
-                        tracing::debug!(%error, "cannot read which lost files have to be searched");
-                    }
-                }
-                Some((association, result)) = running.next() => {
-                    searched.borrow_mut().insert(association);
-                    searches.entry(association).or_default().end(association, result);
-                }
-                found = self.context.cluster.wait_for_losses() => {
-                    for association in found {
-                        let search = searches.entry(association).or_default();
-                        search.next.get_or_insert(search.not_before);
-                    }
-                }
+            search.note_losses(job);
+            if let Err(error) = self.find_causes(association, &mut search) {
+                tracing::debug!(%error, "cannot read which lost files have to be searched");
             }
-            for (association, search) in &mut searches {
-                let (association, is_due) = (
-                    *association,
-                    search.next.is_some_and(|next| next <= Instant::now()),
-                );
-                // Another node may have taken over, or changes may be refused for a while.
-                if is_due
-                    && !search.is_running
-                    && running.len() < SEARCHES_MAX_COUNT
-                    && self.context.is_home(association)
-                {
-                    (search.next, search.is_running) = (None, true);
-                    search.sources = Some(self.sources(association));
-                    running.push(async move { (association, self.recover(association).await) });
-                }
+            if search.next.take_if(|next| *next <= Instant::now()).is_some() {
+                let _turn = self.searches.take(association, 0).await;
+                search.sources = Some(self.sources(association));
+                let result = self.recover(association).await;
+                // Losses that were found meanwhile do not wait for the pause after this search.
+                search.note_losses(job);
+                search.end(association, result);
+                has_searched.set(true);
             }
+            let _ = timeout(TICK, wake.notified()).await;
         }
     }
 
-    /// Makes the searches due that have a new cause.
-    fn find_causes(&self, searches: &mut BTreeMap<AssociationId, Search>) -> Result<(), RecoveryError> {
+    /// Makes the search due if it has a new cause.
+    fn find_causes(&self, association: AssociationId, search: &mut Search) -> Result<(), Error> {
         let view = self.context.client.view();
-        let mut requests = search_requests(view.as_ref())?;
-        let lost = lost_trees(view.as_ref())?;
-        for association in lost.keys().chain(requests.keys()) {
-            searches.entry(*association).or_default();
+        let requested: BTreeSet<_> = search_requests_of(view.as_ref(), association)?
+            .into_keys()
+            .collect();
+        let is_open = lost_tree(view.as_ref(), association)?.is_some() || !requested.is_empty();
+        let is_new = !requested.is_subset(&search.requested)
+            || search
+                .sources
+                .as_ref()
+                .is_some_and(|known| *known != self.sources(association));
+        if is_new || (is_open && search.next.is_none()) {
+            search.next = Some(Instant::now());
         }
-        for (association, search) in searches.iter_mut().filter(|(_, search)| !search.is_running) {
-            let requested: BTreeSet<_> = requests
-                .remove(association)
-                .unwrap_or_default()
-                .into_keys()
-                .collect();
-            let is_open = lost.contains_key(association) || !requested.is_empty();
-            let is_new = !requested.is_subset(&search.requested)
-                || search
-                    .sources
-                    .as_ref()
-                    .is_some_and(|known| *known != self.sources(*association));
-            if is_new || (is_open && search.next.is_none()) {
-                search.next = Some(Instant::now());
-            }
-            search.requested = requested;
-        }
+        search.requested = requested;
         Ok(())
     }
 
@@ -211,10 +246,8 @@ impl Recovery {
         // The log has noted this start then.
         context.wait_for_log(association).await?;
         let view = context.client.view();
-        let lost = lost_trees(view.as_ref())?.remove(&association);
-        let mut requests = search_requests(view.as_ref())?
-            .remove(&association)
-            .unwrap_or_default();
+        let lost = lost_tree(view.as_ref(), association)?;
+        let mut requests = search_requests_of(view.as_ref(), association)?;
         let history = DataHistory::read(view.as_ref(), log_of(association, context.logs))?;
         drop(view);
         let loss = lost.as_ref().map(LostTree::period);
@@ -275,10 +308,9 @@ impl Default for Search {
     fn default() -> Self {
         Self {
             next: None,
-            is_running: false,
             not_before: Instant::now(),
-            pause: SEARCH_AGAIN_MIN,
-            retry_pause: RETRY_MIN,
+            backoff: SEARCH_BACKOFF,
+            retry_backoff: RETRY_BACKOFF,
             sources: None,
             requested: BTreeSet::new(),
         }
@@ -286,23 +318,26 @@ impl Default for Search {
 }
 
 impl Search {
+    fn note_losses(&mut self, job: &Job<Recovery>) {
+        if std::mem::take(&mut job.status().has_losses) {
+            self.next.get_or_insert(self.not_before);
+        }
+    }
+
     /// Plans the next search after the end of one.
     fn end(&mut self, association: AssociationId, result: Result<Searched, RecoveryError>) {
-        self.is_running = false;
         let searched = result.inspect_err(|error| {
             tracing::warn!(%association, %error, "cannot recover lost files; trying again");
         });
         let Some(Searched { summary, .. }) = searched.ok().filter(|searched| !searched.is_incomplete) else {
-            self.next = Some(Instant::now() + self.retry_pause);
-            self.retry_pause = (self.retry_pause * 2).min(RETRY_MAX);
+            self.next = Some(Instant::now() + self.retry_backoff.next_delay());
             return;
         };
         if summary.files.get() > 0 {
-            self.pause = SEARCH_AGAIN_MIN;
+            self.backoff.reset();
         }
-        self.not_before = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(SEARCH_AGAIN_MAX);
-        self.retry_pause = RETRY_MIN;
+        self.not_before = Instant::now() + self.backoff.next_delay();
+        self.retry_backoff.reset();
         self.requested.clear();
         let had_sources = self.sources.as_ref().is_some_and(|sources| !sources.is_empty());
         if summary.missing == 0 && had_sources {

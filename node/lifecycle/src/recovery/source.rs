@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
-use filegrid_store::StoreError;
+use filegrid_store::{Consumer, StoreError};
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::{AssociationId, FileRow, RemoteContent, TreePath, View};
 use object_store::path::Path as ObjectPath;
@@ -19,18 +19,33 @@ use uuid::Uuid;
 
 use super::found_object::LostPeriod;
 use crate::context::StorageContext;
-use crate::mirrors::{
-    DataHistory, MirroredFiles, ObjectInfo, ObjectOwner, SEARCH, TransferError, has_content_of,
-};
+use crate::mirrors::{DataHistory, MirroredFiles, ObjectInfo, ObjectOwner, TransferError, has_content_of};
 
 /// Searches that have to be made, by association and ID of the source.
 pub(super) type SearchRequests = BTreeMap<AssociationId, BTreeMap<Uuid, Option<LostPeriod>>>;
 
 /// Reads the searches that have to be made.
 pub(super) fn search_requests(view: &dyn View) -> Result<SearchRequests, StoreError> {
+    read_requests(view, &[])
+}
+
+/// Reads the searches that have to be made for an association, by the ID of the source.
+pub(super) fn search_requests_of(
+    view: &dyn View,
+    association: AssociationId,
+) -> Result<BTreeMap<Uuid, Option<LostPeriod>>, StoreError> {
+    let mut requests = read_requests(view, association.as_bytes())?;
+    Ok(requests.remove(&association).unwrap_or_default())
+}
+
+fn read_requests(view: &dyn View, prefix: &[u8]) -> Result<SearchRequests, StoreError> {
     let mut requests = SearchRequests::new();
-    view.scan(SEARCH, &[SEARCH, &[0xff; 33]].concat(), &mut |key, value| {
-        let ids = key.get(SEARCH.len()..).and_then(<[u8]>::split_first_chunk);
+    let (from, to) = (
+        Consumer::Search.key(&[prefix]),
+        Consumer::Search.key(&[prefix, &[0xff; 33]]),
+    );
+    view.scan(&from, &to, &mut |key, value| {
+        let ids = key.last_chunk::<32>().and_then(|ids| ids.split_first_chunk());
         if let Some((association, id)) = ids
             && let Ok(id) = Uuid::from_slice(id)
         {

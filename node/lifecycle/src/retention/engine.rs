@@ -1,101 +1,163 @@
 //! Runs the rules whose time has come, and those that users request.
 //!
-//! Each association has one run at a time, so that a large one does not delay the others.
+//! All rules of an association are one job, which has one run at a time. So a large run does not delay the others.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Resource, ResourceKind};
-use filegrid_tree::AssociationId;
+use filegrid_base::stop_signal::StopSignal;
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_jobs::rows::{encode, read};
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
+use filegrid_store::Consumer;
 use futures::StreamExt as _;
 use futures::channel::oneshot;
 use futures::stream::FuturesUnordered;
-use parking_lot::Mutex;
-use tokio::sync::mpsc;
-use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::kept::missing_kept_path;
-use super::records::{RetentionRun, RuleKey, RuleState, StoredRun, encode, keys_of, read, stored_rules};
+use super::records::{RetentionRun, RuleState, StoredRun, run_row, state_row};
 use super::run::{RuleRun, complete_interrupted, create_run, stopped_rule, write};
 use super::schedule::Schedule;
 use super::settings::{RetentionAction, RetentionSettings};
-use crate::context::{StopSignal, StorageContext};
+use crate::context::StorageContext;
 use crate::mirrors::is_checking_age;
 
-/// Interval at which due rules and changes of the registry are noticed.
-const TICK: Duration = Duration::from_secs(1);
-/// Ticks between two searches for rows of deleted rules: an hour.
-const TICKS_PER_CLEANING: u64 = 3600;
+/// Pause after an error, and between two checks if a waiting rule may begin.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Longest sleep before the time of a rule. The wall clock may be set meanwhile.
+const SLEEP_MAX_MS: i64 = 60_000;
 /// Time after the start in which no schedule is followed.
 ///
 /// Until then the clock may be wrong, and the registry out of date.
 const START_PAUSE: Duration = Duration::from_secs(60);
-/// Associations with a run at a time.
-///
-/// Archives, which may take days, count apart from the other actions.
-const ACTIVE_MAX_COUNT: usize = 4;
-/// Rows of a deleted rule that are removed at a tick.
-const REMOVED_ROWS_MAX_COUNT: usize = 1000;
-/// Rules that are read before other tasks have their turn.
-const RULES_PER_TURN: usize = 20;
+/// Runs at a time. Archives, which may take days, count apart from the other actions.
+const RUNS_LIMIT: Limit = Limit::Fixed {
+    all: 4,
+    association: 1,
+};
 /// Time after which a rule surely runs again. A later time comes from a clock that was ahead.
 const PERIOD_MAX_MS: i64 = 48 * 3_600_000;
 
 /// Runs the retention rules of this node. Also serves the requests of users.
+#[derive(Clone)]
 pub struct RetentionEngine {
     pub(super) context: StorageContext,
-    pub(super) requests: mpsc::UnboundedSender<RunRequest>,
-    /// Other end of `requests`, until the engine runs.
-    incoming: Mutex<Option<mpsc::UnboundedReceiver<RunRequest>>>,
+    pub(super) supervisor: Arc<Supervisor<RetentionKind>>,
+}
+
+/// State that the rules of all associations share.
+pub(super) struct RetentionKind {
+    context: StorageContext,
+    archives: Arc<Turns>,
+    removals: Arc<Turns>,
+    /// End of the [`START_PAUSE`].
+    schedules_begin: OnceLock<Instant>,
 }
 
 /// Request of a user to run a rule now.
 pub(super) struct RunRequest {
-    pub(super) key: RuleKey,
+    pub(super) key: JobKey,
     /// Access key of the user.
     pub(super) requested_by: String,
     pub(super) reply: oneshot::Sender<Result<RetentionRun, Error>>,
 }
 
 impl RetentionEngine {
-    /// Creates the engine. It runs nothing before [`RetentionEngine::run`].
-    #[must_use]
-    pub fn new(context: &StorageContext) -> Arc<Self> {
-        let (requests, incoming) = mpsc::unbounded_channel();
-        Arc::new(Self {
+    pub(crate) fn new(context: &StorageContext) -> Self {
+        Self {
             context: context.clone(),
-            requests,
-            incoming: Mutex::new(Some(incoming)),
-        })
+            supervisor: context.supervise(RetentionKind {
+                context: context.clone(),
+                archives: Turns::new(RUNS_LIMIT),
+                removals: Turns::new(RUNS_LIMIT),
+                schedules_begin: OnceLock::new(),
+            }),
+        }
     }
 
     /// Runs rules until the node stops. A run in progress is then repeated after the next start.
-    pub async fn run(self: Arc<Self>, mut stop: StopSignal) {
-        let incoming = self.incoming.lock().take();
-        let Some(mut incoming) = incoming else { return };
-        let mut queue = RunQueue::new(&self.context);
-        let (mut active, begin) = (FuturesUnordered::new(), Instant::now());
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    pub(crate) async fn run(&self, stop: StopSignal) {
+        let _ = self
+            .supervisor
+            .kind
+            .schedules_begin
+            .set(Instant::now() + START_PAUSE);
+        self.supervisor.run(stop).await;
+    }
+}
+
+impl JobKind for RetentionKind {
+    const NAME: &'static str = "retention rule";
+    const ROWS: &'static [Consumer] = &[Consumer::Retention];
+
+    type Settings = Vec<Arc<Resource>>;
+    type Request = RunRequest;
+    type Status = ();
+
+    fn keys(registry: &Registry) -> impl Iterator<Item = JobKey> {
+        let rules = registry
+            .resources()
+            .filter(|resource| resource.kind == ResourceKind::Retention);
+        rules.map(|rule| JobKey::whole(rule.association))
+    }
+
+    fn settings(registry: &Registry, key: JobKey) -> Option<Self::Settings> {
+        let rules = registry.resources_of(key.association, ResourceKind::Retention);
+        Some(Vec::from_iter(rules.cloned())).filter(|rules| !rules.is_empty())
+    }
+
+    async fn run(
+        supervisor: &Supervisor<Self>,
+        job: &Arc<Job<Self>>,
+        rules: Self::Settings,
+    ) -> Result<(), Error> {
+        let (kind, association) = (&supervisor.kind, job.key.association);
+        let schedules_begin = kind.schedules_begin.get().copied().unwrap_or_else(Instant::now);
+        let mut queue = RunQueue {
+            context: &kind.context,
+            job,
+            unread: rules,
+            has_started: false,
+            timers: BTreeMap::new(),
+            waiting: VecDeque::new(),
+        };
+        let mut active = FuturesUnordered::new();
         loop {
-            while let Some(run) = queue.begin_next().await {
-                active.push(run.finish());
-            }
-            tokio::select! {
+            queue.read_rules().await;
+            let wake = queue.follow_schedules(schedules_begin).await;
+            let [removal, archive] =
+                [false, true].map(|is_archive| queue.next(is_archive).filter(|_| active.is_empty()));
+            let (turn, next) = tokio::select! {
                 // A user who has seen the end of a run can start the next one.
                 biased;
-                () = stop.stopped() => return,
-                Some(key) = active.next() => queue.end(key).await,
-                _ = ticks.tick() => queue.tick(begin.elapsed() >= START_PAUSE).await,
-                Some(request) = incoming.recv() => {
-                    let begun = queue.begin(request.key, request.requested_by).await;
-                    // The user may have disconnected.
-                    let _ = request.reply.send(begun);
+                Some(key) = active.next() => {
+                    queue.end(key).await;
+                    continue;
                 }
+                signal = job.next_signal() => {
+                    match signal {
+                        Signal::Stop => return Ok(()),
+                        // A run reads its rule itself, and ends with the reason in its record.
+                        Signal::NewSettings(rules) => queue.set_rules(rules),
+                        // The user may have disconnected.
+                        Signal::Request(run) => drop(run.reply.send(queue.request(run.key, run.requested_by).await)),
+                        Signal::Notice(_) | Signal::Events => {}
+                    }
+                    continue;
+                }
+                turn = kind.removals.take(association, 0), if removal.is_some() => (turn, removal),
+                turn = kind.archives.take(association, 0), if archive.is_some() => (turn, archive),
+                () = sleep_until(wake) => continue,
+            };
+            if let Some(run) = queue.begin(next).await {
+                active.push(async move {
+                    let _turn = turn;
+                    run.finish().await
+                });
             }
         }
     }
@@ -108,94 +170,75 @@ struct RuleTimer {
     schedule: Schedule,
     state: RuleState,
     /// Next time in Unix milliseconds.
-    next_ms: i64,
+    next_ms: Option<i64>,
 }
 
-/// Rules that wait for their time or for their turn.
+impl RuleTimer {
+    fn set_next(&mut self, after_ms: i64) {
+        self.state.done_until = after_ms;
+        self.next_ms = self.schedule.next_after(after_ms);
+    }
+}
+
+/// Rules of an association that wait for their time or for their turn.
 struct RunQueue<'c> {
     context: &'c StorageContext,
-    timers: BTreeMap<RuleKey, RuleTimer>,
-    /// Rules by their next time.
-    due: BTreeSet<(i64, RetentionAction, RuleKey)>,
-    /// Runs that wait for their turn. Those of a schedule are not created yet.
-    waiting: VecDeque<(RuleKey, Option<StoredRun>)>,
-    /// Associations with a run, and true if that archives files.
-    active: BTreeMap<AssociationId, bool>,
-    /// Version of the registry that the timers follow.
-    registry_version: Option<u64>,
-    /// True once the rules of the last start are read.
+    job: &'c Job<RetentionKind>,
+    /// Rules that may be new or changed.
+    unread: Vec<Arc<Resource>>,
+    /// True once the rules are read that the job has started with.
     has_started: bool,
-    /// Rules that may have rows and were deleted.
-    uncleaned: BTreeSet<RuleKey>,
-    tick: u64,
-    last_error: String,
+    timers: BTreeMap<JobKey, RuleTimer>,
+    /// Runs that wait for their turn. Those of a schedule are not created yet.
+    waiting: VecDeque<(JobKey, Option<StoredRun>)>,
 }
 
 impl<'c> RunQueue<'c> {
-    fn new(context: &'c StorageContext) -> Self {
-        Self {
-            context,
-            timers: BTreeMap::new(),
-            due: BTreeSet::new(),
-            waiting: VecDeque::new(),
-            active: BTreeMap::new(),
-            registry_version: None,
-            has_started: false,
-            uncleaned: BTreeSet::new(),
-            tick: 0,
-            last_error: String::new(),
-        }
+    /// Returns the position of the first waiting run of a class that may begin.
+    fn next(&self, is_archive: bool) -> Option<usize> {
+        let mut waiting = self.waiting.iter();
+        waiting
+            .position(|(key, run)| self.is_archive(*key) == is_archive && !self.is_held(*key, run.as_ref()))
     }
 
-    /// Begins the next run whose association has none.
-    async fn begin_next(&mut self) -> Option<RuleRun<'c>> {
-        loop {
-            let next = self
-                .waiting
-                .iter()
-                .position(|(key, run)| self.may_begin(*key, run.is_some()))?;
-            let (key, created) = self.waiting.remove(next)?;
-            let is_archive = self.is_archive(key);
-            let run = match created {
-                Some(run) => Ok(run),
-                None => self.create(key, None).await,
-            };
-            match run {
-                Ok(run) => {
-                    self.active.insert(key.association, is_archive);
-                    return Some(RuleRun::new(self.context, key, run));
-                }
-                // The rule was stopped while it was waiting.
-                Err(Error::Conflict(_)) => {}
-                Err(error) => {
-                    self.log(&error);
-                    self.waiting.push_back((key, None));
-                    return None;
-                }
-            }
-        }
+    /// Returns true while a run must wait, because its rule may be from a backup.
+    fn is_held(&self, key: JobKey, requested: Option<&StoredRun>) -> bool {
+        requested.is_none() && !self.is_archive(key) && is_checking_age(self.context, key.association)
     }
 
-    fn may_begin(&self, key: RuleKey, is_requested: bool) -> bool {
-        let is_archive = self.is_archive(key);
-        let others = self.active.values().filter(|other| **other == is_archive);
-        others.count() < ACTIVE_MAX_COUNT
-            && !self.active.contains_key(&key.association)
-            && self.context.is_home(key.association)
-            && (is_requested || is_archive || !is_checking_age(self.context, key.association))
-    }
-
-    fn is_archive(&self, key: RuleKey) -> bool {
+    fn is_archive(&self, key: JobKey) -> bool {
         let timer = self.timers.get(&key);
         timer.is_some_and(|timer| timer.action == RetentionAction::Archive)
     }
 
+    fn is_open(&self, key: JobKey) -> bool {
+        self.timers.get(&key).is_some_and(|timer| timer.state.is_running)
+            || self.waiting.iter().any(|(waiting, _)| *waiting == key)
+    }
+
+    /// Begins the waiting run at a position.
+    async fn begin(&mut self, position: Option<usize>) -> Option<RuleRun<'c>> {
+        let (key, created) = self.waiting.remove(position?)?;
+        let run = match created {
+            Some(run) => Ok(run),
+            None => self.create(key, None).await,
+        };
+        match run {
+            Ok(run) => return Some(RuleRun::new(self.context, key, run)),
+            // The rule was stopped while it was waiting.
+            Err(Error::Conflict(_)) => {}
+            Err(error) => {
+                self.job.report(&error);
+                self.waiting.push_back((key, None));
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+        None
+    }
+
     /// Creates a run that a user has requested.
-    async fn begin(&mut self, key: RuleKey, requested_by: String) -> Result<RetentionRun, Error> {
-        // The rule may be new.
-        self.sync().await;
-        let is_open = self.timers.get(&key).is_some_and(|timer| timer.state.is_running);
-        if is_open || self.waiting.iter().any(|(waiting, _)| *waiting == key) {
+    async fn request(&mut self, key: JobKey, requested_by: String) -> Result<RetentionRun, Error> {
+        if self.is_open(key) {
             return Err(Error::Conflict(
                 "the rule is running, or waits for its turn: see its runs".to_owned(),
             ));
@@ -207,7 +250,7 @@ impl<'c> RunQueue<'c> {
     }
 
     /// Creates a run of a rule, if that may run now.
-    async fn create(&mut self, key: RuleKey, requested_by: Option<String>) -> Result<StoredRun, Error> {
+    async fn create(&mut self, key: JobKey, requested_by: Option<String>) -> Result<StoredRun, Error> {
         let timer = self
             .timers
             .get_mut(&key)
@@ -219,8 +262,8 @@ impl<'c> RunQueue<'c> {
         timer.state.last_run = created.number;
         timer.state.is_running = true;
         let rows = vec![
-            (key.run(created.number), Some(encode(&created)?)),
-            (key.state(), Some(encode(&timer.state)?)),
+            (run_row(key, created.number), Some(encode(&created)?)),
+            (state_row(key), Some(encode(&timer.state)?)),
         ];
         let written = write(self.context, key, rows).await;
         if written.is_err() {
@@ -230,67 +273,55 @@ impl<'c> RunQueue<'c> {
     }
 
     /// Notes the end of a run.
-    async fn end(&mut self, key: RuleKey) {
-        self.active.remove(&key.association);
+    async fn end(&mut self, key: JobKey) {
         if let Some(timer) = self.timers.get_mut(&key) {
             timer.state.is_running = false;
-            let stored = store_state(self.context, key, &timer.state).await;
-            self.log_failure(stored);
-        }
-    }
-
-    /// Finds due rules, if `follows_schedule` is true, and rows of deleted ones.
-    async fn tick(&mut self, follows_schedule: bool) {
-        self.sync().await;
-        let now_ms = clock::now_ms();
-        self.correct_times(now_ms);
-        while follows_schedule
-            && let Some((time, _, key)) = self.due.first().copied()
-            && time <= now_ms
-        {
-            self.due.pop_first();
-            let queued = self.queue(key, now_ms).await;
-            self.log_failure(queued);
-        }
-        if self.tick.is_multiple_of(TICKS_PER_CLEANING) {
-            match stored_rules(self.context.client.view().as_ref()) {
-                Ok(mut stored) => self.uncleaned.append(&mut stored),
-                Err(error) => self.log(&error),
-            }
-        }
-        self.tick += 1;
-        let cleaned = self.clean().await;
-        self.log_failure(cleaned);
-    }
-
-    /// Sets new times for rules whose time was computed while the clock was ahead.
-    fn correct_times(&mut self, now_ms: i64) {
-        while let Some((time, _, key)) = self.due.last().copied()
-            && time > now_ms + PERIOD_MAX_MS
-        {
-            self.due.pop_last();
-            self.set_next(key, now_ms);
-        }
-    }
-
-    /// Sets the next time of a rule after a time.
-    fn set_next(&mut self, key: RuleKey, after_ms: i64) {
-        if let Some(timer) = self.timers.get_mut(&key) {
-            timer.state.done_until = after_ms;
-            if let Some(next_ms) = timer.schedule.next_after(after_ms) {
-                timer.next_ms = next_ms;
-                self.due.insert((next_ms, timer.action, key));
+            if let Err(error) = store_state(self.context, key, &timer.state).await {
+                self.job.report(&error);
             }
         }
     }
 
-    /// Lets a rule run at its turn, and sets its next time.
-    async fn queue(&mut self, key: RuleKey, now_ms: i64) -> Result<(), Error> {
-        self.set_next(key, now_ms);
+    /// Queues the rules whose time has come, from `begin` on. Returns the time of the next call.
+    async fn follow_schedules(&mut self, begin: Instant) -> Instant {
+        let (now_ms, is_following) = (clock::now_ms(), begin <= Instant::now());
+        let mut due = Vec::new();
+        for (key, timer) in &mut self.timers {
+            match timer.next_ms {
+                Some(time) if time > now_ms + PERIOD_MAX_MS => timer.set_next(now_ms),
+                Some(time) if time <= now_ms && is_following => {
+                    due.push((time, timer.action, *key));
+                    timer.set_next(now_ms);
+                }
+                Some(_) | None => {}
+            }
+        }
+        due.sort_unstable();
+        for (_, _, key) in due {
+            if let Err(error) = self.queue(key).await {
+                self.job.report(&error);
+            }
+        }
+        if !self.unread.is_empty()
+            || self
+                .waiting
+                .iter()
+                .any(|(key, run)| self.is_held(*key, run.as_ref()))
+        {
+            return Instant::now() + RETRY_PAUSE;
+        }
+        let next_ms = self.timers.values().filter_map(|timer| timer.next_ms).min();
+        let pause_ms = next_ms.map_or(SLEEP_MAX_MS, |time| {
+            (time - clock::now_ms()).clamp(0, SLEEP_MAX_MS)
+        });
+        begin.max(Instant::now() + Duration::from_millis(pause_ms.unsigned_abs()))
+    }
+
+    /// Lets a rule run at its turn, and stores its next time.
+    async fn queue(&mut self, key: JobKey) -> Result<(), Error> {
         let Some(timer) = self.timers.get(&key) else {
             return Ok(());
         };
-        let is_stopped = stopped_rule(self.context, &timer.resource).is_some();
         let (registry, view) = (self.context.registrar.current(), self.context.client.view());
         if timer.resource.enabled
             && let Some(reason) = missing_kept_path(&registry, view.as_ref(), &timer.resource)
@@ -299,62 +330,42 @@ impl<'c> RunQueue<'c> {
             tracing::warn!(association = %key.association, rule = %key.id, reason, "retention rule does not run");
         }
         drop(view);
-        if !is_stopped && !timer.state.is_running && self.waiting.iter().all(|(waiting, _)| *waiting != key) {
+        if stopped_rule(self.context, &timer.resource).is_none() && !self.is_open(key) {
             self.waiting.push_back((key, None));
         }
         store_state(self.context, key, &timer.state).await
     }
 
-    /// Follows the registry: reads new rules, and forgets those that are deleted or belong to another node.
-    async fn sync(&mut self) {
-        let version = self.context.registrar.registry().version();
-        if self.registry_version == Some(version) {
-            return;
-        }
-        let (context, mut known) = (self.context, BTreeSet::new());
-        let registry = context.registrar.current();
-        let rules = registry
-            .resources()
-            .filter(|resource| resource.kind == ResourceKind::Retention);
-        let (mut read_count, mut is_complete) = (0_usize, true);
-        for resource in rules.filter(|rule| registry.is_home_node(rule.association, context.node)) {
-            let key = RuleKey::of(resource);
-            known.insert(key);
-            if self
-                .timers
-                .get(&key)
-                .is_some_and(|timer| timer.resource == *resource)
-            {
-                continue;
-            }
-            if let Err(error) = self.load(key, resource).await {
-                self.log(&error);
-                is_complete = false;
-            }
-            read_count += 1;
-            if read_count.is_multiple_of(RULES_PER_TURN) {
-                yield_now().await;
-            }
-        }
-        let deleted = self.timers.keys().filter(|key| !known.contains(*key));
-        self.uncleaned.extend(deleted);
-        self.timers.retain(|key, _| known.contains(key));
-        self.due.retain(|(_, _, key)| known.contains(key));
-        self.waiting.retain(|(key, _)| known.contains(key));
-        if is_complete {
-            self.registry_version = Some(version);
-            self.has_started = true;
-        }
+    /// Forgets deleted rules, and notes the others for [`RunQueue::read_rules`].
+    fn set_rules(&mut self, rules: Vec<Arc<Resource>>) {
+        let exists = |key: &JobKey| rules.iter().any(|rule| rule.id == key.id);
+        self.timers.retain(|key, _| exists(key));
+        self.waiting.retain(|(key, _)| exists(key));
+        self.unread = rules;
     }
 
-    /// Reads a new or changed rule.
-    async fn load(&mut self, key: RuleKey, resource: &Arc<Resource>) -> Result<(), Error> {
+    /// Reads new and changed rules. One that fails does not stop the others.
+    async fn read_rules(&mut self) {
+        for rule in std::mem::take(&mut self.unread) {
+            let known = self.timers.get(&JobKey::of(&rule));
+            if known.is_none_or(|timer| timer.resource != rule)
+                && let Err(error) = self.load(&rule).await
+            {
+                self.job.report(&error);
+                self.unread.push(rule);
+            }
+        }
+        self.has_started |= self.unread.is_empty();
+    }
+
+    async fn load(&mut self, resource: &Arc<Resource>) -> Result<(), Error> {
+        let key = JobKey::of(resource);
         let settings = serde_json::from_str::<RetentionSettings>(&resource.settings);
         let settings = settings.map_err(|error| {
             Error::Internal(format!("cannot read the retention rule {}: {error}", key.id))
         })?;
         let Some(schedule) = settings.schedule() else {
-            self.remove_timer(key);
+            self.timers.remove(&key);
             return Ok(());
         };
         let now_ms = clock::now_ms();
@@ -364,76 +375,28 @@ impl<'c> RunQueue<'c> {
         };
         state.set_schedule(format!("{} {}", settings.at, settings.time_zone), now_ms);
         store_state(self.context, key, &state).await?;
-        self.remove_timer(key);
-        let after_ms = state.done_until;
         let timer = RuleTimer {
             resource: Arc::clone(resource),
             action: settings.action,
+            next_ms: schedule.next_after(state.done_until),
             schedule,
             state,
-            next_ms: 0,
         };
         self.timers.insert(key, timer);
-        self.set_next(key, after_ms);
         Ok(())
     }
 
-    fn remove_timer(&mut self, key: RuleKey) {
-        if let Some(timer) = self.timers.remove(&key) {
-            self.due.remove(&(timer.next_ms, timer.action, key));
-        }
-    }
-
-    /// Reads the state of a rule that this node has not followed until now.
-    async fn read_state(&self, key: RuleKey, now_ms: i64) -> Result<RuleState, Error> {
-        let stored = read::<RuleState>(self.context.client.view().as_ref(), &key.state())?;
+    /// Reads the state of a rule that the job has not followed until now.
+    async fn read_state(&self, key: JobKey, now_ms: i64) -> Result<RuleState, Error> {
+        let stored = read::<RuleState>(self.context.client.view().as_ref(), &state_row(key))?;
         let mut state = stored.unwrap_or_default();
         let was_interrupted =
             state.is_running && complete_interrupted(self.context, key, state.last_run).await?;
         state.resume(was_interrupted, !self.has_started, now_ms);
         Ok(state)
     }
-
-    /// Removes some rows of a deleted rule.
-    async fn clean(&mut self) -> Result<(), Error> {
-        if self.uncleaned.is_empty() {
-            return Ok(());
-        }
-        let registry = self.context.registrar.current();
-        let is_deleted = |key: &RuleKey| registry.resource(key.association, key.id).is_none();
-        self.uncleaned.retain(is_deleted);
-        let Some(key) = self.uncleaned.first().copied() else {
-            return Ok(());
-        };
-        let keys = keys_of(self.context.client.view().as_ref(), key, REMOVED_ROWS_MAX_COUNT)?;
-        if keys.len() < REMOVED_ROWS_MAX_COUNT {
-            self.uncleaned.remove(&key);
-        }
-        let rows: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
-        if rows.is_empty() {
-            return Ok(());
-        }
-        write(self.context, key, rows).await
-    }
-
-    fn log_failure(&mut self, result: Result<(), Error>) {
-        if let Err(error) = result {
-            self.log(&error);
-        }
-    }
-
-    /// Logs an error of this node once. A full disk and a fenced log are reported elsewhere.
-    fn log(&mut self, error: &Error) {
-        let is_known =
-            error.retry_helps() || matches!(error, Error::StorageFull | Error::Fenced | Error::Conflict(_));
-        let text = error.to_string();
-        if !is_known && text != self.last_error {
-            tracing::error!(error = text, "cannot run retention rules; retrying");
-            self.last_error = text;
-        }
-    }
 }
 
-async fn store_state(context: &StorageContext, key: RuleKey, state: &RuleState) -> Result<(), Error> {
-    write(context, key, vec![(key.state(), Some(encode(state)?))]).await
+async fn store_state(context: &StorageContext, key: JobKey, state: &RuleState) -> Result<(), Error> {
+    write(context, key, vec![(state_row(key), Some(encode(state)?))]).await
 }

@@ -11,16 +11,14 @@ use std::ops::ControlFlow;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_store::CONSUMER;
-use filegrid_tree::{AssociationId, View, ViewError};
+use filegrid_store::Consumer;
+use filegrid_tree::{AssociationId, View};
 
-const READ: u8 = b'a';
 /// Time for which such a file is not archived again: who reads a file once often reads it again.
 const KEPT_MS: i64 = 7 * 24 * 3_600_000;
 
 fn key(association: AssociationId, version: u64) -> Vec<u8> {
-    let version = version.to_be_bytes();
-    [&[CONSUMER, READ][..], association.as_bytes(), &version].concat()
+    Consumer::RecentRead.key(&[association.as_bytes(), &version.to_be_bytes()])
 }
 
 /// Returns the row that keeps a file from being archived again.
@@ -39,8 +37,7 @@ pub(super) fn was_read_lately(
     let mut is_recent = false;
     view.get(&key(association, version), &mut |value| {
         is_recent = !is_expired(value)
-    })
-    .map_err(unreadable)?;
+    })?;
     Ok(is_recent)
 }
 
@@ -60,7 +57,7 @@ type AssociationRow = (AssociationId, Vec<u8>);
 /// The tree cannot be read.
 pub fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>, Error> {
     let mut expired = Vec::new();
-    let (from, to) = ([CONSUMER, READ], [CONSUMER, READ + 1]);
+    let (from, to) = Consumer::RecentRead.range();
     view.scan(&from, &to, &mut |key, value| {
         if let Some((association, _)) = key.get(2..).and_then(AssociationId::split_from)
             && is_expired(value)
@@ -72,13 +69,8 @@ pub fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>,
         } else {
             ControlFlow::Break(())
         }
-    })
-    .map_err(unreadable)?;
+    })?;
     Ok(expired)
-}
-
-fn unreadable(error: ViewError) -> Error {
-    Error::Disk(error.to_string())
 }
 
 #[cfg(test)]

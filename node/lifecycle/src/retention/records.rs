@@ -10,65 +10,37 @@
 //! | `r` | number of the run (8) | [`StoredRun`] as JSON |
 //! | `s` | | [`RuleState`] as JSON |
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
 use filegrid_base::limits::PATH_MAX_BYTES;
-use filegrid_common::registry::Resource;
-use filegrid_store::CONSUMER;
-use filegrid_tree::{AssociationId, View, ViewError};
-use serde::de::DeserializeOwned;
+use filegrid_jobs::JobKey;
+use filegrid_jobs::rows::decode;
+use filegrid_store::Consumer;
+use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
 use super::settings::RetentionSettings;
 use super::walk::RetentionEntry;
 
-const KIND: u8 = b'r';
 const LIST: u8 = b'l';
 const RUN: u8 = b'r';
 const STATE: u8 = b's';
 
-/// A rule with its association.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct RuleKey {
-    pub(super) association: AssociationId,
-    pub(super) id: Uuid,
+/// Returns the key of the state of a rule.
+pub(super) fn state_row(rule: JobKey) -> Vec<u8> {
+    rule.row(Consumer::Retention, &[STATE])
 }
 
-impl RuleKey {
-    pub(super) fn of(resource: &Resource) -> Self {
-        Self {
-            association: resource.association,
-            id: resource.id,
-        }
-    }
+/// Returns the key of a run.
+pub(super) fn run_row(rule: JobKey, run: u64) -> Vec<u8> {
+    rule.row(Consumer::Retention, &[&[RUN][..], &run.to_be_bytes()].concat())
+}
 
-    fn row(self, letter: u8, numbers: &[u8]) -> Vec<u8> {
-        let mut key = self.prefix();
-        key.push(letter);
-        key.extend_from_slice(numbers);
-        key
-    }
-
-    /// Returns the beginning of the keys of all rows.
-    fn prefix(self) -> Vec<u8> {
-        let (association, id) = (self.association.as_bytes(), self.id.as_bytes());
-        [&[CONSUMER, KIND][..], association, id].concat()
-    }
-
-    pub(super) fn state(self) -> Vec<u8> {
-        self.row(STATE, &[])
-    }
-
-    pub(super) fn run(self, run: u64) -> Vec<u8> {
-        self.row(RUN, &run.to_be_bytes())
-    }
-
-    pub(super) fn list(self, run: u64, list: u32) -> Vec<u8> {
-        self.row(LIST, &[&run.to_be_bytes()[..], &list.to_be_bytes()].concat())
-    }
+/// Returns the key of a list of a run.
+pub(super) fn list_row(rule: JobKey, run: u64, list: u32) -> Vec<u8> {
+    let rest = [&[LIST][..], &run.to_be_bytes(), &list.to_be_bytes()];
+    rule.row(Consumer::Retention, &rest.concat())
 }
 
 /// Position of a rule in its schedule.
@@ -195,96 +167,23 @@ impl EntryList {
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::Internal(error.to_string()))
-}
-
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes)
-        .map_err(|error| Error::Damaged(format!("cannot read the record of a retention rule: {error}")))
-}
-
-/// Reads a row; `None` if it does not exist.
-pub(super) fn read<T: DeserializeOwned>(view: &dyn View, key: &[u8]) -> Result<Option<T>, Error> {
-    let mut found = None;
-    view.get(key, &mut |value| found = Some(parse(value)))
-        .map_err(unreadable)?;
-    found.transpose()
-}
-
 /// Reads all runs of a rule, the oldest first.
-pub(super) fn read_runs(view: &dyn View, rule: RuleKey) -> Result<Vec<StoredRun>, Error> {
+pub(super) fn read_runs(view: &dyn View, rule: JobKey) -> Result<Vec<StoredRun>, Error> {
     let mut runs = Vec::new();
-    view.scan(&rule.run(0), &rule.run(u64::MAX), &mut |_, value| {
-        runs.push(parse(value));
+    view.scan(&run_row(rule, 0), &run_row(rule, u64::MAX), &mut |_, value| {
+        runs.push(decode(value));
         ControlFlow::Continue(())
-    })
-    .map_err(unreadable)?;
+    })?;
     runs.into_iter().collect()
-}
-
-/// Returns at most `max` keys of the lists of the runs from `first` up to but excluding `end`.
-pub(super) fn list_keys(
-    view: &dyn View,
-    rule: RuleKey,
-    (first, end): (u64, u64),
-    max: usize,
-) -> Result<Vec<Vec<u8>>, Error> {
-    keys_between(view, &rule.list(first, 0), &rule.list(end, 0), max)
-}
-
-/// Returns at most `max` keys of the rows of a rule.
-pub(super) fn keys_of(view: &dyn View, rule: RuleKey, max: usize) -> Result<Vec<Vec<u8>>, Error> {
-    keys_between(view, &rule.prefix(), &rule.row(u8::MAX, &[]), max)
-}
-
-fn keys_between(view: &dyn View, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Vec<u8>>, Error> {
-    let mut keys = Vec::new();
-    view.scan(from, to, &mut |key, _| {
-        if keys.len() >= max {
-            return ControlFlow::Break(());
-        }
-        keys.push(key.to_vec());
-        ControlFlow::Continue(())
-    })
-    .map_err(unreadable)?;
-    Ok(keys)
-}
-
-/// Returns all rules that have stored rows.
-pub(super) fn stored_rules(view: &dyn View) -> Result<BTreeSet<RuleKey>, Error> {
-    let mut rules = BTreeSet::new();
-    let (mut from, to) = (vec![CONSUMER, KIND], [CONSUMER, KIND + 1]);
-    loop {
-        let mut found = None;
-        view.scan(&from, &to, &mut |key, _| {
-            found = rule_of(key);
-            ControlFlow::Break(())
-        })
-        .map_err(unreadable)?;
-        let Some(rule) = found else { return Ok(rules) };
-        rules.insert(rule);
-        // Skips the other rows of the rule.
-        from = rule.row(u8::MAX, &[]);
-    }
-}
-
-fn rule_of(key: &[u8]) -> Option<RuleKey> {
-    let (association, rest) = AssociationId::split_from(key.get(2..)?)?;
-    Some(RuleKey {
-        association,
-        id: Uuid::from_bytes(*rest.first_chunk()?),
-    })
-}
-
-fn unreadable(error: ViewError) -> Error {
-    Error::Disk(error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
+    use filegrid_jobs::rows::{encode, keys_between, stored_keys};
     use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+    use filegrid_tree::AssociationId;
     use proptest::prelude::*;
+    use uuid::Uuid;
 
     use super::super::schedule::Schedule;
     use super::*;
@@ -317,26 +216,39 @@ mod tests {
 
     #[test]
     fn the_rows_of_each_rule_are_found() {
-        let rule = |id| RuleKey {
+        let rule = |id| JobKey {
             association: AssociationId::from_u128(1),
             id: Uuid::from_u128(id),
         };
         let (store, mut rows) = (MemoryStore::default(), KvBatch::default());
         for id in 0..3 {
             for run in 0..4 {
-                rows.put(rule(id).list(run, 0), Vec::new());
-                rows.put(rule(id).list(run, 1), Vec::new());
+                rows.put(list_row(rule(id), run, 0), Vec::new());
+                rows.put(list_row(rule(id), run, 1), Vec::new());
             }
-            rows.put(rule(id).state(), Vec::new());
+            rows.put(state_row(rule(id)), Vec::new());
         }
         store.write(rows).unwrap();
         let view = store.snapshot();
-        assert_eq!(stored_rules(view.as_ref()).unwrap(), (0..3).map(rule).collect());
-        assert_eq!(keys_of(view.as_ref(), rule(1), 100).unwrap().len(), 9);
-        assert_eq!(keys_of(view.as_ref(), rule(1), 5).unwrap().len(), 5);
-        let lists = list_keys(view.as_ref(), rule(1), (1, 3), 100).unwrap();
+        assert_eq!(
+            stored_keys(view.as_ref(), Consumer::Retention).unwrap(),
+            (0..3).map(rule).collect()
+        );
+        let (from, to) = (
+            rule(1).row(Consumer::Retention, &[]),
+            rule(1).row(Consumer::Retention, &[0xff]),
+        );
+        assert_eq!(keys_between(view.as_ref(), &from, &to, 100).unwrap().len(), 9);
+        assert_eq!(keys_between(view.as_ref(), &from, &to, 5).unwrap().len(), 5);
+        let lists = keys_between(
+            view.as_ref(),
+            &list_row(rule(1), 1, 0),
+            &list_row(rule(1), 3, 0),
+            100,
+        )
+        .unwrap();
         assert_eq!(lists.len(), 4);
-        assert_eq!(lists.first(), Some(&rule(1).list(1, 0)));
+        assert_eq!(lists.first(), Some(&list_row(rule(1), 1, 0)));
     }
 
     proptest! {
@@ -346,7 +258,7 @@ mod tests {
                 error: error.then(|| "a".to_owned()),
                 ..RetentionEntry::new(path, version, 5, -7)
             }).collect();
-            let list: EntryList = parse(&encode(&EntryList::new(&entries, true)).unwrap()).unwrap();
+            let list: EntryList = decode(&encode(&EntryList::new(&entries, true)).unwrap()).unwrap();
             prop_assert!(list.is_done);
             prop_assert_eq!(list.into_entries(), entries);
         }

@@ -1,17 +1,17 @@
 //! Requests of users: the state of a rule, and records of runs.
 
-use std::time::Duration;
-
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::page::Page;
 use filegrid_common::registry::Resource;
-use futures::channel::oneshot;
+use filegrid_jobs::JobKey;
+use filegrid_jobs::rows::read;
 use serde::Serialize;
 
 use super::engine::{RetentionEngine, RunRequest};
-use super::records::{EntryList, RetentionRun, RuleKey, RuleState, StoredRun, read, read_runs};
+use super::records::{
+    EntryList, RetentionRun, RuleState, StoredRun, list_row, read_runs, run_row, state_row,
+};
 use super::run::stopped_rule;
 use super::settings::RetentionSettings;
 use super::walk::RetentionEntry;
@@ -52,18 +52,14 @@ impl RetentionEngine {
     ///
     /// [`Error::Conflict`] if the rule is running already, keeps files, or is stopped.
     pub async fn start_run(&self, resource: &Resource, requested_by: &str) -> Result<RetentionRun, Error> {
-        let stopping = || Error::Unavailable {
-            detail: "this node is stopping".to_owned(),
-            retry_after: Duration::from_secs(DRAIN_RETRY_S),
-        };
-        let (reply, response) = oneshot::channel();
-        let request = RunRequest {
-            key: RuleKey::of(resource),
+        let request = |reply| RunRequest {
+            key: JobKey::of(resource),
             requested_by: requested_by.to_owned(),
             reply,
         };
-        self.requests.send(request).map_err(|_| stopping())?;
-        response.await.map_err(|_| stopping())?
+        self.supervisor
+            .request(JobKey::whole(resource.association), request)
+            .await
     }
 
     /// Returns the state of a rule.
@@ -72,10 +68,10 @@ impl RetentionEngine {
     ///
     /// If its settings or its record cannot be read.
     pub fn status(&self, resource: &Resource) -> Result<RetentionStatus, Error> {
-        let (key, view) = (RuleKey::of(resource), self.context.client.view());
+        let (key, view) = (JobKey::of(resource), self.context.client.view());
         let stopped_reason = stopped_rule(&self.context, resource);
-        let state = read::<RuleState>(view.as_ref(), &key.state())?.unwrap_or_default();
-        let last_run = read::<StoredRun>(view.as_ref(), &key.run(state.last_run))?;
+        let state = read::<RuleState>(view.as_ref(), &state_row(key))?.unwrap_or_default();
+        let last_run = read::<StoredRun>(view.as_ref(), &run_row(key, state.last_run))?;
         Ok(RetentionStatus {
             next_run_at: next_run(resource)?.filter(|_| stopped_reason.is_none()),
             stopped_reason,
@@ -90,7 +86,7 @@ impl RetentionEngine {
     /// If the cursor is invalid or a record cannot be read.
     pub fn runs(&self, resource: &Resource, cursor: Option<&str>) -> Result<Page<RetentionRun>, Error> {
         let before = parse_cursor(cursor)?.unwrap_or(u64::MAX);
-        let runs = read_runs(self.context.client.view().as_ref(), RuleKey::of(resource))?;
+        let runs = read_runs(self.context.client.view().as_ref(), JobKey::of(resource))?;
         let mut older = runs
             .into_iter()
             .rev()
@@ -116,16 +112,16 @@ impl RetentionEngine {
         id: &str,
         cursor: Option<&str>,
     ) -> Result<RetentionRunEntries, Error> {
-        let (key, view) = (RuleKey::of(resource), self.context.client.view());
+        let (key, view) = (JobKey::of(resource), self.context.client.view());
         let stored = match id.parse::<u64>() {
-            Ok(number) => read::<StoredRun>(view.as_ref(), &key.run(number))?,
+            Ok(number) => read::<StoredRun>(view.as_ref(), &run_row(key, number))?,
             Err(_) => None,
         };
         let stored = stored.ok_or_else(|| Error::NotFound(format!("the run {id} does not exist")))?;
         let first = parse_cursor(cursor)?.and_then(|first| u32::try_from(first).ok());
         let (mut items, mut next) = (Vec::new(), first.unwrap_or(0));
         while next < stored.lists && items.len() < PAGE_COUNT {
-            let list = read::<EntryList>(view.as_ref(), &key.list(stored.number, next))?;
+            let list = read::<EntryList>(view.as_ref(), &list_row(key, stored.number, next))?;
             match list {
                 // The rule is acting on these entries now.
                 Some(list) if !list.is_done => break,

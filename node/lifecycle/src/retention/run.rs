@@ -11,6 +11,8 @@ use filegrid_auth::stopped_reason;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
+use filegrid_jobs::JobKey;
+use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, encode, keys_between, read};
 use filegrid_store::{ChangeSource, StoreError};
 use filegrid_tree::{Actor, Command, Origin, Protocol, RemoveKind, Row, TreeError, TreePath, View, lookup};
 use futures::{StreamExt as _, stream};
@@ -20,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::archive::{Archive, find_version};
 use super::kept::missing_kept_path;
-use super::records::{EntryList, RetentionRun, RuleKey, StoredRun, encode, list_keys, read, read_runs};
+use super::records::{EntryList, RetentionRun, StoredRun, list_row, read_runs, run_row};
 use super::rules::{Rule, RuleScope};
 use super::settings::{RetentionAction, RetentionSettings};
 use super::walk::{RetentionEntry, RetentionWalk};
@@ -37,8 +39,6 @@ const RUNS_MAX_COUNT: usize = 400;
 const RUN_LISTS_MAX_BYTES: usize = 32 << 20;
 /// Length of the lists of all runs of a rule. The oldest runs are removed first.
 const ALL_LISTS_MAX_BYTES: usize = 64 << 20;
-/// Rows that are removed in one write.
-const REMOVED_ROWS_MAX_COUNT: usize = 1000;
 /// Deletes and moves in flight. They share the writes of the log.
 const CHANGES_MAX_COUNT: usize = 32;
 /// Shortest time for a list, so that clients of a busy node notice little: 5,000 files a second.
@@ -49,7 +49,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// A run that has begun.
 pub(super) struct RuleRun<'c> {
     context: &'c StorageContext,
-    key: RuleKey,
+    key: JobKey,
     stored: StoredRun,
     source: ChangeSource,
     /// A version of the registry with the files of the rule in it; `None` if the rule must not go on.
@@ -81,7 +81,7 @@ pub(super) async fn create_run(
     resource: &Resource,
     requested_by: Option<String>,
 ) -> Result<StoredRun, Error> {
-    let key = RuleKey::of(resource);
+    let key = JobKey::of(resource);
     let runs = read_runs(context.client.view().as_ref(), key)?;
     let number = runs.last().map_or(1, |run| run.number + 1);
     remove_old_runs(context, key, &runs).await?;
@@ -109,7 +109,7 @@ pub(super) async fn create_run(
 }
 
 /// Removes the oldest runs if there are too many, or if their lists are too long.
-async fn remove_old_runs(context: &StorageContext, key: RuleKey, runs: &[StoredRun]) -> Result<(), Error> {
+async fn remove_old_runs(context: &StorageContext, key: JobKey, runs: &[StoredRun]) -> Result<(), Error> {
     let mut bytes = 0;
     let latest = runs.iter().rev().take(RUNS_MAX_COUNT - 1).take_while(|run| {
         bytes += run.list_bytes;
@@ -120,12 +120,12 @@ async fn remove_old_runs(context: &StorageContext, key: RuleKey, runs: &[StoredR
         return Ok(());
     };
     loop {
-        let lists = (first.number, last.number + 1);
+        let (from, to) = (list_row(key, first.number, 0), list_row(key, last.number + 1, 0));
         let view = context.client.view();
-        let mut removed = list_keys(view.as_ref(), key, lists, REMOVED_ROWS_MAX_COUNT)?;
+        let mut removed = keys_between(view.as_ref(), &from, &to, REMOVED_ROWS_MAX_COUNT)?;
         let is_last = removed.len() < REMOVED_ROWS_MAX_COUNT;
         if is_last {
-            removed.extend(old.iter().map(|run| key.run(run.number)));
+            removed.extend(old.iter().map(|run| run_row(key, run.number)));
         }
         let rows = removed.into_iter().map(|key| (key, None)).collect();
         match context.events.write(key.association, rows).await {
@@ -139,39 +139,39 @@ async fn remove_old_runs(context: &StorageContext, key: RuleKey, runs: &[StoredR
     }
 }
 
-/// Completes the record of a run that the end of the process has interrupted.
+/// Completes the record of a run that was interrupted, for example by the end of the process.
 ///
 /// Returns false if the run has ended before.
 pub(super) async fn complete_interrupted(
     context: &StorageContext,
-    key: RuleKey,
+    key: JobKey,
     number: u64,
 ) -> Result<bool, Error> {
     let view = context.client.view();
-    let stored = read::<StoredRun>(view.as_ref(), &key.run(number))?;
+    let stored = read::<StoredRun>(view.as_ref(), &run_row(key, number))?;
     let Some(mut stored) = stored.filter(|stored| stored.run.ended_at.is_none()) else {
         return Ok(false);
     };
     let mut rows = Vec::new();
     if let Some(last) = stored.lists.checked_sub(1) {
-        let list = read::<EntryList>(view.as_ref(), &key.list(number, last))?;
+        let list = read::<EntryList>(view.as_ref(), &list_row(key, number, last))?;
         if let Some(list) = list.filter(|list| !list.is_done) {
             let (action, mut entries) = (stored.run.rule.action, list.into_entries());
             entries.retain(|entry| is_done(view.as_ref(), key, action, entry));
             let list = encode(&EntryList::new(&entries, true))?;
             stored.count(&entries, list.len());
-            rows.push((key.list(number, last), Some(list)));
+            rows.push((list_row(key, number, last), Some(list)));
         }
     }
     stored.run.ended_at = Some(clock::now_ms());
     stored.run.error = Some("the server was stopped; another run follows".to_owned());
-    rows.push((key.run(number), Some(encode(&stored)?)));
+    rows.push((run_row(key, number), Some(encode(&stored)?)));
     write(context, key, rows).await?;
     Ok(true)
 }
 
 /// Returns true if a rule has acted on an entry.
-fn is_done(view: &dyn View, key: RuleKey, action: RetentionAction, entry: &RetentionEntry) -> bool {
+fn is_done(view: &dyn View, key: JobKey, action: RetentionAction, entry: &RetentionEntry) -> bool {
     let (path, association) = (TreePath::from_walk(&entry.path), key.association);
     if action == RetentionAction::Archive {
         let row = find_version(view, association, &path, entry.version);
@@ -202,7 +202,7 @@ impl StoredRun {
 }
 
 impl<'c> RuleRun<'c> {
-    pub(super) fn new(context: &'c StorageContext, key: RuleKey, stored: StoredRun) -> Self {
+    pub(super) fn new(context: &'c StorageContext, key: JobKey, stored: StoredRun) -> Self {
         let origin = Origin {
             actor: Actor::Retention(key.id.to_string()),
             ..Origin::default()
@@ -221,7 +221,7 @@ impl<'c> RuleRun<'c> {
     }
 
     /// Runs the rule to its end, and returns it. May be dropped at any time: see [`complete_interrupted`].
-    pub(super) async fn finish(mut self) -> RuleKey {
+    pub(super) async fn finish(mut self) -> JobKey {
         let ended = self.act_on_all().await;
         self.stored.run.ended_at = Some(clock::now_ms());
         self.stored.run.error = ended.err().map(|error| self.describe(&error));
@@ -303,11 +303,6 @@ impl<'c> RuleRun<'c> {
         if let Some(reason) = stopped_rule(self.context, resource) {
             return Err(Error::Conflict(reason));
         }
-        if !self.context.is_home(self.key.association) {
-            return Err(Error::Conflict(
-                "this node may not change the files now".to_owned(),
-            ));
-        }
         let scope = RuleScope::new(&registry, self.context.client.view().as_ref(), resource)?;
         if scope.rule.settings != self.stored.run.rule {
             return Err(Error::Conflict("the rule was changed".to_owned()));
@@ -324,7 +319,7 @@ impl<'c> RuleRun<'c> {
     ) -> Result<(), Error> {
         let begin = Instant::now();
         let is_listed = self.stored.list_bytes < RUN_LISTS_MAX_BYTES;
-        let row = self.key.list(self.stored.number, self.stored.lists);
+        let row = list_row(self.key, self.stored.number, self.stored.lists);
         if is_listed {
             self.stored.lists += 1;
             let list = encode(&EntryList::new(&entries, false))?;
@@ -437,7 +432,7 @@ impl<'c> RuleRun<'c> {
 
     /// Stores the state of the run together with other rows.
     async fn store(&self, mut rows: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<(), Error> {
-        rows.push((self.key.run(self.stored.number), Some(encode(&self.stored)?)));
+        rows.push((run_row(self.key, self.stored.number), Some(encode(&self.stored)?)));
         write(self.context, self.key, rows).await
     }
 }
@@ -445,7 +440,7 @@ impl<'c> RuleRun<'c> {
 /// Writes rows of a rule. On a full disk nothing is written, so that files are still deleted.
 pub(super) async fn write(
     context: &StorageContext,
-    key: RuleKey,
+    key: JobKey,
     rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 ) -> Result<(), Error> {
     match context.events.write(key.association, rows).await {

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
+use filegrid_common::calendar::DAY_MS;
 use filegrid_tree::{Row, RowRef, TreeError, TreePath, View, keys, lookup, walk};
 use serde::Serialize;
 
@@ -10,7 +11,6 @@ use super::recent_reads::was_read_lately;
 use super::rules::{RuleScope, is_below};
 use super::settings::{AgeBasis, RetentionAction};
 
-const DAY_MS: i64 = 24 * 3_600_000;
 /// Entries of the tree that a step visits: some hundred microseconds.
 const STEP_MAX_COUNT: usize = 300;
 /// Length of the paths that a step may find. Moves can create very long ones.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use filegrid_auth::{RegistryCache, RegistryWriter, SecretBox};
 use filegrid_base::metrics::Health;
+use filegrid_base::stop_signal::{StopSender, StopSignal};
 use filegrid_base::uring;
 use filegrid_cluster::metadata::{MetadataClient, SessionContext};
 use filegrid_cluster::shipping::LogShipper;
@@ -27,7 +28,6 @@ use tokio::task::JoinHandle;
 
 use super::data::Data;
 use crate::StorageTasks;
-use crate::context::{StopSender, StopSignal};
 use crate::recovery::{continue_lost_logs, include_unsearched, prepare_log};
 
 /// The only association.
@@ -102,12 +102,12 @@ impl Node {
                 .unwrap()[0];
             include_unsearched(&data.path(), shared.rows.as_ref()).unwrap();
         }
-        let storage = prepare_storage(&shared, &cluster, registry, secrets);
+        let (storage, run) = prepare_storage(&shared, &cluster, registry, secrets);
         let store = Store::new(shared.clone(), 0, Rc::clone(&disk));
         let committer = open_log(&shared, disk, first_sequence).await;
         store.add_committer(0, Rc::clone(&committer));
         let (stop, signal) = StopSignal::channel();
-        let tasks = tokio::task::spawn_local(storage.clone().run(signal));
+        let tasks = tokio::task::spawn_local(run(signal));
 
         let shipper = LogShipper::new(
             Rc::clone(&committer),
@@ -264,7 +264,7 @@ fn prepare_storage(
     cluster: &Arc<MetadataClient>,
     registry: Arc<RegistryCache>,
     secrets: Arc<SecretBox>,
-) -> StorageTasks {
+) -> (StorageTasks, impl AsyncFnOnce(StopSignal) + use<>) {
     let registrar = RegistryWriter::start(
         Arc::clone(&registry),
         Arc::clone(cluster) as _,

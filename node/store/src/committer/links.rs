@@ -21,13 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::Committer;
 use super::events::ConsumerRow;
 use super::shares::ShareLimits;
-use crate::event_log::CONSUMER;
-use crate::{StoreError, log_of};
-
-/// Second byte of the keys, after that of all consumers.
-const LINK: u8 = b's';
-/// Start of the keys of associations whose links may have been used unnoticed.
-const FORGOTTEN: &[u8] = b"wye";
+use crate::{Consumer, StoreError, log_of};
 
 /// Link by which a file is uploaded: a signed link, which ends with that file, or a share link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +64,7 @@ pub fn check_link(view: &dyn View, association: AssociationId, id: &str) -> Resu
 #[must_use]
 pub fn forgotten_uses_row(association: AssociationId, before_ms: i64) -> (Vec<u8>, Option<Vec<u8>>) {
     (
-        [FORGOTTEN, association.as_bytes()].concat(),
+        Consumer::ForgottenLinks.key(&[association.as_bytes()]),
         Some(before_ms.to_le_bytes().to_vec()),
     )
 }
@@ -82,14 +76,15 @@ pub fn forgotten_uses_row(association: AssociationId, before_ms: i64) -> (Vec<u8
 /// If the tree cannot be read.
 pub fn uses_forgotten_at(view: &dyn View, association: AssociationId) -> Result<i64, StoreError> {
     let mut before_ms = 0;
-    view.get(&[FORGOTTEN, association.as_bytes()].concat(), &mut |value| {
+    let key = Consumer::ForgottenLinks.key(&[association.as_bytes()]);
+    view.get(&key, &mut |value| {
         before_ms = value.try_into().map_or(0, i64::from_le_bytes);
     })?;
     Ok(before_ms)
 }
 
 fn key(association: AssociationId, id: &str) -> Vec<u8> {
-    [&[CONSUMER, LINK][..], association.as_bytes(), id.as_bytes()].concat()
+    Consumer::EndedLink.key(&[association.as_bytes(), id.as_bytes()])
 }
 
 impl Committer {
@@ -126,20 +121,20 @@ impl Committer {
     /// If the tree cannot be read or written.
     pub fn forget_links(&self, cursor: &mut Vec<u8>, now_ms: i64) -> Result<(), StoreError> {
         let is_over = |value: &[u8]| value.try_into().map_or(0, i64::from_le_bytes) <= now_ms;
-        self.forget_consumer_rows(LINK, cursor, &is_over)
+        self.forget_consumer_rows(Consumer::EndedLink, cursor, &is_over)
     }
 
     /// Removes rows of consumers if `is_over` returns true for their value.
     ///
-    /// `kind` is the second byte of their keys, which the association follows. Reads a limited number after `cursor`,
-    /// and sets that to the last one, or clears it at the end.
+    /// The association must follow the letter of `consumer` in their keys. Reads a limited number after `cursor`, and
+    /// sets that to the last one, or clears it at the end.
     ///
     /// # Errors
     ///
     /// If the tree cannot be read or written.
     pub fn forget_consumer_rows(
         &self,
-        kind: u8,
+        consumer: Consumer,
         cursor: &mut Vec<u8>,
         is_over: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(), StoreError> {
@@ -147,7 +142,8 @@ impl Committer {
             let association = key.get(2..).and_then(AssociationId::split_from);
             association.is_some_and(|(association, _)| log_of(association, self.logs) == self.number)
         };
-        let all = (vec![CONSUMER, kind], vec![CONSUMER, kind + 1]);
-        self.remove_rows(all, cursor, &|key, value| is_own(key) && is_over(value))
+        self.remove_rows(consumer.range(), cursor, &|key, value| {
+            is_own(key) && is_over(value)
+        })
     }
 }

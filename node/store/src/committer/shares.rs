@@ -18,13 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::events::ConsumerRow;
 use super::{Committer, UploadLink};
-use crate::event_log::CONSUMER;
 use crate::limits::{SHARE_UPLOAD_IDLE_MS, SHARE_UPLOADS_MAX_COUNT};
 use crate::resumable::ResumableChange;
-use crate::{DownloadCount, StoreError};
-
-/// Second byte of the keys, after that of all consumers.
-const SHARE: u8 = b'h';
+use crate::{Consumer, DownloadCount, StoreError};
 
 /// Limits of the uploads by a share link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +87,7 @@ pub fn forgotten_share_row(association: AssociationId, id: &str) -> (Vec<u8>, Op
 }
 
 fn key(association: AssociationId, id: &str) -> Vec<u8> {
-    [&[CONSUMER, SHARE][..], association.as_bytes(), id.as_bytes()].concat()
+    Consumer::ShareUses.key(&[association.as_bytes(), id.as_bytes()])
 }
 
 impl Committer {

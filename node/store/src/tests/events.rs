@@ -10,13 +10,12 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::client::publish;
 use super::group::{Body, Shown, shown};
+use crate::consumer::CONSUMER;
 use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvStore as _, MemoryStore};
 use crate::simulation::audit;
 use crate::simulation::life::{Life, association};
-use crate::{
-    CONSUMER, ChecksumCursor, Committer, EventLog, PinSet, Store, StoreError, StoredEvent, sha256_of,
-};
+use crate::{ChecksumCursor, Committer, EventLog, PinSet, Store, StoreError, StoredEvent, sha256_of};
 
 /// Number of operations of a consumer in one life.
 const STEPS: u32 = 12;

@@ -6,11 +6,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use filegrid_base::clock;
 use filegrid_cluster::metadata::SimulatedMember;
+use filegrid_store::Consumer;
 use filegrid_tree::{Row, TreePath, View, lookup};
 use uuid::Uuid;
 
 use super::{KnownFile, Oracle, bin_files, ms_of, tree_files};
-use crate::mirrors::{MirrorMode, SEARCH, has_lost_tree};
+use crate::mirrors::{MirrorMode, has_lost_tree};
 use crate::simulation::buckets::{BucketState, Object, has_metadata};
 use crate::simulation::node::{ASSOCIATION, Node};
 use crate::simulation::places::{Places, is_within};
@@ -285,7 +286,8 @@ pub(super) fn is_searching(node: &Node, view: &dyn View) -> bool {
         is_requested = true;
         ControlFlow::Break(())
     };
-    view.scan(SEARCH, &[SEARCH, &[0xff]].concat(), &mut note).unwrap();
+    let (from, to) = Consumer::Search.range();
+    view.scan(&from, &to, &mut note).unwrap();
     is_requested
         || has_lost_tree(view, ASSOCIATION).unwrap()
         || node.storage.context.jobs.is_searching(ASSOCIATION)

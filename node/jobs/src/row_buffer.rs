@@ -1,33 +1,44 @@
-//! Changed rows of consumers, which are written to a log together.
+//! Changed rows of a job, which are written to the log together.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_base::error::Error;
-use filegrid_tree::View;
+use filegrid_store::{EventLog, StoreError};
+use filegrid_tree::AssociationId;
+use futures::future::{BoxFuture, pending};
+use tokio::time::{sleep, timeout};
+
+/// Bytes of changed rows at which a job must wait until they are written.
+const UNWRITTEN_MAX_BYTES: usize = 1 << 20;
+/// Pause after a failed write, for example because the disk is full.
+const WRITE_RETRY: Duration = Duration::from_secs(1);
+/// Time that a stop waits for the log.
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keys with their new values, or `None` to remove the row.
 type ChangedRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Returns a snapshot of the stored rows.
-pub type RowSnapshot = Arc<dyn Fn() -> Box<dyn View + Send> + Send + Sync>;
-
-/// Buffers changed rows of one log. Reads see them at once.
+/// Buffers changed rows of an association. Reads see them at once.
 pub struct RowBuffer {
-    snapshot: RowSnapshot,
+    events: EventLog,
+    association: AssociationId,
     changed: ChangedRows,
     changed_bytes: usize,
     /// Rows that are being written.
     writing: ChangedRows,
+    write: Option<BoxFuture<'static, Result<(), StoreError>>>,
 }
 
 impl RowBuffer {
     /// Creates an empty buffer.
     #[must_use]
-    pub fn new(snapshot: RowSnapshot) -> Self {
+    pub fn new(events: &EventLog, association: AssociationId) -> Self {
         Self {
-            snapshot,
+            events: events.clone(),
+            association,
+            write: None,
             changed: ChangedRows::new(),
             changed_bytes: 0,
             writing: ChangedRows::new(),
@@ -44,9 +55,9 @@ impl RowBuffer {
             return Ok(value.clone());
         }
         let mut value = None;
-        let view = (self.snapshot)();
-        view.get(key, &mut |bytes| value = Some(bytes.to_vec()))
-            .map_err(|error| Error::Disk(error.to_string()))?;
+        self.events
+            .view()
+            .get(key, &mut |bytes| value = Some(bytes.to_vec()))?;
         Ok(value)
     }
 
@@ -84,6 +95,12 @@ impl RowBuffer {
         self.changed_bytes
     }
 
+    /// Returns true if so many rows wait that the job must change no further ones.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.changed_bytes >= UNWRITTEN_MAX_BYTES
+    }
+
     /// Returns true if the present value of a row is written.
     #[must_use]
     pub fn is_row_written(&self, key: &[u8]) -> bool {
@@ -108,10 +125,55 @@ impl RowBuffer {
         self.changed.is_empty() && self.writing.is_empty()
     }
 
-    /// Takes the next rows in the order of their keys, until they have `max_bytes`.
+    /// Returns true until [`RowBuffer::written`] has returned the result of the last write.
+    #[must_use]
+    pub fn is_writing(&self) -> bool {
+        self.write.is_some()
+    }
+
+    /// Begins to write the next rows in the order of their keys, until they have `max_bytes`.
     ///
-    /// Returns none during another write.
-    pub fn take(&mut self, max_bytes: usize) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    /// Returns false during another write, and if no row has changed.
+    pub fn begin_write(&mut self, max_bytes: usize) -> bool {
+        let rows = self.take(max_bytes);
+        if rows.is_empty() {
+            return false;
+        }
+        let (events, association) = (self.events.clone(), self.association);
+        self.write = Some(Box::pin(async move {
+            let result = events.write(association, rows).await;
+            if result.is_err() {
+                sleep(WRITE_RETRY).await;
+            }
+            result
+        }));
+        true
+    }
+
+    /// Drives the write to its end, and never returns without one. Dropping the future loses nothing.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced. The next write repeats the rows.
+    pub async fn written(&mut self) -> Result<(), Error> {
+        let Some(write) = &mut self.write else {
+            return pending().await;
+        };
+        let result = write.await;
+        self.write = None;
+        self.finish(result.is_ok());
+        Ok(result?)
+    }
+
+    /// Writes all rows before a stop, as far as the log accepts them. The next start repeats the work of the others.
+    pub async fn flush(&mut self, max_bytes: usize) {
+        let writes = async {
+            while (self.is_writing() || self.begin_write(max_bytes)) && self.written().await.is_ok() {}
+        };
+        let _ = timeout(LAST_WRITE_TIMEOUT, writes).await;
+    }
+
+    fn take(&mut self, max_bytes: usize) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         if !self.writing.is_empty() {
             return Vec::new();
         }
@@ -126,8 +188,7 @@ impl RowBuffer {
         self.writing.clone().into_iter().collect()
     }
 
-    /// Ends the write. If it has failed, its rows are written again.
-    pub fn finish(&mut self, is_written: bool) {
+    fn finish(&mut self, is_written: bool) {
         for (key, value) in std::mem::take(&mut self.writing) {
             if !is_written && !self.changed.contains_key(&key) {
                 self.insert(key, value);
@@ -147,8 +208,7 @@ mod tests {
     use super::*;
 
     fn buffer(store: &MemoryStore) -> RowBuffer {
-        let store = store.clone();
-        RowBuffer::new(Arc::new(move || store.snapshot()))
+        RowBuffer::new(&EventLog::without_log(store.clone()), AssociationId::NIL)
     }
 
     #[test]
@@ -187,6 +247,29 @@ mod tests {
         rows.finish(false);
         let again = rows.take(usize::MAX);
         assert_eq!(again, [(vec![1], Some(vec![1])), (vec![2], Some(vec![2]))]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_the_log_refuses_keeps_its_rows() {
+        let mut rows = buffer(&MemoryStore::default());
+        rows.put(vec![1], vec![1]);
+        assert!(rows.begin_write(1) && !rows.begin_write(1) && rows.is_writing());
+        assert!(rows.written().await.is_err());
+        rows.flush(1).await;
+        assert!(!rows.is_writing() && !rows.is_row_written(&[1]));
+    }
+
+    #[test]
+    fn too_many_unwritten_rows_are_noticed() {
+        let mut rows = buffer(&MemoryStore::default());
+        for _ in 0..100 {
+            rows.put(vec![1], vec![0; UNWRITTEN_MAX_BYTES / 16]);
+        }
+        assert!(!rows.is_full());
+        for number in 0..17 {
+            rows.put(vec![number], vec![0; UNWRITTEN_MAX_BYTES / 16]);
+        }
+        assert!(rows.is_full());
     }
 
     #[test]

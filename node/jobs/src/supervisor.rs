@@ -1,0 +1,258 @@
+//! Starts, restarts and stops the jobs of a kind, and passes events and requests to them.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_auth::RegistryCache;
+use filegrid_base::error::Error;
+use filegrid_base::limits::DRAIN_RETRY_S;
+use filegrid_base::stop_signal::StopSignal;
+use filegrid_common::backoff::Backoff;
+use filegrid_store::EventLog;
+use filegrid_tree::AssociationId;
+use futures::channel::oneshot;
+use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use uuid::Uuid;
+
+use crate::job::needs_report;
+use crate::rows::{remove_rows, stored_keys};
+use crate::{Job, JobKey, JobKind, Limit, Signal, Turns};
+
+/// Interval at which idle jobs notice changes of the registry. Active ones notice them before each poll.
+const TICK: Duration = Duration::from_millis(100);
+/// Interval between two measurements for the metrics.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between two searches for old rows.
+const CLEAN_INTERVAL: Duration = Duration::from_secs(3600);
+/// Longest backoff of a failed job. A longer run begins again with the shortest one.
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(60);
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), RESTART_DELAY_MAX);
+/// Time that a stop waits for the jobs. It exceeds their timeouts for requests in flight and the last write.
+const STOP_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Runs the jobs of a kind on this node. All threads share it.
+pub struct Supervisor<K: JobKind> {
+    /// State that the jobs share.
+    pub kind: K,
+    registry: Arc<RegistryCache>,
+    events: EventLog,
+    node: u64,
+    table: Mutex<Table<K>>,
+    /// Reports new entries of [`Table::created`].
+    created: Notify,
+    thread_turns: Arc<Turns>,
+}
+
+struct Table<K: JobKind> {
+    jobs: BTreeMap<JobKey, Arc<Job<K>>>,
+    /// Jobs without a task.
+    created: Vec<Arc<Job<K>>>,
+    is_closed: bool,
+}
+
+impl<K: JobKind> Supervisor<K> {
+    /// Creates the supervisor on the node with an ID. No job runs before [`Supervisor::run`].
+    pub fn new(kind: K, registry: &Arc<RegistryCache>, events: &EventLog, node: u64) -> Arc<Self> {
+        Arc::new(Self {
+            kind,
+            registry: Arc::clone(registry),
+            events: events.clone(),
+            node,
+            table: Mutex::new(Table {
+                jobs: BTreeMap::new(),
+                created: Vec::new(),
+                is_closed: false,
+            }),
+            created: Notify::new(),
+            thread_turns: Turns::new(Limit::Fixed {
+                all: usize::MAX,
+                association: 1,
+            }),
+        })
+    }
+
+    /// Returns a job, and starts it if necessary; `None` if the registry does not want it on this node.
+    pub fn job(&self, key: JobKey) -> Option<Arc<Job<K>>> {
+        let mut table = self.table.lock();
+        if !table.is_closed && !table.jobs.contains_key(&key) {
+            let job = Arc::new(Job::new(&self.registry, self.node, key)?);
+            table.jobs.insert(key, Arc::clone(&job));
+            table.created.push(job);
+            self.created.notify_one();
+        }
+        table.jobs.get(&key).cloned()
+    }
+
+    /// Returns all jobs.
+    pub fn jobs(&self) -> Vec<Arc<Job<K>>> {
+        self.table.lock().jobs.values().cloned().collect()
+    }
+
+    /// Returns the jobs of an association.
+    pub fn jobs_of(&self, association: AssociationId) -> Vec<Arc<Job<K>>> {
+        let (key, table) = (|id| JobKey { association, id }, self.table.lock());
+        let jobs = table.jobs.range(key(Uuid::nil())..=key(Uuid::max()));
+        jobs.map(|(_, job)| Arc::clone(job)).collect()
+    }
+
+    /// Sends a request to a job, and waits for the reply.
+    ///
+    /// # Errors
+    ///
+    /// The reply; [`Error::Conflict`] if the job has failed; [`Error::Unavailable`] if the node cannot run it.
+    pub async fn request<T>(
+        &self,
+        key: JobKey,
+        request: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> K::Request,
+    ) -> Result<T, Error> {
+        let (job, (reply, response)) = (self.job(key), oneshot::channel());
+        if job
+            .as_ref()
+            .is_some_and(|job| job.may_run() && job.send(request(reply)))
+            && let Ok(response) = response.await
+        {
+            return response;
+        }
+        if job.is_none_or(|job| job.has_failed()) && !self.table.lock().is_closed {
+            let (name, id) = (K::NAME, key.id);
+            return Err(Error::Conflict(format!(
+                "this node cannot use the {name} {id}; its log has the reason"
+            )));
+        }
+        let detail = if self.registry.is_cut_off() {
+            "this node has lost contact to the metadata cluster"
+        } else {
+            "this node is stopping"
+        };
+        Err(Error::Unavailable {
+            detail: detail.to_owned(),
+            retry_after: Duration::from_secs(DRAIN_RETRY_S),
+        })
+    }
+
+    /// Yields the thread until the next turn of an association.
+    ///
+    /// Each association has one turn in a round of the scheduler, however many of its jobs are busy.
+    pub async fn yield_turn(&self, association: AssociationId) {
+        let _turn = self.thread_turns.take(association, 0).await;
+        yield_now().await;
+    }
+
+    /// Runs the jobs until the signal, and then lets them store their state.
+    ///
+    /// Must run in a `LocalSet`, once all logs are recovered.
+    pub async fn run(self: &Arc<Self>, mut stop: StopSignal) {
+        // A job finds earlier events itself, because it first reads from its stored position.
+        let mut changes = pin!(stream::iter(K::READS_EVENTS.then(|| self.events.subscribe())).flatten());
+        let mut chores = pin!(async { tokio::join!(self.measure(), self.clean()) });
+        let (mut tasks, mut synced, mut notice_position) = (JoinSet::new(), None, 0);
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.stopped() => break,
+                _ = ticks.tick() => self.sync(&mut synced),
+                () = self.created.notified() => {
+                    for job in std::mem::take(&mut self.table.lock().created) {
+                        tasks.spawn_local(Arc::clone(self).supervise(job));
+                    }
+                }
+                // The registry may want the job again, for example in a new generation.
+                Some(_) = tasks.join_next() => synced = None,
+                _ = &mut chores => {}
+                Some(association) = changes.next() => {
+                    self.jobs_of(association).iter().for_each(|job| job.wake());
+                    self.post_notices(&mut notice_position, &mut synced);
+                }
+            }
+        }
+        self.table.lock().is_closed = true;
+        self.jobs().iter().for_each(|job| job.close());
+        let _ = timeout(STOP_TIMEOUT, async { while tasks.join_next().await.is_some() {} }).await;
+    }
+
+    /// Follows the registry, unless its version and the loss of contact are those in `synced`.
+    fn sync(&self, synced: &mut Option<(u64, bool)>) {
+        let present = Some((self.registry.version(), self.registry.is_cut_off()));
+        if std::mem::replace(synced, present) != present {
+            self.jobs().iter().for_each(|job| job.refresh());
+            K::keys(&self.registry.current()).for_each(|key| drop(self.job(key)));
+        }
+    }
+
+    fn post_notices(&self, position: &mut u64, synced: &mut Option<(u64, bool)>) {
+        let notices;
+        (notices, *position) = self.events.notices_after(*position);
+        for notice in notices {
+            // A user may just have created a job.
+            self.sync(synced);
+            for job in self.jobs_of(notice.association) {
+                job.post(Signal::Notice(Arc::clone(&notice)));
+            }
+        }
+    }
+
+    /// Runs a job again and again, until it is over.
+    async fn supervise(self: Arc<Self>, job: Arc<Job<K>>) {
+        let (association, mut backoff) = (job.key.association, RESTART_BACKOFF);
+        while job.wait_for_right().await {
+            self.yield_turn(association).await;
+            let begun = Instant::now();
+            let run = async |settings| K::run(&self, &job, settings).await;
+            let result = job.run_guarded(run).await;
+            if matches!(result, Some(Ok(()))) {
+                continue;
+            }
+            // The next run must not read its rows before the last write of this one is applied.
+            let _ = self.events.wait_for_writes(association).await;
+            if let Some(Err(error)) = result {
+                job.report(&error);
+                if begun.elapsed() > RESTART_DELAY_MAX {
+                    backoff.reset();
+                }
+                job.back_off(backoff.next_delay()).await;
+            }
+        }
+        self.table.lock().jobs.remove(&job.key);
+        job.close();
+    }
+
+    async fn measure(&self) {
+        loop {
+            K::measure(self);
+            sleep(MEASURE_INTERVAL).await;
+        }
+    }
+
+    async fn clean(&self) {
+        loop {
+            let results = [self.remove_deleted().await, self.kind.clean().await];
+            for error in results.into_iter().filter_map(Result::err).filter(needs_report) {
+                tracing::warn!(kind = K::NAME, %error, "cannot remove old rows; retrying in an hour");
+            }
+            sleep(CLEAN_INTERVAL).await;
+        }
+    }
+
+    /// Removes the rows of deleted webhooks and resources, also those of deleted associations.
+    async fn remove_deleted(&self) -> Result<(), Error> {
+        for consumer in K::ROWS {
+            let keys = stored_keys(self.events.view().as_ref(), *consumer)?;
+            for key @ JobKey { association, id } in keys {
+                let registry = self.registry.current();
+                if registry.webhook(association, id).is_none() && registry.resource(association, id).is_none()
+                {
+                    remove_rows(&self.events, *consumer, key).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

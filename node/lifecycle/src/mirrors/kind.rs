@@ -1,0 +1,97 @@
+//! Mirrors as a kind of job: their settings in the registry, the limits that they share, and their metrics.
+
+use std::sync::Arc;
+
+use filegrid_base::error::Error;
+use filegrid_base::metrics::MirrorHealth;
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Supervisor, Turns};
+use filegrid_store::Consumer;
+
+use super::mirror::Mirror;
+use super::part_upload::abort_abandoned;
+use super::settings::{settings_of, stopped_reason};
+use super::status::{MirrorRequest, PublishedState};
+use crate::context::StorageContext;
+
+/// Requests of all mirrors in flight, and the bytes of files in memory for them.
+const REQUESTS_LIMIT: Limit = Limit::Shared {
+    all: 512,
+    bytes: 256 << 20,
+};
+
+/// State that all mirrors of this node share.
+pub(super) struct MirrorKind {
+    pub context: Arc<StorageContext>,
+    pub requests: Arc<Turns>,
+}
+
+/// Everything whose change requires a restart of a mirror.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct StartedWith {
+    pub resource: Arc<Resource>,
+    /// Revision of the target.
+    target: Option<u64>,
+}
+
+impl MirrorKind {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            context: Arc::new(context.clone()),
+            requests: Turns::new(REQUESTS_LIMIT),
+        }
+    }
+}
+
+impl JobKind for MirrorKind {
+    const NAME: &'static str = "mirror";
+    const ROWS: &'static [Consumer] = &[Consumer::Mirror];
+    const READS_EVENTS: bool = true;
+
+    type Settings = StartedWith;
+    type Request = MirrorRequest;
+    type Status = PublishedState;
+
+    fn keys(registry: &Registry) -> impl Iterator<Item = JobKey> {
+        let mirrors = registry
+            .resources()
+            .filter(|resource| resource.kind == ResourceKind::Mirror);
+        mirrors.map(|mirror| JobKey::of(mirror))
+    }
+
+    fn settings(registry: &Registry, key: JobKey) -> Option<StartedWith> {
+        let resource = registry.resource(key.association, key.id)?;
+        let may_run = resource.kind == ResourceKind::Mirror && stopped_reason(registry, resource).is_none();
+        let settings = settings_of(resource).ok().filter(|_| may_run)?;
+        let target = registry.usable_resource(key.association, settings.target);
+        Some(StartedWith {
+            resource: Arc::clone(resource),
+            target: target.map(|target| target.revision),
+        })
+    }
+
+    async fn run(
+        supervisor: &Supervisor<Self>,
+        job: &Arc<Job<Self>>,
+        started: StartedWith,
+    ) -> Result<(), Error> {
+        Mirror::open(&supervisor.kind, job, started).await?.run().await
+    }
+
+    fn measure(supervisor: &Supervisor<Self>) {
+        let mut health = MirrorHealth::default();
+        let jobs = supervisor.jobs().into_iter();
+        for status in jobs.filter_map(|job| super::status_of(supervisor, job.key).ok()) {
+            health.lag_ms = health.lag_ms.max(status.lag_seconds.saturating_mul(1000));
+            health.missing += status.missing as u64;
+            health.held_deletes += status.held_deletes.map_or(0, |held| held.count);
+            health.conflicts += status.conflicts;
+            health.failing += u64::from(status.failing_since.is_some());
+        }
+        supervisor.kind.context.health.note_mirrors(health);
+    }
+
+    async fn clean(&self) -> Result<(), Error> {
+        abort_abandoned(&self.context).await
+    }
+}
