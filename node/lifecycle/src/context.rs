@@ -11,7 +11,7 @@ use filegrid_store::{EventLog, StoreClient, StoreError, log_of};
 use filegrid_targets::Targets;
 use filegrid_tree::{AssociationId, TreePath};
 
-use crate::mirrors::TargetJobs;
+use crate::target_work::TargetJobs;
 
 /// Everything that mirrors, retention and recovery need. Cheap to clone.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub struct StorageContext {
     /// Storage targets.
     pub targets: Arc<Targets>,
     /// Running jobs that depend on them.
-    pub jobs: Arc<TargetJobs>,
+    pub(crate) jobs: Arc<TargetJobs>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Receives the state for the metrics.

@@ -16,12 +16,20 @@
 //! | `simulation` | a node with failing targets, in virtual time |
 
 pub mod context;
+mod history;
+mod holders;
 pub mod mirrors;
+mod object_info;
+mod object_key;
+mod part_upload;
 mod recalls;
 pub mod recovery;
 pub mod retention;
 #[cfg(test)]
 mod simulation;
+mod target_change;
+mod target_work;
+mod upload;
 
 use std::sync::Arc;
 
@@ -35,10 +43,13 @@ use filegrid_targets::{TargetReader, Targets};
 use tokio::sync::mpsc;
 
 use crate::context::StorageContext;
-use crate::mirrors::{Mirrors, TargetJobs};
+use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
 use crate::retention::RetentionEngine;
+use crate::target_work::TargetJobs;
+
+pub use self::target_change::check_target_change;
 
 /// Runs everything that uses storage targets. All shards share it.
 pub struct StorageService {

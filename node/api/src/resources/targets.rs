@@ -10,7 +10,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
-use filegrid_lifecycle::mirrors::check_target_change;
+use filegrid_lifecycle::check_target_change;
 use filegrid_targets::{ObjectPlace, TargetCredentials, TargetSettings};
 use filegrid_tree::AssociationId;
 use serde_json::Value;

@@ -7,12 +7,12 @@ use filegrid_jobs::JobKey;
 use filegrid_store::{forgotten_uses_row, uses_forgotten_at};
 use filegrid_tree::{AssociationId, FileRow};
 
-use super::holders::{awaits_search, has_lost_tree, search_key};
-use super::metadata::ObjectInfo;
 use super::mirror::Mirror;
 use super::rows::{ConflictKind, ObjectRow, conflict_row, read_conflicts, read_progress};
 use super::settings::stopped_reason;
 use crate::context::StorageContext;
+use crate::holders::{awaits_search, has_lost_tree, search_key};
+use crate::object_info::ObjectInfo;
 
 /// Conflicts that are given up at a time.
 const OVERWRITTEN_MAX_COUNT: usize = 250;

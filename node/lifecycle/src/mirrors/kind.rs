@@ -9,10 +9,10 @@ use filegrid_jobs::{Job, JobKey, JobKind, Limit, Supervisor, Turns};
 use filegrid_store::Consumer;
 
 use super::mirror::Mirror;
-use super::part_upload::abort_abandoned;
 use super::settings::{settings_of, stopped_reason};
 use super::status::{MirrorRequest, PublishedState};
 use crate::context::StorageContext;
+use crate::part_upload::abort_abandoned;
 
 /// Requests of all mirrors in flight, and the bytes of files in memory for them.
 const REQUESTS_LIMIT: Limit = Limit::Shared {

@@ -26,7 +26,6 @@ use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 use uuid::Uuid;
 
-use super::history::DataHistory;
 use super::kind::{MirrorKind, StartedWith};
 use super::missing_files::{Doubt, MissingFile, MissingFiles};
 use super::pace::Pace;
@@ -37,8 +36,9 @@ use super::rows::{
 use super::settings::{MirrorMode, MirrorSettings, MirroredFiles, settings_of};
 use super::status::{MirrorRequest, Snapshot};
 use super::transfer::{Outcome, Transfer};
-use super::upload::{Refusals, TransferError};
 use crate::context::StorageContext;
+use crate::history::DataHistory;
+use crate::upload::{Refusals, TransferError};
 
 /// Interval of periodic work, such as the check if all files have to be compared again.
 const TICK: Duration = Duration::from_secs(5);

@@ -8,29 +8,23 @@
 //! |---|---|
 //! | `kind` | settings that restart a mirror; limits and metrics of all mirrors |
 //! | `mirror`, `reading`, `steps` | a running mirror: its loop, the search for changes, and the steps for each file |
-//! | `settings`, `object_key` | settings, the files that a mirror copies, and the names of their objects |
+//! | `settings` | settings, and the files that a mirror copies |
 //! | `event_effect`, `comparison`, `next_step` | decisions without I/O |
-//! | `ownership`, `history`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
-//! | `holders`, `target_jobs`, `target_change` | files and jobs that need an object or a target |
+//! | `ownership`, `conflicts` | objects that are not the mirror's to replace, or newer than `DATA` |
 //! | `missing_files`, `pace` | order and speed |
 //! | `safety_stop` | limit of deletes |
-//! | `transfer`, `upload`, `part_upload`, `metadata` | requests to the target |
+//! | `transfer` | requests to the target |
 //! | `rows`, `progress`, `status` | stored state, and what users see of it |
 
 mod comparison;
 mod conflicts;
 mod event_effect;
-mod history;
-mod holders;
 mod kind;
-mod metadata;
 mod mirror;
 mod missing_files;
 mod next_step;
-mod object_key;
 mod ownership;
 mod pace;
-mod part_upload;
 mod progress;
 mod reading;
 mod rows;
@@ -38,10 +32,7 @@ mod safety_stop;
 mod settings;
 mod status;
 mod steps;
-mod target_change;
-mod target_jobs;
 mod transfer;
-mod upload;
 
 use std::sync::Arc;
 
@@ -61,16 +52,10 @@ use self::status::Snapshot;
 use crate::context::StorageContext;
 
 pub use self::conflicts::{is_checking_age, older_data_reason};
-pub use self::history::{CLOCK_OFFSET_MAX_MS, DataHistory};
-pub use self::holders::{has_lost_tree, search_key};
-pub use self::metadata::{ObjectInfo, ObjectOwner};
-pub use self::object_key::{KeyError, archive_key, parse_archive_key};
 pub use self::rows::{ConflictKind, KnownObject, known_object};
+pub(crate) use self::settings::find_overlap_at;
 pub use self::settings::{MIRROR_SCOPES, MirrorMode, MirrorSettings, MirroredFiles, find_overlap};
 pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};
-pub use self::target_change::check_target_change;
-pub use self::target_jobs::{JobGuard, TargetJobs};
-pub use self::upload::{FileToUpload, Refusals, TransferError, UploadedObject, has_content_of, upload};
 
 /// Mirrors of this node. All shards share them.
 #[derive(Clone)]

@@ -2,9 +2,9 @@
 
 use filegrid_tree::FileRow;
 
-use super::history::DataHistory;
-use super::metadata::ObjectInfo;
 use super::rows::{ConflictKind, ObjectRow};
+use crate::history::DataHistory;
+use crate::object_info::ObjectInfo;
 
 /// Writer of an object, as its metadata tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,13 +15,13 @@ use uuid::Uuid;
 
 use super::comparison::{Comparison, Page, join};
 use super::event_effect::ChangedPaths;
-use super::history::CLOCK_OFFSET_MAX_MS;
-use super::metadata::plain_etag;
 use super::mirror::{Listed, Mirror};
 use super::missing_files::{Doubt, MissingFile};
 use super::rows::{ObjectRow, object_row, path_key, path_of, read_objects};
 use super::settings::MirrorMode;
-use super::upload::location_of;
+use crate::history::CLOCK_OFFSET_MAX_MS;
+use crate::object_info::plain_etag;
+use crate::upload::location_of;
 
 /// Changed directories that wait for their comparison. Beyond, the mirror reads no further events.
 const DIRECTORIES_MAX_COUNT: usize = 16;

@@ -27,10 +27,10 @@ use object_store::ObjectMeta;
 use serde::Serialize;
 
 use super::comparison::Page;
-use super::metadata::plain_etag;
 use super::missing_files::MissingFile;
 use super::progress::Progress;
 use super::settings::MirroredFiles;
+use crate::object_info::plain_etag;
 
 const CONFLICT: u8 = b'c';
 const OBJECT: u8 = b'f';

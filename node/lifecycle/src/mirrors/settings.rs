@@ -9,7 +9,7 @@ use filegrid_tree::{AssociationId, TreePath};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::object_key::{KeyError, is_internal, object_key};
+use crate::object_key::{KeyError, is_internal, object_key};
 
 /// Scopes that the creator of a mirror needs.
 pub const MIRROR_SCOPES: &[Scope] = &[Scope::MirrorManage, Scope::FileRead, Scope::FileList];
@@ -236,7 +236,7 @@ pub fn find_overlap(
 }
 
 /// Returns another mirror that would write the same objects as `mirror` after the change of a target.
-pub(super) fn find_overlap_at(registry: &Registry, mirror: &Resource, changed: &Resource) -> Option<Uuid> {
+pub(crate) fn find_overlap_at(registry: &Registry, mirror: &Resource, changed: &Resource) -> Option<Uuid> {
     let settings = settings_of(mirror)
         .ok()
         .filter(|_| mirror.kind == ResourceKind::Mirror)?;

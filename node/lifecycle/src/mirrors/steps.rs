@@ -10,17 +10,17 @@ use filegrid_store::StoreError;
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::{FileRow, TreePath, View};
 
-use super::metadata::{ObjectInfo, plain_etag};
 use super::mirror::Mirror;
 use super::missing_files::{Doubt, MissingFile};
 use super::next_step::{NextStep, PathState};
-use super::object_key::object_key;
 use super::ownership::Expectation;
 use super::pace::retry_pause;
 use super::rows::{ConflictKind, ObjectRow, missing_row};
 use super::settings::MirrorMode;
 use super::transfer::{Operation, Outcome, Transfer};
-use super::upload::TransferError;
+use crate::object_info::{ObjectInfo, plain_etag};
+use crate::object_key::object_key;
+use crate::upload::TransferError;
 
 /// Files with a problem that a mirror remembers. Others are found again by the next comparison.
 const FAILED_MAX_COUNT: usize = 10_000;

@@ -12,15 +12,15 @@ use filegrid_targets::OpenTarget;
 use filegrid_tree::{FileRow, TreePath};
 use object_store::ObjectStoreExt as _;
 
-use super::history::DataHistory;
-use super::holders::{AtTarget, Holder, find_holder};
 use super::kind::{MirrorKind, StartedWith};
-use super::metadata::{ObjectInfo, ObjectOwner};
 use super::ownership::{Expectation, FoundObject, Verdict, Writer};
 use super::rows::{ConflictKind, ObjectRow};
 use super::settings::{MirroredFiles, may_share_place};
-use super::upload::{FileToUpload, TransferError, has_content_of, location_of, upload};
 use crate::context::StorageContext;
+use crate::history::DataHistory;
+use crate::holders::{AtTarget, Holder, find_holder};
+use crate::object_info::{ObjectInfo, ObjectOwner};
+use crate::upload::{FileToUpload, TransferError, has_content_of, location_of, upload};
 
 /// Requests that make an object equal to its file, or tell its state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use filegrid_store::{QuotaCheck, RemoteFile, StoreError};
 use filegrid_tree::TreePath;
 
 use crate::context::StorageContext;
-use crate::mirrors::parse_archive_key;
+use crate::object_key::parse_archive_key;
 
 /// Result of the comparison of a file with the quotas.
 pub(super) enum Room {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Recovery;
 use crate::context::StorageContext;
-use crate::mirrors::has_lost_tree;
+use crate::holders::has_lost_tree;
 use crate::recalls;
 
 /// Interval at which new recoveries are noticed.

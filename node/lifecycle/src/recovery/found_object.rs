@@ -3,7 +3,8 @@
 use filegrid_tree::{Fields, FileRow, Protocol, RecoveredFile, RemoteContent, TreePath};
 use serde::{Deserialize, Serialize};
 
-use crate::mirrors::{DataHistory, ObjectInfo};
+use crate::history::DataHistory;
+use crate::object_info::ObjectInfo;
 
 /// Largest difference between the time of a file and that of its copy without metadata.
 const MTIME_PRECISION_MS: i64 = 2000;
@@ -144,7 +145,7 @@ mod tests {
     use filegrid_tree::AssociationId;
 
     use super::*;
-    use crate::mirrors::ObjectOwner;
+    use crate::object_info::ObjectOwner;
 
     /// The backup is from second 50, and the disk was replaced at second 90.
     const LOSS: LostPeriod = LostPeriod {

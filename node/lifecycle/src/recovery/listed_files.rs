@@ -13,7 +13,10 @@ use super::RecoveryError;
 use super::found_object::{file_of, file_with, has_version_of, ms_of};
 use super::lost_files::{FILES_MAX_COUNT, LOOKUPS_MAX_COUNT, MissingKey, TreeRecovery};
 use super::source::Source;
-use crate::mirrors::{CLOCK_OFFSET_MAX_MS, KnownObject, ObjectInfo, known_object, parse_archive_key};
+use crate::history::CLOCK_OFFSET_MAX_MS;
+use crate::mirrors::{KnownObject, known_object};
+use crate::object_info::ObjectInfo;
+use crate::object_key::parse_archive_key;
 
 /// Lost files of one size that are compared with an object without metadata.
 const SAME_SIZE_MAX_COUNT: usize = 1000;

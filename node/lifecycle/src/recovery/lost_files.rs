@@ -20,7 +20,10 @@ use super::RecoveryError;
 use super::found_object::{ObjectAge, file_of, file_with, has_version_of, placed_ms};
 use super::source::Source;
 use crate::context::StorageContext;
-use crate::mirrors::{DataHistory, Mirrors, ObjectInfo, parse_archive_key};
+use crate::history::DataHistory;
+use crate::mirrors::Mirrors;
+use crate::object_info::ObjectInfo;
+use crate::object_key::parse_archive_key;
 
 /// Objects that are looked up at a time.
 pub(super) const LOOKUPS_MAX_COUNT: usize = 64;

@@ -24,7 +24,7 @@ use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, T
 use serde::{Deserialize, Serialize};
 
 use super::found_object::LostPeriod;
-use crate::mirrors::DataHistory;
+use crate::history::DataHistory;
 
 /// File of a restored `DATA` with the beginning of a lost period that was not searched everywhere.
 pub(super) const UNSEARCHED_FILE: &str = "unsearched";

@@ -44,7 +44,9 @@ use self::lost_files::{Summary, TreeRecovery};
 use self::lost_logs::{LostTree, lost_tree, lost_trees, row_of};
 use self::source::{Source, search_requests, search_requests_of, sources_of};
 use crate::context::StorageContext;
-use crate::mirrors::{DataHistory, Mirrors, search_key};
+use crate::history::DataHistory;
+use crate::holders::search_key;
+use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 
 pub use self::lost_logs::{continue_lost_logs, include_unsearched, prepare_log};

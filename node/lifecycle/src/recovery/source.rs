@@ -19,7 +19,10 @@ use uuid::Uuid;
 
 use super::found_object::LostPeriod;
 use crate::context::StorageContext;
-use crate::mirrors::{DataHistory, MirroredFiles, ObjectInfo, ObjectOwner, TransferError, has_content_of};
+use crate::history::DataHistory;
+use crate::mirrors::MirroredFiles;
+use crate::object_info::{ObjectInfo, ObjectOwner};
+use crate::upload::{TransferError, has_content_of};
 
 /// Searches that have to be made, by association and ID of the source.
 pub(super) type SearchRequests = BTreeMap<AssociationId, BTreeMap<Uuid, Option<LostPeriod>>>;

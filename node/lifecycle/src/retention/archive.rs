@@ -15,9 +15,10 @@ use uuid::Uuid;
 use super::rules::Rule;
 use super::walk::RetentionEntry;
 use crate::context::StorageContext;
-use crate::mirrors::{
-    FileToUpload, JobGuard, ObjectInfo, ObjectOwner, Refusals, TransferError, archive_key, upload,
-};
+use crate::object_info::{ObjectInfo, ObjectOwner};
+use crate::object_key::archive_key;
+use crate::target_work::JobGuard;
+use crate::upload::{FileToUpload, Refusals, TransferError, upload};
 
 /// Size from which a file is uploaded in parts, several at a time.
 const LARGE_FILE_BYTES: u64 = 8 << 20;

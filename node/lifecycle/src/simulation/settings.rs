@@ -15,7 +15,8 @@ use super::buckets::{Object, has_metadata, host_of};
 use super::node::{ASSOCIATION, Node, USER};
 use super::places::place_of;
 use super::run::{Run, resources};
-use crate::mirrors::{check_target_change, find_overlap};
+use crate::mirrors::find_overlap;
+use crate::target_change::check_target_change;
 
 /// Hosts of the stores. Those that begin with `sftp` store files without metadata.
 const HOSTS: [&str; 5] = ["one.test", "one.test", "one.test", "two.test", "sftp.test"];

@@ -11,7 +11,8 @@ use filegrid_tree::{Row, TreePath, View, lookup};
 use uuid::Uuid;
 
 use super::{KnownFile, Oracle, bin_files, ms_of, tree_files};
-use crate::mirrors::{MirrorMode, has_lost_tree};
+use crate::holders::has_lost_tree;
+use crate::mirrors::MirrorMode;
 use crate::simulation::buckets::{BucketState, Object, has_metadata};
 use crate::simulation::node::{ASSOCIATION, Node};
 use crate::simulation::places::{Places, is_within};

@@ -32,7 +32,7 @@ const MTIME_PRECISION_MS: u64 = 2000;
 ///
 /// It names no cluster: an AssociationKey belongs to one, and a cluster that is restored must find its objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ObjectOwner {
+pub(crate) struct ObjectOwner {
     /// AssociationKey.
     pub association: AssociationId,
     /// ID of the mirror; `None` for the archive.
@@ -62,7 +62,7 @@ impl fmt::Display for ObjectOwner {
 }
 
 /// Returns the metadata of the object of a file, whose upload begins now.
-pub(super) fn attributes_of(row: &FileRow, owner: ObjectOwner) -> Attributes {
+pub(crate) fn attributes_of(row: &FileRow, owner: ObjectOwner) -> Attributes {
     let mut attributes = Attributes::with_capacity(8);
     let mut add = |name: &'static str, value: String| {
         attributes.insert(Attribute::Metadata(name.into()), value.into());
@@ -91,7 +91,7 @@ pub(super) fn attributes_of(row: &FileRow, owner: ObjectOwner) -> Attributes {
 
 /// An object as the target describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ObjectInfo {
+pub(crate) struct ObjectInfo {
     /// Version of the file; `None` if no mirror has written the object, or if the target keeps no metadata.
     pub version: Option<u64>,
     /// Writer of the object; `None` also if it is of version 0.2.0 or earlier.
@@ -122,7 +122,7 @@ impl ObjectInfo {
     /// # Errors
     ///
     /// If the target does not respond, or refuses the request.
-    pub async fn read(target: &OpenTarget, location: &Path) -> Result<Option<Self>, TargetError> {
+    pub(crate) async fn read(target: &OpenTarget, location: &Path) -> Result<Option<Self>, TargetError> {
         let head = GetOptions::new().with_head(true);
         let found = match target.store.get_opts(location, head).await {
             Ok(found) => found,
@@ -148,7 +148,7 @@ impl ObjectInfo {
     /// Returns true if the object surely has the content of a file.
     ///
     /// A node that has lost its files gives their versions to others. The CRC32 tells them apart.
-    pub(super) fn is_of(&self, row: &FileRow) -> bool {
+    pub(crate) fn is_of(&self, row: &FileRow) -> bool {
         let has_same_crc32 = row.has_crc32() && self.crc32 == Some(row.crc32);
         self.version == Some(row.version) && self.size == row.size && has_same_crc32
     }
@@ -157,7 +157,7 @@ impl ObjectInfo {
     ///
     /// One that a side lacks decides nothing.
     #[must_use]
-    pub fn may_have_content_of(&self, row: &FileRow) -> bool {
+    pub(crate) fn may_have_content_of(&self, row: &FileRow) -> bool {
         let has_same_sha256 = self
             .sha256
             .zip(row.sha256)
@@ -170,7 +170,7 @@ impl ObjectInfo {
 
     /// Returns true for a copy that has the metadata of its original, but not its content.
     #[must_use]
-    pub fn is_unfinished_copy(&self) -> bool {
+    pub(crate) fn is_unfinished_copy(&self) -> bool {
         self.size == 0 && self.crc32.is_some_and(|crc32| crc32 != 0)
     }
 
@@ -178,19 +178,19 @@ impl ObjectInfo {
     ///
     /// The time alone does not tell: all files of one request have the same.
     #[must_use]
-    pub fn may_be_earlier_version_of(&self, row: &FileRow) -> bool {
+    pub(crate) fn may_be_earlier_version_of(&self, row: &FileRow) -> bool {
         row.updated_at.is_some() && self.created_at == Some(row.created_at)
     }
 
     /// Returns true if an object without metadata has the modification time of a file.
     #[must_use]
-    pub fn has_mtime_of(&self, row: &FileRow) -> bool {
+    pub(crate) fn has_mtime_of(&self, row: &FileRow) -> bool {
         self.modified_ms.abs_diff(row.mtime) < MTIME_PRECISION_MS
     }
 
     /// Works like [`ObjectInfo::has_mtime_of`], without a tolerance for targets that round times up.
     #[must_use]
-    pub fn has_exact_mtime_of(&self, row: &FileRow) -> bool {
+    pub(crate) fn has_exact_mtime_of(&self, row: &FileRow) -> bool {
         let (from_ms, to_ms) = self.modification_period();
         (from_ms..=to_ms).contains(&row.mtime)
     }
@@ -199,14 +199,14 @@ impl ObjectInfo {
     ///
     /// Most targets keep seconds.
     #[must_use]
-    pub fn modification_period(&self) -> (i64, i64) {
+    pub(crate) fn modification_period(&self) -> (i64, i64) {
         let rest = if self.modified_ms % 1000 == 0 { 999 } else { 0 };
         (self.modified_ms, self.modified_ms.saturating_add(rest))
     }
 }
 
 /// Returns an entity tag without quotes, which some responses of a store have and others do not.
-pub(super) fn plain_etag(etag: &str) -> &str {
+pub(crate) fn plain_etag(etag: &str) -> &str {
     etag.trim_matches('"')
 }
 

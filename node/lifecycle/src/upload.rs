@@ -10,16 +10,16 @@ use futures::StreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt as _, PutOptions, PutPayload};
 
-use super::metadata::{ObjectOwner, attributes_of};
-use super::part_upload::PartUpload;
 use crate::context::StorageContext;
+use crate::object_info::{ObjectOwner, attributes_of};
+use crate::part_upload::PartUpload;
 
 /// Refused uploads in a row after which the whole target counts as failed.
 const REFUSALS_MAX_COUNT: usize = 100;
 
 /// Version of a file to upload.
 #[derive(Debug, Clone, Copy)]
-pub struct FileToUpload<'a> {
+pub(crate) struct FileToUpload<'a> {
     /// Association of the file, and writer of the object.
     pub owner: ObjectOwner,
     /// Path of the file.
@@ -32,7 +32,7 @@ pub struct FileToUpload<'a> {
 
 impl FileToUpload<'_> {
     /// Reads the file from an offset on.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         context: &StorageContext,
         offset: u64,
@@ -43,7 +43,7 @@ impl FileToUpload<'_> {
     }
 
     /// Checks the CRC32 of all bytes that were read.
-    pub(super) fn check(&self, crc32: u32) -> Result<(), TransferError> {
+    pub(crate) fn check(&self, crc32: u32) -> Result<(), TransferError> {
         if self.row.has_crc32() && self.row.crc32 != crc32 {
             let path = self.path;
             return Err(StoreError::Damaged(format!("the stored content of {path} is damaged")).into());
@@ -54,14 +54,14 @@ impl FileToUpload<'_> {
 
 /// Object that an upload has created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UploadedObject {
+pub(crate) struct UploadedObject {
     /// Entity tag, by which the target identifies the content.
     pub etag: Option<String>,
 }
 
 /// Reason why a file was not copied.
 #[derive(Debug)]
-pub enum TransferError {
+pub(crate) enum TransferError {
     /// The path has another version or no file now.
     Changed,
     /// The target has failed.
@@ -73,7 +73,7 @@ pub enum TransferError {
 impl TransferError {
     /// Returns true if a retry does not help until someone changes something.
     #[must_use]
-    pub fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Changed => false,
             Self::Target(error) => error.is_permanent,
@@ -82,7 +82,7 @@ impl TransferError {
     }
 
     /// Creates an error that the next attempt for the same object may not have.
-    pub(super) fn interrupted(text: &str) -> Self {
+    pub(crate) fn interrupted(text: &str) -> Self {
         Self::Target(TargetError::of_request(text))
     }
 }
@@ -121,23 +121,23 @@ impl From<StoreError> for TransferError {
 ///
 /// A refusal may concern a single key, so other files go on. Many in a row mean that the target takes none.
 #[derive(Debug, Default)]
-pub struct Refusals(usize);
+pub(crate) struct Refusals(usize);
 
 impl Refusals {
     /// Notes that the target has taken an upload.
-    pub fn note_accepted(&mut self) {
+    pub(crate) fn note_accepted(&mut self) {
         self.0 = 0;
     }
 
     /// Notes a refusal. Returns true if it counts as a failure of the whole target.
-    pub fn note_refused(&mut self) -> bool {
+    pub(crate) fn note_refused(&mut self) -> bool {
         self.0 = (self.0 + 1) % REFUSALS_MAX_COUNT;
         self.0 == 0
     }
 }
 
 /// Returns the name of an object for requests.
-pub(super) fn location_of(key: &str) -> Result<Path, TransferError> {
+pub(crate) fn location_of(key: &str) -> Result<Path, TransferError> {
     Path::parse(key).map_err(|error| object_store::Error::from(error).into())
 }
 
@@ -154,7 +154,7 @@ pub(super) fn location_of(key: &str) -> Result<Path, TransferError> {
 /// # Errors
 ///
 /// See [`TransferError`].
-pub async fn upload(
+pub(crate) async fn upload(
     context: &StorageContext,
     target: &OpenTarget,
     file: &FileToUpload<'_>,
@@ -193,7 +193,11 @@ pub async fn upload(
 /// # Errors
 ///
 /// If the target does not respond, or refuses the request.
-pub async fn has_content_of(target: &OpenTarget, row: &FileRow, key: &str) -> Result<bool, TransferError> {
+pub(crate) async fn has_content_of(
+    target: &OpenTarget,
+    row: &FileRow,
+    key: &str,
+) -> Result<bool, TransferError> {
     let found = match target.store.get(&location_of(key)?).await {
         Ok(found) => found,
         Err(object_store::Error::NotFound { .. }) => return Ok(false),

@@ -18,12 +18,12 @@ use serde::{Deserialize, Serialize};
 /// Gaps that are remembered. A start without a change since the one before adds none.
 const GAPS_MAX_COUNT: usize = 200;
 /// Largest difference between the clocks of a target and this node. Stores refuse requests beyond it.
-pub const CLOCK_OFFSET_MAX_MS: i64 = 900_000;
+pub(crate) const CLOCK_OFFSET_MAX_MS: i64 = 900_000;
 
 /// Versions that a log cannot have created. All are in Unix microseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct DataHistory {
+pub(crate) struct DataHistory {
     /// Version from which on the log has seen all files, except for those of the gaps.
     known_since: u64,
     /// Periods between a last change and the next start, in order.
@@ -36,13 +36,13 @@ impl DataHistory {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
+    pub(crate) fn read(view: &dyn View, log: u8) -> Result<Option<Self>, Error> {
         read(view, &Consumer::DataHistory.key(&[&[log]]))
     }
 
     /// Returns the row that stores the history of a log.
     #[must_use]
-    pub fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
+    pub(crate) fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
         // The type always serialises.
         (
             Consumer::DataHistory.key(&[&[log]]),
@@ -54,7 +54,7 @@ impl DataHistory {
     ///
     /// `known_until` is the time of the last change that the metadata cluster has of a lost log before it.
     #[must_use]
-    pub fn begin(now: u64, known_until: Option<u64>) -> Self {
+    pub(crate) fn begin(now: u64, known_until: Option<u64>) -> Self {
         Self {
             known_since: now,
             gaps: known_until.map(|from| from..now).into_iter().collect(),
@@ -62,7 +62,7 @@ impl DataHistory {
     }
 
     /// Notes a start of the node. `latest` is the highest version that the log has created.
-    pub fn note_start(&mut self, latest: u64, now: u64) {
+    pub(crate) fn note_start(&mut self, latest: u64, now: u64) {
         match self.gaps.last_mut() {
             Some(last) if latest < last.end => last.end = last.end.max(now),
             _ => self.gaps.push(self.known_since.max(latest + 1)..now),
@@ -73,7 +73,7 @@ impl DataHistory {
     }
 
     /// Drops the gaps up to a time, whose objects a recovery has taken.
-    pub(super) fn fill_until(&mut self, time: u64) {
+    pub(crate) fn fill_until(&mut self, time: u64) {
         for gap in &mut self.gaps {
             gap.start = gap.start.max(time);
         }
@@ -82,13 +82,13 @@ impl DataHistory {
 
     /// Returns true if only another copy of `DATA` can have created a version.
     #[must_use]
-    pub fn is_in_gap(&self, version: u64) -> bool {
+    pub(crate) fn is_in_gap(&self, version: u64) -> bool {
         self.gaps.iter().any(|gap| gap.contains(&version))
     }
 
     /// Returns true if a gap overlaps the times from `from_ms` to `to_ms`, in Unix milliseconds.
     #[must_use]
-    pub fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {
+    pub(crate) fn has_gap_between(&self, from_ms: i64, to_ms: i64) -> bool {
         let in_us = |time_ms: i64| u64::try_from(time_ms).unwrap_or(0).saturating_mul(1000);
         let (from, to) = (in_us(from_ms), in_us(to_ms).saturating_add(999));
         self.gaps.iter().any(|gap| gap.start <= to && from < gap.end)
@@ -96,7 +96,7 @@ impl DataHistory {
 
     /// Returns true if an object that has arrived at this time, by the clock of its store, may be of a gap.
     #[must_use]
-    pub fn may_be_of_gap(&self, arrived_ms: i64) -> bool {
+    pub(crate) fn may_be_of_gap(&self, arrived_ms: i64) -> bool {
         self.has_gap_between(
             arrived_ms.saturating_sub(CLOCK_OFFSET_MAX_MS),
             arrived_ms.saturating_add(CLOCK_OFFSET_MAX_MS),
@@ -104,17 +104,17 @@ impl DataHistory {
     }
 
     /// Returns the version from which on the log may lack files of the time before its last start.
-    pub(super) fn last_gap_start(&self) -> u64 {
+    pub(crate) fn last_gap_start(&self) -> u64 {
         self.gaps.last().map_or(self.known_since, |gap| gap.start)
     }
 
     /// Returns true if the log has seen no file up to a time in Unix milliseconds.
-    pub(super) fn begins_after(&self, time_ms: i64) -> bool {
+    pub(crate) fn begins_after(&self, time_ms: i64) -> bool {
         u64::try_from(time_ms).unwrap_or(0) < self.known_since / 1000
     }
 
     /// Returns true if the log has seen the file with a version, and so also its end.
-    pub(super) fn knows(&self, version: u64) -> bool {
+    pub(crate) fn knows(&self, version: u64) -> bool {
         version >= self.known_since && !self.is_in_gap(version)
     }
 }

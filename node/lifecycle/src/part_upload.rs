@@ -25,9 +25,9 @@ use object_store::{MultipartId, PutMultipartOptions, PutPayload};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::metadata::{ObjectInfo, attributes_of};
-use super::upload::{FileToUpload, TransferError, UploadedObject, location_of};
 use crate::context::StorageContext;
+use crate::object_info::{ObjectInfo, attributes_of};
+use crate::upload::{FileToUpload, TransferError, UploadedObject, location_of};
 
 /// Shortest interval between two writes of the row. It grows with the number of parts, as the row does.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ fn upload_row(association: AssociationId, target: Uuid, key: &str) -> Vec<u8> {
 }
 
 /// Upload of a large file.
-pub(super) struct PartUpload<'a> {
+pub(crate) struct PartUpload<'a> {
     context: &'a StorageContext,
     target: &'a OpenTarget,
     file: &'a FileToUpload<'a>,
@@ -73,7 +73,7 @@ pub(super) struct PartUpload<'a> {
 
 impl<'a> PartUpload<'a> {
     /// Continues the upload of this version, or begins one.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         context: &'a StorageContext,
         target: &'a OpenTarget,
         file: &'a FileToUpload<'a>,
@@ -121,7 +121,7 @@ impl<'a> PartUpload<'a> {
     }
 
     /// Uploads the missing parts, and creates the object. Begins again once after a refusal.
-    pub(super) async fn run(mut self) -> Result<UploadedObject, TransferError> {
+    pub(crate) async fn run(mut self) -> Result<UploadedObject, TransferError> {
         let mut is_repeated = false;
         loop {
             let refusal = match self.attempt().await {
@@ -318,7 +318,7 @@ impl PartReader {
 /// # Errors
 ///
 /// If the tree cannot be read, or the log not written.
-pub(super) async fn abort_abandoned(context: &StorageContext) -> Result<(), Error> {
+pub(crate) async fn abort_abandoned(context: &StorageContext) -> Result<(), Error> {
     let mut after = Consumer::TargetUpload.key(&[]);
     loop {
         let (rows, last) = read_abandoned(context, &after)?;

@@ -12,12 +12,12 @@ use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-use super::target_change::PendingChange;
 use crate::context::StorageContext;
+use crate::target_change::PendingChange;
 
 /// Work that is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Work {
+pub(crate) enum Work {
     /// A commit of files that refer to the target with this ID.
     Commit(Uuid),
     /// A change of the target with this ID.
@@ -28,20 +28,20 @@ pub(super) enum Work {
 
 /// Running jobs of the storage thread.
 #[derive(Debug)]
-pub struct TargetJobs {
+pub(crate) struct TargetJobs {
     /// Start of this node in Unix microseconds.
-    pub(super) started: u64,
+    pub(crate) started: u64,
     running: Mutex<BTreeMap<Work, usize>>,
     /// Associations for which a search has begun since the start.
     searched: Mutex<BTreeSet<AssociationId>>,
     /// Last checked change of each target.
-    pub(super) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
+    pub(crate) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
 }
 
 impl TargetJobs {
     /// Creates the state of a node that starts now.
     #[must_use]
-    pub fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             started: clock::now_us(),
             running: Mutex::default(),
@@ -52,23 +52,23 @@ impl TargetJobs {
 
     /// Notes a search for the lost files of an association, during which its targets stay as they are.
     #[must_use]
-    pub fn begin_search(self: &Arc<Self>, association: AssociationId) -> JobGuard {
+    pub(crate) fn begin_search(self: &Arc<Self>, association: AssociationId) -> JobGuard {
         self.searched.lock().insert(association);
         self.begin(Work::Search(association))
     }
 
     /// Returns true if such a search has begun since the start of the node.
-    pub(super) fn has_searched(&self, association: AssociationId) -> bool {
+    pub(crate) fn has_searched(&self, association: AssociationId) -> bool {
         self.searched.lock().contains(&association)
     }
 
     /// Returns true during such a search.
     #[must_use]
-    pub fn is_searching(&self, association: AssociationId) -> bool {
+    pub(crate) fn is_searching(&self, association: AssociationId) -> bool {
         self.is_running(Work::Search(association))
     }
 
-    pub(super) fn begin(self: &Arc<Self>, work: Work) -> JobGuard {
+    pub(crate) fn begin(self: &Arc<Self>, work: Work) -> JobGuard {
         *self.running().entry(work).or_default() += 1;
         JobGuard {
             jobs: Arc::clone(self),
@@ -76,7 +76,7 @@ impl TargetJobs {
         }
     }
 
-    pub(super) fn is_running(&self, work: Work) -> bool {
+    pub(crate) fn is_running(&self, work: Work) -> bool {
         self.running().contains_key(&work)
     }
 
@@ -87,7 +87,7 @@ impl TargetJobs {
 
 /// Mark of running work, which ends when it is dropped.
 #[derive(Debug)]
-pub struct JobGuard {
+pub(crate) struct JobGuard {
     jobs: Arc<TargetJobs>,
     work: Work,
 }
@@ -109,7 +109,7 @@ impl StorageContext {
     ///
     /// Returns `None` if readers would look for these objects at another place, or if the target is being changed.
     #[must_use]
-    pub fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<JobGuard> {
+    pub(crate) fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<JobGuard> {
         let guard = self.jobs.begin(Work::Commit(target.id));
         if self.jobs.is_running(Work::Change(target.id)) {
             return None;

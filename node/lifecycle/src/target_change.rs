@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::holders::{AtTarget, Holder, find_holder};
-use super::metadata::ObjectInfo;
-use super::settings::find_overlap_at;
-use super::target_jobs::Work;
 use crate::context::StorageContext;
+use crate::holders::{AtTarget, Holder, find_holder};
+use crate::mirrors::find_overlap_at;
+use crate::object_info::ObjectInfo;
+use crate::target_work::Work;
 
 /// Objects that are looked up at a time.
 const LOOKUPS_MAX_COUNT: usize = 32;
@@ -37,7 +37,7 @@ type CheckResult = Result<(), String>;
 
 /// Change of a target that is being checked, or whose result waits for a request.
 #[derive(Debug)]
-pub(super) struct PendingChange {
+pub(crate) struct PendingChange {
     revision: u64,
     /// New place; `None` for the removal.
     place: Option<ObjectPlace>,

@@ -23,13 +23,13 @@ use filegrid_tree::{AssociationId, RemoteContent, TreePath, View};
 use tokio::task::yield_now;
 use uuid::Uuid;
 
-use super::metadata::ObjectInfo;
-use super::settings::MirroredFiles;
 use crate::context::StorageContext;
+use crate::mirrors::MirroredFiles;
+use crate::object_info::ObjectInfo;
 
 /// Something at a target that is about to be removed or replaced.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum AtTarget<'a> {
+pub(crate) enum AtTarget<'a> {
     /// An object of a mirror.
     Object {
         /// The mirror.
@@ -47,7 +47,7 @@ pub(super) enum AtTarget<'a> {
 
 /// Something that needs an object or a target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holder {
+pub(crate) enum Holder {
     /// A file of the tree, whose content is only there.
     File,
     /// Such a file in the bin, which was deleted or replaced.
@@ -74,7 +74,7 @@ impl fmt::Display for Holder {
 /// # Errors
 ///
 /// If the tree or the metadata cluster cannot be read.
-pub(super) async fn find_holder(
+pub(crate) async fn find_holder(
     context: &StorageContext,
     association: AssociationId,
     wanted: AtTarget<'_>,
@@ -158,19 +158,19 @@ fn names_of_object(registry: &Registry, files: &MirroredFiles, key: &str) -> Vec
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
+pub(crate) fn has_lost_tree(view: &dyn View, association: AssociationId) -> Result<bool, Error> {
     let key = Consumer::LostTree.key(&[association.as_bytes()]);
     Ok(view.get(&key, &mut |_| {})?)
 }
 
 /// Returns the key of the request to search a mirror, or the archive of a target.
 #[must_use]
-pub fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
+pub(crate) fn search_key(association: AssociationId, id: Uuid) -> Vec<u8> {
     JobKey { association, id }.row(Consumer::Search, &[])
 }
 
 /// Returns true if the recovery has to search a mirror before that may change anything.
-pub(super) fn awaits_search(
+pub(crate) fn awaits_search(
     view: &dyn View,
     association: AssociationId,
     mirror: Uuid,

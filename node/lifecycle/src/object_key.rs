@@ -7,7 +7,7 @@ use object_store::path::Path;
 /// Directory of a target for objects that are no files of a mirror, such as archived files and backups.
 const INTERNAL_DIRECTORY: &str = ".filegrid";
 /// Longest key that all object stores accept.
-pub(super) const KEY_MAX_BYTES: usize = 1024;
+pub(crate) const KEY_MAX_BYTES: usize = 1024;
 /// Longest key of an archived file with its path. The prefix of the target needs the rest.
 const ARCHIVE_KEY_MAX_BYTES: usize = 800;
 /// Longest name of an archived file with the version in front of it, for targets that store files.
@@ -15,7 +15,7 @@ const ARCHIVE_NAME_MAX_BYTES: usize = 200;
 
 /// Reason why a file cannot have an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum KeyError {
+pub(crate) enum KeyError {
     /// The key would be longer than object stores accept.
     #[error(
         "the path is too long for a target, which accepts {} bytes with the prefix: shorten it",
@@ -36,7 +36,7 @@ pub enum KeyError {
 /// Returns true for the key of an object that is no file of a mirror.
 ///
 /// Another target in the same bucket has its archive and its backups below its own prefix, so at any depth.
-pub(super) fn is_internal(key: &str) -> bool {
+pub(crate) fn is_internal(key: &str) -> bool {
     let mut pairs = key.split('/').zip(key.split('/').skip(1));
     key.split('/').next() == Some(INTERNAL_DIRECTORY)
         || pairs.any(|pair| matches!(pair, (INTERNAL_DIRECTORY, "archive" | "backups" | "staging")))
@@ -50,7 +50,7 @@ pub(super) fn is_internal(key: &str) -> bool {
 /// # Errors
 ///
 /// If no object store accepts the key.
-pub(super) fn object_key(prefix: &str, relative_path: &str) -> Result<String, KeyError> {
+pub(crate) fn object_key(prefix: &str, relative_path: &str) -> Result<String, KeyError> {
     let names = prefix.split('/').chain(relative_path.split('/'));
     let mut key = String::with_capacity(prefix.len() + 1 + relative_path.len());
     for name in names.filter(|name| !name.is_empty()) {
@@ -74,7 +74,7 @@ pub(super) fn object_key(prefix: &str, relative_path: &str) -> Result<String, Ke
 ///
 /// It contains the path, unless that has characters that keys cannot have, or is too long.
 #[must_use]
-pub fn archive_key(path: &TreePath, version: u64) -> String {
+pub(crate) fn archive_key(path: &TreePath, version: u64) -> String {
     let above = path.parent().filter(|parent| !parent.is_root());
     let above = above.map_or_else(String::new, |parent| parent.to_string());
     let name = format!("{version}-{}", path.name().unwrap_or_default());
@@ -91,7 +91,7 @@ pub fn archive_key(path: &TreePath, version: u64) -> String {
 ///
 /// `None` for any other key.
 #[must_use]
-pub fn parse_archive_key(key: &str) -> Option<(u64, Option<String>)> {
+pub(crate) fn parse_archive_key(key: &str) -> Option<(u64, Option<String>)> {
     let below = key
         .strip_prefix(ARCHIVE_DIRECTORY)
         .filter(|below| below.starts_with('/'))?;
