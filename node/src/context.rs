@@ -13,7 +13,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::RelayedSshSession;
 use filegrid_dav::LockTable;
 use filegrid_ftp::PublicAddresses;
-use filegrid_lifecycle::StorageService;
+use filegrid_lifecycle::Lifecycle;
 use filegrid_net::tls::{NodeTls, Tls};
 use filegrid_net::{ConnectionLimiter, Handoff};
 use filegrid_store::Shared;
@@ -48,7 +48,7 @@ pub(crate) struct NodeContext {
     /// Storage targets of mirrors and archives.
     pub targets: Arc<Targets>,
     /// Runs mirrors, retention, recalls and recovery.
-    pub storage: Arc<StorageService>,
+    pub lifecycle: Arc<Lifecycle>,
     /// Locks of WebDAV clients.
     pub dav_locks: Arc<LockTable>,
     /// Logins to API users and accounts.

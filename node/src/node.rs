@@ -22,7 +22,7 @@ use filegrid_common::threads::spawn;
 use filegrid_dav::LockTable;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
-use filegrid_lifecycle::StorageService;
+use filegrid_lifecycle::Lifecycle;
 use filegrid_meta::store::Start;
 use filegrid_net::tls::{NodeTls, Tls};
 use filegrid_net::{ConnectionLimiter, Handoff};
@@ -38,7 +38,6 @@ use filegrid_store::{
 use filegrid_targets::{TargetOptions, Targets};
 use filegrid_webhooks::{WebhookOptions, WebhookService};
 use futures::channel::{mpsc as asynchronous, oneshot};
-use futures::executor::block_on;
 
 use crate::config::{Addresses, Config};
 use crate::context::NodeContext;
@@ -107,7 +106,7 @@ impl Node {
             tracing::info!("passive start: no mirrors, webhooks or retention; storage targets are only read");
         } else {
             context.webhooks.thread.begin();
-            context.storage.thread.begin();
+            context.lifecycle.thread.begin();
         }
         let (addresses, mut sockets) = ports::listen(config.addresses, config.shards)?;
         let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
@@ -147,7 +146,7 @@ impl Node {
         // These store their state in the logs, which the shards close.
         context.webhooks.thread.stop();
         context.webhooks.thread.close();
-        context.storage.thread.stop();
+        context.lifecycle.thread.stop();
         context.stop.store(true, Ordering::Release);
         self.sftp.stop_listening();
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];
@@ -159,7 +158,7 @@ impl Node {
                 }
             }
         }
-        context.storage.thread.close();
+        context.lifecycle.thread.close();
         drop(self.sftp);
         let starts = &context.shared.starts;
         data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await })?;
@@ -226,7 +225,7 @@ impl Node {
         if !self.context.webhooks.thread.is_running() {
             return Err("the delivery of webhooks has stopped: see the log above".to_owned());
         }
-        if !self.context.storage.thread.is_running() {
+        if !self.context.lifecycle.thread.is_running() {
             return Err("the thread for storage targets has stopped: see the log above".to_owned());
         }
         if !self.context.cluster.is_running() {
@@ -340,7 +339,7 @@ fn create_context(
     let health = Health::new(raw.durability.clone(), uring::driver().name(), Arc::clone(&stop));
     let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
     let targets = open_targets(&config, &registry, &secrets)?;
-    let storage = StorageService::start(&shared, &registrar, &targets, &cluster, &health)?;
+    let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &cluster, &health)?;
     if !cluster.is_embedded() && config.addresses.relay.is_none() {
         tracing::warn!("{NO_RELAY}");
         health.note_no_relay();
@@ -376,7 +375,7 @@ fn create_context(
         secrets,
         webhooks,
         targets,
-        storage,
+        lifecycle,
         login,
         cluster,
         prepared: Arc::default(),

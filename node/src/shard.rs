@@ -308,7 +308,7 @@ impl Services {
         let engines = Engines {
             webhooks: Arc::clone(&context.webhooks),
             targets: Arc::clone(&context.targets),
-            storage: Arc::clone(&context.storage),
+            lifecycle: Arc::clone(&context.lifecycle),
         };
         let admin = Rc::new(Admin {
             store: store.clone(),

@@ -48,7 +48,7 @@ use filegrid_dav::{DavService, is_dav_request};
 use filegrid_files::{UserFiles, hide_root};
 use filegrid_http::exchange::{Caller, Exchange, Response, Service};
 use filegrid_http::problem;
-use filegrid_lifecycle::StorageService;
+use filegrid_lifecycle::Lifecycle;
 use filegrid_store::{EventLog, Store};
 use filegrid_targets::Targets;
 use filegrid_tree::{Actor, Origin, PathError, Protocol, TreePath};
@@ -88,7 +88,7 @@ pub struct Engines {
     /// Storage targets of mirrors and archives.
     pub targets: Arc<Targets>,
     /// Mirrors, retention rules and recovery.
-    pub storage: Arc<StorageService>,
+    pub lifecycle: Arc<Lifecycle>,
 }
 
 /// REST API of a shard.

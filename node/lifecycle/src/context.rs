@@ -11,11 +11,11 @@ use filegrid_store::{EventLog, StoreClient, StoreError, log_of};
 use filegrid_targets::Targets;
 use filegrid_tree::{AssociationId, TreePath};
 
-use crate::target_work::TargetJobs;
+use crate::target_work::TargetWork;
 
 /// Everything that mirrors, retention and recovery need. Cheap to clone.
 #[derive(Clone)]
-pub struct StorageContext {
+pub struct LifecycleContext {
     /// Registry, which has the mirrors and retention rules.
     pub registrar: Arc<RegistryWriter>,
     /// Events, and the rows with the state of their consumers.
@@ -24,8 +24,8 @@ pub struct StorageContext {
     pub client: StoreClient,
     /// Storage targets.
     pub targets: Arc<Targets>,
-    /// Running jobs that depend on them.
-    pub(crate) jobs: Arc<TargetJobs>,
+    /// Running work that depends on them.
+    pub(crate) work: Arc<TargetWork>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Receives the state for the metrics.
@@ -38,7 +38,7 @@ pub struct StorageContext {
     pub logs: u8,
 }
 
-impl StorageContext {
+impl LifecycleContext {
     /// Creates the supervisor of a kind of job.
     pub(crate) fn supervise<K: JobKind>(&self, kind: K) -> Arc<Supervisor<K>> {
         Supervisor::new(kind, self.registrar.registry(), &self.events, self.node)

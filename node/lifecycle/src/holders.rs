@@ -23,7 +23,7 @@ use filegrid_tree::{AssociationId, RemoteContent, TreePath, View};
 use tokio::task::yield_now;
 use uuid::Uuid;
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::mirrors::MirroredFiles;
 use crate::object_info::ObjectInfo;
 
@@ -75,12 +75,12 @@ impl fmt::Display for Holder {
 ///
 /// If the tree or the metadata cluster cannot be read.
 pub(crate) async fn find_holder(
-    context: &StorageContext,
+    context: &LifecycleContext,
     association: AssociationId,
     wanted: AtTarget<'_>,
 ) -> Result<Option<Holder>, Error> {
     // A search that ends before the view is taken has its files in it.
-    let is_searching = context.jobs.is_searching(association);
+    let is_searching = context.work.is_searching(association);
     // One view for all steps: a file that moves meanwhile cannot be overlooked.
     let view = context.client.view();
     let (is_searched, scans) = match wanted {

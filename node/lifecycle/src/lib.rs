@@ -42,19 +42,19 @@ use filegrid_store::Shared;
 use filegrid_targets::{TargetReader, Targets};
 use tokio::sync::mpsc;
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
 use crate::retention::RetentionEngine;
-use crate::target_work::TargetJobs;
+use crate::target_work::TargetWork;
 
 pub use self::target_change::check_target_change;
 
 /// Runs everything that uses storage targets. All shards share it.
-pub struct StorageService {
+pub struct Lifecycle {
     /// State that all jobs share.
-    pub context: StorageContext,
+    pub context: LifecycleContext,
     /// Mirrors.
     pub mirrors: Mirrors,
     /// Retention rules.
@@ -63,7 +63,7 @@ pub struct StorageService {
     pub thread: JobThread,
 }
 
-impl StorageService {
+impl Lifecycle {
     /// Starts the thread, and lets the store read archived files. No job runs before [`JobThread::begin`].
     ///
     /// # Errors
@@ -76,8 +76,8 @@ impl StorageService {
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
     ) -> Result<Arc<Self>, String> {
-        let (jobs, run) = StorageTasks::new(shared, registrar, targets, cluster, health);
-        let thread = JobThread::start("storage", run)?;
+        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, cluster, health);
+        let thread = JobThread::start("lifecycle", run)?;
         targets.set_runtime(thread.runtime().clone());
         Ok(Arc::new(Self {
             context: jobs.context,
@@ -89,13 +89,13 @@ impl StorageService {
 }
 
 /// Jobs without their thread, which the simulation runs on its own.
-struct StorageTasks {
-    context: StorageContext,
+struct LifecycleJobs {
+    context: LifecycleContext,
     mirrors: Mirrors,
     retention: RetentionEngine,
 }
 
-impl StorageTasks {
+impl LifecycleJobs {
     /// Prepares the jobs, and lets the store read archived files. Also returns the function that runs them.
     fn new(
         shared: &Shared,
@@ -106,12 +106,12 @@ impl StorageTasks {
     ) -> (Self, impl AsyncFnOnce(StopSignal) + Send + use<>) {
         let (access, accesses) = mpsc::unbounded_channel();
         shared.set_remote_store(TargetReader::new(Arc::clone(targets), access));
-        let context = StorageContext {
+        let context = LifecycleContext {
             registrar: Arc::clone(registrar),
             events: shared.event_log(),
             client: shared.client(),
             targets: Arc::clone(targets),
-            jobs: TargetJobs::new(),
+            work: TargetWork::new(),
             cluster: Arc::clone(cluster),
             health: Arc::clone(health),
             data: shared.data.clone(),

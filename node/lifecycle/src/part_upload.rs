@@ -25,7 +25,7 @@ use object_store::{MultipartId, PutMultipartOptions, PutPayload};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::object_info::{ObjectInfo, attributes_of};
 use crate::upload::{FileToUpload, TransferError, UploadedObject, location_of};
 
@@ -63,7 +63,7 @@ fn upload_row(association: AssociationId, target: Uuid, key: &str) -> Vec<u8> {
 
 /// Upload of a large file.
 pub(crate) struct PartUpload<'a> {
-    context: &'a StorageContext,
+    context: &'a LifecycleContext,
     target: &'a OpenTarget,
     file: &'a FileToUpload<'a>,
     location: Path,
@@ -74,7 +74,7 @@ pub(crate) struct PartUpload<'a> {
 impl<'a> PartUpload<'a> {
     /// Continues the upload of this version, or begins one.
     pub(crate) async fn open(
-        context: &'a StorageContext,
+        context: &'a LifecycleContext,
         target: &'a OpenTarget,
         file: &'a FileToUpload<'a>,
         location: Path,
@@ -276,7 +276,7 @@ async fn abort_at(target: &OpenTarget, location: &Path, id: &MultipartId) -> Res
     }
 }
 
-fn read_stored(context: &StorageContext, row: &[u8]) -> Result<Option<StoredUpload>, StoreError> {
+fn read_stored(context: &LifecycleContext, row: &[u8]) -> Result<Option<StoredUpload>, StoreError> {
     let mut known = None;
     // One that cannot be parsed counts as abandoned.
     let parse = &mut |value: &[u8]| known = serde_json::from_slice(value).ok();
@@ -318,7 +318,7 @@ impl PartReader {
 /// # Errors
 ///
 /// If the tree cannot be read, or the log not written.
-pub(crate) async fn abort_abandoned(context: &StorageContext) -> Result<(), Error> {
+pub(crate) async fn abort_abandoned(context: &LifecycleContext) -> Result<(), Error> {
     let mut after = Consumer::TargetUpload.key(&[]);
     loop {
         let (rows, last) = read_abandoned(context, &after)?;
@@ -341,7 +341,7 @@ pub(crate) async fn abort_abandoned(context: &StorageContext) -> Result<(), Erro
 
 /// Removes an upload from its target, unless that was deleted.
 async fn abort(
-    context: &StorageContext,
+    context: &LifecycleContext,
     association: AssociationId,
     target: Uuid,
     location: &str,
@@ -360,7 +360,7 @@ async fn abort(
 type UploadRows = Vec<(Vec<u8>, Option<StoredUpload>)>;
 
 /// Reads some rows after a key. Returns the abandoned uploads, and the key after which others follow.
-fn read_abandoned(context: &StorageContext, after: &[u8]) -> Result<(UploadRows, Option<Vec<u8>>), Error> {
+fn read_abandoned(context: &LifecycleContext, after: &[u8]) -> Result<(UploadRows, Option<Vec<u8>>), Error> {
     let before_ms = clock::now_ms() - ABANDONED_MS;
     let (mut rows, mut last, mut count) = (Vec::new(), None, 0);
     let from = [after, &[0]].concat();

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::queue::{RecallQueue, RecalledFile};
 use self::quota::{Room, find_room};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::retention::{expired_reads, recent_read};
 
 /// Transfers of small files at a time, which mostly wait for the target. A dead one leaves room for the others.
@@ -51,7 +51,7 @@ const LATER_LIMIT: Limit = Limit::Fixed {
 
 /// State that the recalls of all associations share. The job of an association starts with its first file.
 pub(crate) struct Recalls {
-    context: StorageContext,
+    context: LifecycleContext,
     small: Arc<Turns>,
     large: Arc<Turns>,
     later: Arc<Turns>,
@@ -153,7 +153,7 @@ impl JobKind for Recalls {
 }
 
 impl Recalls {
-    pub(crate) fn supervisor(context: &StorageContext) -> Arc<Supervisor<Self>> {
+    pub(crate) fn supervisor(context: &LifecycleContext) -> Arc<Supervisor<Self>> {
         context.supervise(Self {
             context: context.clone(),
             small: Turns::new(SMALL_LIMIT),

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::holders::{AtTarget, Holder, find_holder};
 use crate::mirrors::find_overlap_at;
 use crate::object_info::ObjectInfo;
@@ -57,7 +57,7 @@ pub(crate) struct PendingChange {
 ///
 /// [`Error::Conflict`] with the reason if files need the target as it is. [`Error::Unavailable`] while the check runs.
 pub async fn check_target_change(
-    context: &StorageContext,
+    context: &LifecycleContext,
     old: &Resource,
     new: Option<&Resource>,
     wait: Duration,
@@ -75,7 +75,7 @@ pub async fn check_target_change(
         let result = result.ok()?.ok()?.clone()?;
         if result.is_err() {
             // The next request may come after the cause is gone.
-            let mut changes = owned.jobs.changes.lock();
+            let mut changes = owned.work.changes.lock();
             changes.remove(&old.id);
         }
         Some(result)
@@ -110,12 +110,12 @@ fn check_users(registry: &Registry, old: &Resource, new: Option<&Resource>) -> R
 
 /// Begins a check, unless the same one has begun already. Returns the receiver of its result.
 fn begin_check(
-    context: &StorageContext,
+    context: &LifecycleContext,
     old: &Resource,
     new: Option<Resource>,
     place: Option<ObjectPlace>,
 ) -> watch::Receiver<Option<CheckResult>> {
-    let mut changes = context.jobs.changes.lock();
+    let mut changes = context.work.changes.lock();
     changes.retain(|_, pending| !pending.task.is_finished());
     if let Some(pending) = changes.get(&old.id) {
         if (pending.revision, &pending.place) == (old.revision, &place) {
@@ -139,13 +139,13 @@ fn begin_check(
 }
 
 async fn run_check(
-    context: StorageContext,
+    context: LifecycleContext,
     old: Resource,
     new: Option<Resource>,
     sender: watch::Sender<Option<CheckResult>>,
 ) {
-    let guard = context.jobs.begin(Work::Change(old.id));
-    while context.jobs.is_running(Work::Commit(old.id)) {
+    let guard = context.work.begin(Work::Change(old.id));
+    while context.work.is_running(Work::Commit(old.id)) {
         sleep(POLL).await;
     }
     let result = check_associations(&context, &old, new.as_ref()).await;
@@ -162,7 +162,11 @@ async fn run_check(
     }
 }
 
-async fn check_associations(context: &StorageContext, old: &Resource, new: Option<&Resource>) -> CheckResult {
+async fn check_associations(
+    context: &LifecycleContext,
+    old: &Resource,
+    new: Option<&Resource>,
+) -> CheckResult {
     let registry = context.registrar.current();
     let all = registry.associations().map(|state| state.association().key);
     let users: Vec<_> = all

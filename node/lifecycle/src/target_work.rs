@@ -1,6 +1,6 @@
-//! Running jobs that depend on a target, and changes of targets that these must not overtake.
+//! Running work that depends on a target, and changes of targets that it must not overtake.
 //!
-//! A job that makes files refer to a target takes a [`JobGuard`] for its commit. A change of the target first refuses
+//! A job that makes files refer to a target takes a [`WorkGuard`] for its commit. A change of the target first refuses
 //! new guards, and waits for the existing ones. So each such file exists when the change looks for them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::target_change::PendingChange;
 
 /// Work that is counted.
@@ -26,9 +26,9 @@ pub(crate) enum Work {
     Search(AssociationId),
 }
 
-/// Running jobs of the storage thread.
+/// Running work that depends on targets.
 #[derive(Debug)]
-pub(crate) struct TargetJobs {
+pub(crate) struct TargetWork {
     /// Start of this node in Unix microseconds.
     pub(crate) started: u64,
     running: Mutex<BTreeMap<Work, usize>>,
@@ -38,7 +38,7 @@ pub(crate) struct TargetJobs {
     pub(crate) changes: Mutex<BTreeMap<Uuid, PendingChange>>,
 }
 
-impl TargetJobs {
+impl TargetWork {
     /// Creates the state of a node that starts now.
     #[must_use]
     pub(crate) fn new() -> Arc<Self> {
@@ -52,7 +52,7 @@ impl TargetJobs {
 
     /// Notes a search for the lost files of an association, during which its targets stay as they are.
     #[must_use]
-    pub(crate) fn begin_search(self: &Arc<Self>, association: AssociationId) -> JobGuard {
+    pub(crate) fn begin_search(self: &Arc<Self>, association: AssociationId) -> WorkGuard {
         self.searched.lock().insert(association);
         self.begin(Work::Search(association))
     }
@@ -68,10 +68,10 @@ impl TargetJobs {
         self.is_running(Work::Search(association))
     }
 
-    pub(crate) fn begin(self: &Arc<Self>, work: Work) -> JobGuard {
+    pub(crate) fn begin(self: &Arc<Self>, work: Work) -> WorkGuard {
         *self.running().entry(work).or_default() += 1;
-        JobGuard {
-            jobs: Arc::clone(self),
+        WorkGuard {
+            all: Arc::clone(self),
             work,
         }
     }
@@ -87,14 +87,14 @@ impl TargetJobs {
 
 /// Mark of running work, which ends when it is dropped.
 #[derive(Debug)]
-pub(crate) struct JobGuard {
-    jobs: Arc<TargetJobs>,
+pub(crate) struct WorkGuard {
+    all: Arc<TargetWork>,
     work: Work,
 }
 
-impl Drop for JobGuard {
+impl Drop for WorkGuard {
     fn drop(&mut self) {
-        let mut running = self.jobs.running();
+        let mut running = self.all.running();
         match running.get_mut(&self.work) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(running.remove(&self.work)),
@@ -102,16 +102,16 @@ impl Drop for JobGuard {
     }
 }
 
-impl StorageContext {
+impl LifecycleContext {
     /// Permits a commit of files that refer to objects which were seen at `target`.
     ///
     /// The guard must outlive it.
     ///
     /// Returns `None` if readers would look for these objects at another place, or if the target is being changed.
     #[must_use]
-    pub(crate) fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<JobGuard> {
-        let guard = self.jobs.begin(Work::Commit(target.id));
-        if self.jobs.is_running(Work::Change(target.id)) {
+    pub(crate) fn refer_to(&self, association: AssociationId, target: &OpenTarget) -> Option<WorkGuard> {
+        let guard = self.work.begin(Work::Commit(target.id));
+        if self.work.is_running(Work::Change(target.id)) {
             return None;
         }
         let present = self.targets.open_to_read(association, target.id).ok()?;

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt as _, PutOptions, PutPayload};
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::object_info::{ObjectOwner, attributes_of};
 use crate::part_upload::PartUpload;
 
@@ -34,7 +34,7 @@ impl FileToUpload<'_> {
     /// Reads the file from an offset on.
     pub(crate) async fn read(
         &self,
-        context: &StorageContext,
+        context: &LifecycleContext,
         offset: u64,
     ) -> Result<FileStream, TransferError> {
         let (row, client) = (self.row, &context.client);
@@ -155,7 +155,7 @@ pub(crate) fn location_of(key: &str) -> Result<Path, TransferError> {
 ///
 /// See [`TransferError`].
 pub(crate) async fn upload(
-    context: &StorageContext,
+    context: &LifecycleContext,
     target: &OpenTarget,
     file: &FileToUpload<'_>,
     key: &str,

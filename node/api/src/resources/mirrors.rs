@@ -66,12 +66,13 @@ impl ResourceSettings for MirrorSettings {
     }
 
     fn status(engines: &Engines, mirror: &Resource) -> Result<Option<Value>, Error> {
-        let status = engines.storage.mirrors.status(mirror.association, mirror.id)?;
+        let status = engines.lifecycle.mirrors.status(mirror.association, mirror.id)?;
         serde_json::to_value(status).map(Some).map_err(internal)
     }
 
     fn details(engines: &Engines, mirror: &Resource, is_home_node: bool) -> Result<Fields, Error> {
-        let missing = is_home_node.then(|| engines.storage.mirrors.missing(mirror, None, DETAILS_MAX_COUNT));
+        let missing =
+            is_home_node.then(|| engines.lifecycle.mirrors.missing(mirror, None, DETAILS_MAX_COUNT));
         let missing = missing.transpose()?.map_or_else(Vec::new, |page| page.items);
         write_fields(&json!({ "missingObjects": missing }))
     }
@@ -81,7 +82,10 @@ impl ResourceSettings for MirrorSettings {
 async fn list_missing(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     principal.require(Scope::FileList)?;
     let mirror = api.own_resource::<MirrorSettings>(exchange, &principal)?;
-    let (mirrors, request) = (&api.engines.storage.mirrors, PageRequest::parse(exchange.head())?);
+    let (mirrors, request) = (
+        &api.engines.lifecycle.mirrors,
+        PageRequest::parse(exchange.head())?,
+    );
     let mut page = mirrors.missing(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
     strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
     api.send_list(exchange, &principal, &page).await
@@ -91,7 +95,10 @@ async fn list_missing(api: &Api, exchange: &mut Exchange, principal: Rc<Principa
 async fn list_conflicts(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     principal.require(Scope::FileList)?;
     let mirror = api.own_resource::<MirrorSettings>(exchange, &principal)?;
-    let (mirrors, request) = (&api.engines.storage.mirrors, PageRequest::parse(exchange.head())?);
+    let (mirrors, request) = (
+        &api.engines.lifecycle.mirrors,
+        PageRequest::parse(exchange.head())?,
+    );
     let mut page = mirrors.conflicts(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
     strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
     api.send_list(exchange, &principal, &page).await
@@ -111,7 +118,7 @@ async fn pass_request(
         MirrorRequest::Overwrite => principal.require(Scope::FileDelete)?,
     }
     let mirror = api.own_resource::<MirrorSettings>(exchange, principal)?;
-    let mirrors = &api.engines.storage.mirrors;
+    let mirrors = &api.engines.lifecycle.mirrors;
     mirrors.request(mirror.association, mirror.id, request)?;
     api.no_content(exchange).await
 }

@@ -49,7 +49,7 @@ impl ResourceSettings for RetentionSettings {
     }
 
     fn status(engines: &Engines, rule: &Resource) -> Result<Option<Value>, Error> {
-        let status = engines.storage.retention.status(rule)?;
+        let status = engines.lifecycle.retention.status(rule)?;
         serde_json::to_value(status).map(Some).map_err(internal)
     }
 }
@@ -59,7 +59,7 @@ async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
     principal.require(Scope::FileList)?;
     let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
     let (engine, request) = (
-        &api.engines.storage.retention,
+        &api.engines.lifecycle.retention,
         PageRequest::parse(exchange.head())?,
     );
     let mut preview = engine.preview(&rule, request.cursor()).await?;
@@ -71,7 +71,7 @@ async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
 async fn start_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
     require_all(&principal, settings_of::<RetentionSettings>(&rule)?.scopes())?;
-    let engine = &api.engines.storage.retention;
+    let engine = &api.engines.lifecycle.retention;
     let run = engine.start_run(&rule, &principal.access_key).await?;
     api.created(exchange, &run).await
 }
@@ -79,7 +79,7 @@ async fn start_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>)
 async fn list_runs(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
     let (engine, request) = (
-        &api.engines.storage.retention,
+        &api.engines.lifecycle.retention,
         PageRequest::parse(exchange.head())?,
     );
     let runs = engine.runs(&rule, request.cursor())?;
@@ -91,7 +91,7 @@ async fn get_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
     principal.require(Scope::FileList)?;
     let rule = api.own_resource::<RetentionSettings>(exchange, &principal)?;
     let (engine, request) = (
-        &api.engines.storage.retention,
+        &api.engines.lifecycle.retention,
         PageRequest::parse(exchange.head())?,
     );
     let mut run = engine.run_entries(&rule, exchange.parameter(1), request.cursor())?;

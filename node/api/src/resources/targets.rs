@@ -57,7 +57,7 @@ impl ResourceSettings for TargetSettings {
 
     /// Refuses a deletion, or a new address, by which archived files would be lost.
     async fn check_change(engines: &Engines, old: &Resource, new: Option<&Resource>) -> Result<(), Error> {
-        check_target_change(&engines.storage.context, old, new, CHECK_TIMEOUT).await
+        check_target_change(&engines.lifecycle.context, old, new, CHECK_TIMEOUT).await
     }
 
     /// Lets each node check the change for the files that it stores.
@@ -72,7 +72,7 @@ impl ResourceSettings for TargetSettings {
     ) -> Result<(), Error> {
         if exchange.is_relayed() && new.is_none() {
             let changed = exchange.head().header(CHANGED_TARGET).map(decode_target);
-            let (context, changed) = (&admin.engines.storage.context, changed.transpose()?);
+            let (context, changed) = (&admin.engines.lifecycle.context, changed.transpose()?);
             return check_target_change(context, old, changed.as_ref(), RELAYED_CHECK_TIMEOUT).await;
         }
         let place = |target| ObjectPlace::of_target(target, AssociationId::NIL);

@@ -10,7 +10,7 @@ use filegrid_tree::{AssociationId, FileRow};
 use super::mirror::Mirror;
 use super::rows::{ConflictKind, ObjectRow, conflict_row, read_conflicts, read_progress};
 use super::settings::stopped_reason;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::holders::{awaits_search, has_lost_tree, search_key};
 use crate::object_info::ObjectInfo;
 
@@ -40,7 +40,7 @@ impl Mirror {
     ) -> Result<(), Error> {
         let known = self.conflict(path)?;
         // A file that is uploaded after this start is newer than an object that names no version.
-        let version = found.version.unwrap_or(self.context.jobs.started);
+        let version = found.version.unwrap_or(self.context.work.started);
         let object = ObjectRow {
             // Only a later file ends the conflict.
             version: version.max(file.map_or(0, |file| file.version)),
@@ -78,7 +78,7 @@ impl Mirror {
     /// Ends the links whose use an older `DATA` has forgotten.
     fn end_links(&mut self) -> Result<(), Error> {
         let association = self.key.association;
-        let started_ms = i64::try_from(self.context.jobs.started / 1000).unwrap_or(i64::MAX);
+        let started_ms = i64::try_from(self.context.work.started / 1000).unwrap_or(i64::MAX);
         if uses_forgotten_at(self.context.client.view().as_ref(), association)? < started_ms {
             let (key, value) = forgotten_uses_row(association, started_ms);
             self.rows.put(key, value.unwrap_or_default());
@@ -149,7 +149,7 @@ impl Mirror {
                 self.progress.awaits_search = true;
             } else {
                 // A search before this start knows nothing of the time for which `DATA` may have been a backup.
-                let until = if self.context.jobs.has_searched(association) {
+                let until = if self.context.work.has_searched(association) {
                     clock::now_us()
                 } else {
                     self.history.last_gap_start()
@@ -167,7 +167,7 @@ impl Mirror {
 ///
 /// If the tree cannot be read.
 pub fn older_data_reason(
-    context: &StorageContext,
+    context: &LifecycleContext,
     association: AssociationId,
 ) -> Result<Option<String>, Error> {
     let view = context.client.view();
@@ -187,8 +187,8 @@ pub fn older_data_reason(
 
 /// Returns true after a start, until the mirrors have shown if it was from a backup.
 #[must_use]
-pub fn is_checking_age(context: &StorageContext, association: AssociationId) -> bool {
-    let (view, started) = (context.client.view(), context.jobs.started);
+pub fn is_checking_age(context: &LifecycleContext, association: AssociationId) -> bool {
+    let (view, started) = (context.client.view(), context.work.started);
     let is_checked = |key| {
         let progress = read_progress(view.as_ref(), key).ok().flatten();
         progress.is_some_and(|progress| progress.checked_start == started && !progress.is_inspecting)
@@ -197,7 +197,7 @@ pub fn is_checking_age(context: &StorageContext, association: AssociationId) -> 
         && !running_mirrors(context, association).into_iter().all(is_checked)
 }
 
-fn running_mirrors(context: &StorageContext, association: AssociationId) -> Vec<JobKey> {
+fn running_mirrors(context: &LifecycleContext, association: AssociationId) -> Vec<JobKey> {
     let registry = context.registrar.current();
     let mirrors = registry.resources_of(association, ResourceKind::Mirror);
     let running = mirrors.filter(|mirror| stopped_reason(&registry, mirror).is_none());

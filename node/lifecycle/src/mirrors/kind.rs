@@ -11,7 +11,7 @@ use filegrid_store::Consumer;
 use super::mirror::Mirror;
 use super::settings::{settings_of, stopped_reason};
 use super::status::{MirrorRequest, PublishedState};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::part_upload::abort_abandoned;
 
 /// Requests of all mirrors in flight, and the bytes of files in memory for them.
@@ -22,7 +22,7 @@ const REQUESTS_LIMIT: Limit = Limit::Shared {
 
 /// State that all mirrors of this node share.
 pub(super) struct MirrorKind {
-    pub context: Arc<StorageContext>,
+    pub context: Arc<LifecycleContext>,
     pub requests: Arc<Turns>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct StartedWith {
 }
 
 impl MirrorKind {
-    pub(super) fn new(context: &StorageContext) -> Self {
+    pub(super) fn new(context: &LifecycleContext) -> Self {
         Self {
             context: Arc::new(context.clone()),
             requests: Turns::new(REQUESTS_LIMIT),

@@ -36,7 +36,7 @@ use super::rows::{
 use super::settings::{MirrorMode, MirrorSettings, MirroredFiles, settings_of};
 use super::status::{MirrorRequest, Snapshot};
 use super::transfer::{Outcome, Transfer};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::upload::{Refusals, TransferError};
 
@@ -60,7 +60,7 @@ pub(super) type Listed = Vec<object_store::Result<ObjectMeta>>;
 
 /// State of a running mirror.
 pub(super) struct Mirror {
-    pub(super) context: Arc<StorageContext>,
+    pub(super) context: Arc<LifecycleContext>,
     pub(super) key: JobKey,
     pub(super) files: Arc<MirroredFiles>,
     pub(super) settings: MirrorSettings,
@@ -119,7 +119,7 @@ impl Mirror {
         if progress.settings.as_ref().is_some_and(has_other_objects) {
             remove_rows(&context.events, Consumer::Mirror, key).await?;
             progress = Progress {
-                relocated_start: context.jobs.started,
+                relocated_start: context.work.started,
                 ..Progress::default()
             };
         }
@@ -129,7 +129,7 @@ impl Mirror {
             _ => true,
         };
         if !has_same_address {
-            progress.relocated_start = context.jobs.started;
+            progress.relocated_start = context.work.started;
         }
         if progress.settings.is_none() {
             progress.cursor = context.events.enable(association).await?;
@@ -138,7 +138,7 @@ impl Mirror {
             // Another node may have changed the objects, or the target has others now.
             progress.checked_start = 0;
             progress.begin_listing(false);
-        } else if progress.checked_start != context.jobs.started {
+        } else if progress.checked_start != context.work.started {
             let was_copy = progress
                 .settings
                 .as_ref()
@@ -419,7 +419,7 @@ fn target_settings(registry: &Registry, association: AssociationId, target: Uuid
 }
 
 /// Loads the missing files. Before a crash, their objects may have been written or not.
-fn load_missing(context: &StorageContext, key: JobKey) -> Result<MissingFiles, Error> {
+fn load_missing(context: &LifecycleContext, key: JobKey) -> Result<MissingFiles, Error> {
     let mut files = read_missing(context.client.view().as_ref(), key, None, usize::MAX)?;
     // A moved file needs its old object, which otherwise could be deleted first.
     files.sort_by_key(|(_, file)| file.from.is_none());

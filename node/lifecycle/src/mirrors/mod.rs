@@ -49,7 +49,7 @@ use self::kind::MirrorKind;
 use self::rows::{read_conflicts, read_missing, read_object, read_progress};
 use self::settings::stopped_reason;
 use self::status::Snapshot;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 
 pub use self::conflicts::{is_checking_age, older_data_reason};
 pub use self::rows::{ConflictKind, KnownObject, known_object};
@@ -62,7 +62,7 @@ pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStat
 pub struct Mirrors(Arc<Supervisor<MirrorKind>>);
 
 impl Mirrors {
-    pub(crate) fn new(context: &StorageContext) -> Self {
+    pub(crate) fn new(context: &LifecycleContext) -> Self {
         Self(context.supervise(MirrorKind::new(context)))
     }
 

@@ -302,7 +302,7 @@ impl Mirror {
             self.listing = None;
             self.note_success();
             self.progress
-                .finish_listing(target.has_metadata(), self.context.jobs.started);
+                .finish_listing(target.has_metadata(), self.context.work.started);
             return Ok(());
         };
         for object in listed {
@@ -325,7 +325,7 @@ impl Mirror {
             return Ok(());
         };
         let path = self.files.below(&full_path).unwrap_or_default().to_owned();
-        let is_checked = self.progress.checked_start == self.context.jobs.started;
+        let is_checked = self.progress.checked_start == self.context.work.started;
         // Without metadata, a changed object is newer unless the start has found it unchanged.
         let is_repair = self.progress.is_verification && (has_metadata || is_checked);
         let is_unexpected = match self.object(&path)? {

@@ -128,7 +128,7 @@ impl MirroredFiles {
     ///
     /// `path` is that in the association's tree.
     #[must_use]
-    pub fn key_of(&self, path: &str) -> Option<Result<String, KeyError>> {
+    pub(crate) fn key_of(&self, path: &str) -> Option<Result<String, KeyError>> {
         let below = self.below(path).filter(|_| self.shows_file(path, false))?;
         Some(object_key(&self.prefix, below))
     }

@@ -179,7 +179,7 @@ impl Mirror {
     }
 
     fn expectation(&self, path: &str, file: &MissingFile) -> Result<Expectation, Error> {
-        let started = self.context.jobs.started;
+        let started = self.context.work.started;
         let is_checked = self.progress.checked_start == started;
         Ok(Expectation {
             known: self.object(path)?,

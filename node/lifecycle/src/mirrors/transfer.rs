@@ -16,7 +16,7 @@ use super::kind::{MirrorKind, StartedWith};
 use super::ownership::{Expectation, FoundObject, Verdict, Writer};
 use super::rows::{ConflictKind, ObjectRow};
 use super::settings::{MirroredFiles, may_share_place};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::holders::{AtTarget, Holder, find_holder};
 use crate::object_info::{ObjectInfo, ObjectOwner};
@@ -73,7 +73,7 @@ pub(super) enum Outcome {
 
 /// Work on one file, which runs beside that on others.
 pub(super) struct Transfer {
-    pub context: Arc<StorageContext>,
+    pub context: Arc<LifecycleContext>,
     pub target: Arc<OpenTarget>,
     pub files: Arc<MirroredFiles>,
     pub started: StartedWith,
@@ -204,7 +204,7 @@ impl Transfer {
             is_equal,
             expected,
             history: &history,
-            started: context.jobs.started,
+            started: context.work.started,
             searched_until: self.searched_until,
         };
         Ok(found.verdict())

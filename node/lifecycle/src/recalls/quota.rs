@@ -5,7 +5,7 @@
 use filegrid_store::{QuotaCheck, RemoteFile, StoreError};
 use filegrid_tree::TreePath;
 
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::object_key::parse_archive_key;
 
 /// Result of the comparison of a file with the quotas.
@@ -19,7 +19,7 @@ pub(super) enum Room {
 /// Checks the quotas of the association, and of each account whose root contains the file.
 ///
 /// The committer checks only one account, which is the one with the least room.
-pub(super) fn find_room(context: &StorageContext, file: &RemoteFile) -> Result<Room, StoreError> {
+pub(super) fn find_room(context: &LifecycleContext, file: &RemoteFile) -> Result<Room, StoreError> {
     // A recovered file was on the disk before its loss, and its mirror waits until it is back.
     let Some(path) = file
         .path

@@ -38,7 +38,7 @@ use super::backup_upload::BackupUpload;
 use super::lost_logs::{UNSEARCHED_FILE, lost_trees};
 use super::sealed_file::SealingWriter;
 use super::source::search_requests;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 
 /// Directory of all backups at a target.
 pub(super) const DIRECTORY: &str = ".filegrid/backups";
@@ -98,7 +98,7 @@ struct Schedule {
 }
 
 /// Writes backups while something changes. Never returns.
-pub(super) async fn write_backups(context: &StorageContext) -> Infallible {
+pub(super) async fn write_backups(context: &LifecycleContext) -> Infallible {
     if !context.cluster.is_embedded() {
         return std::future::pending().await;
     }
@@ -133,7 +133,7 @@ pub(super) async fn write_backups(context: &StorageContext) -> Infallible {
 }
 
 /// Returns the targets that have files or will get some, and may have a backup of all associations.
-async fn backup_targets(context: &StorageContext, registry: &Registry) -> BTreeSet<TargetKey> {
+async fn backup_targets(context: &LifecycleContext, registry: &Registry) -> BTreeSet<TargetKey> {
     let is_alone = registry.associations().len() == 1;
     let users = registry.resources().filter(|resource| resource.enabled);
     let used: BTreeSet<_> = users.flat_map(|resource| &resource.uses).collect();
@@ -151,7 +151,7 @@ async fn backup_targets(context: &StorageContext, registry: &Registry) -> BTreeS
 }
 
 /// Returns true if files have their only content at a target, although its rule may be gone.
-async fn has_content(context: &StorageContext, registry: &Registry, target: Uuid) -> bool {
+async fn has_content(context: &LifecycleContext, registry: &Registry, target: Uuid) -> bool {
     for state in registry.associations() {
         let mut scan = RemoteFileScan::of_target(state.association().key, target.as_bytes());
         while let Ok(Some(files)) = scan.step(context.client.view().as_ref()) {
@@ -170,7 +170,7 @@ impl Schedule {
     /// Changes of files wait longer, since their objects tell them too.
     async fn write_if_due(
         &mut self,
-        context: &StorageContext,
+        context: &LifecycleContext,
         (owner, id): TargetKey,
         registry: RegistryPosition,
     ) -> Result<(), String> {
@@ -261,7 +261,7 @@ async fn remove_old(target: &OpenTarget, node: u64) -> Result<Option<ObjectMeta>
 }
 
 async fn write_backup(
-    context: &StorageContext,
+    context: &LifecycleContext,
     store: &Arc<MetadataStore>,
     target: &OpenTarget,
 ) -> Result<(), String> {

@@ -13,7 +13,7 @@ use filegrid_tree::AssociationId;
 use tokio::time::{Instant, sleep};
 
 use super::Recovery;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::holders::has_lost_tree;
 use crate::recalls;
 
@@ -118,7 +118,7 @@ impl Fetch {
     }
 
     /// Returns the next files, and true if no others follow.
-    async fn find_files(&mut self, context: &StorageContext) -> Result<(Vec<RemoteFile>, bool), Error> {
+    async fn find_files(&mut self, context: &LifecycleContext) -> Result<(Vec<RemoteFile>, bool), Error> {
         let mut files = Vec::new();
         while files.len() < FILES_MAX_COUNT {
             let Some(mut some) = self.scan.step(context.client.view().as_ref())? else {
@@ -142,9 +142,9 @@ impl Fetch {
 /// Returns true if no file refers to a mirror, and no search is about to find some.
 ///
 /// Reads one view: a file that moves meanwhile cannot be overlooked.
-async fn is_complete(context: &StorageContext, association: AssociationId) -> Result<bool, Error> {
+async fn is_complete(context: &LifecycleContext, association: AssociationId) -> Result<bool, Error> {
     let (view, mut scan) = (context.client.view(), RemoteFileScan::of_mirrors(association));
-    if context.jobs.is_searching(association) || has_lost_tree(view.as_ref(), association)? {
+    if context.work.is_searching(association) || has_lost_tree(view.as_ref(), association)? {
         return Ok(false);
     }
     while let Some(files) = scan.step(view.as_ref())? {

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::RecoveryError;
 use super::found_object::{ObjectAge, file_of, file_with, has_version_of, placed_ms};
 use super::source::Source;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::mirrors::Mirrors;
 use crate::object_info::ObjectInfo;
@@ -93,7 +93,7 @@ impl MissingContents {
 
 /// Recovery of one association.
 pub(super) struct TreeRecovery<'a> {
-    pub(super) context: &'a StorageContext,
+    pub(super) context: &'a LifecycleContext,
     pub(super) mirrors: &'a Mirrors,
     pub(super) association: AssociationId,
     /// Mirrors first, then archives.

@@ -43,7 +43,7 @@ use uuid::Uuid;
 use self::lost_files::{Summary, TreeRecovery};
 use self::lost_logs::{LostTree, lost_tree, lost_trees, row_of};
 use self::source::{Source, search_requests, search_requests_of, sources_of};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::holders::search_key;
 use crate::mirrors::Mirrors;
@@ -80,7 +80,7 @@ enum RecoveryError {
 
 /// State that the recoveries of all associations share. The job of an association starts with its first loss.
 pub(crate) struct Recovery {
-    context: StorageContext,
+    context: LifecycleContext,
     mirrors: Mirrors,
     recalls: Arc<Supervisor<Recalls>>,
     searches: Arc<Turns>,
@@ -182,7 +182,7 @@ impl JobKind for Recovery {
 
 impl Recovery {
     pub(crate) fn supervisor(
-        context: &StorageContext,
+        context: &LifecycleContext,
         mirrors: &Mirrors,
         recalls: &Arc<Supervisor<Recalls>>,
     ) -> Arc<Supervisor<Self>> {
@@ -244,7 +244,7 @@ impl Recovery {
     /// Recovers the lost files of an association, and logs the result.
     async fn recover(&self, association: AssociationId) -> Result<Searched, RecoveryError> {
         let context = &self.context;
-        let _search = context.jobs.begin_search(association);
+        let _search = context.work.begin_search(association);
         // The log has noted this start then.
         context.wait_for_log(association).await?;
         let view = context.client.view();

@@ -18,7 +18,7 @@ use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
 
 use super::found_object::LostPeriod;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::history::DataHistory;
 use crate::mirrors::MirroredFiles;
 use crate::object_info::{ObjectInfo, ObjectOwner};
@@ -105,7 +105,7 @@ pub(super) struct Source {
 impl Source {
     /// Opens a mirror, or the archive of a target. Logs the cause if that fails.
     pub(super) fn open(
-        context: &StorageContext,
+        context: &LifecycleContext,
         association: AssociationId,
         resource: &Resource,
     ) -> Option<Self> {

@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::rules::Rule;
 use super::walk::RetentionEntry;
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::object_info::{ObjectInfo, ObjectOwner};
 use crate::object_key::archive_key;
-use crate::target_work::JobGuard;
+use crate::target_work::WorkGuard;
 use crate::upload::{FileToUpload, Refusals, TransferError, upload};
 
 /// Size from which a file is uploaded in parts, several at a time.
@@ -31,7 +31,7 @@ const PARTS_IN_MEMORY: usize = 2;
 
 /// Storage target of an archive. Each file goes to the place that it has at that moment.
 pub(super) struct Archive<'c> {
-    context: &'c StorageContext,
+    context: &'c LifecycleContext,
     association: AssociationId,
     target: Uuid,
     failures: Mutex<Failures>,
@@ -46,7 +46,7 @@ struct Failures {
 
 impl<'c> Archive<'c> {
     /// Opens the target of a rule.
-    pub(super) fn open(context: &'c StorageContext, rule: &Rule) -> Result<Self, Error> {
+    pub(super) fn open(context: &'c LifecycleContext, rule: &Rule) -> Result<Self, Error> {
         let (association, target) = (
             rule.resource.association,
             rule.settings.target.unwrap_or_default(),
@@ -100,7 +100,7 @@ impl<'c> Archive<'c> {
         &self,
         path: &TreePath,
         version: u64,
-    ) -> Result<Option<(OffloadedFile, JobGuard)>, String> {
+    ) -> Result<Option<(OffloadedFile, WorkGuard)>, String> {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }

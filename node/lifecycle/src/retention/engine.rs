@@ -23,7 +23,7 @@ use super::records::{RetentionRun, RuleState, StoredRun, run_row, state_row};
 use super::run::{RuleRun, complete_interrupted, create_run, stopped_rule, write};
 use super::schedule::Schedule;
 use super::settings::{RetentionAction, RetentionSettings};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::mirrors::is_checking_age;
 
 /// Pause after an error, and between two checks if a waiting rule may begin.
@@ -45,13 +45,13 @@ const PERIOD_MAX_MS: i64 = 48 * 3_600_000;
 /// Runs the retention rules of this node. Also serves the requests of users.
 #[derive(Clone)]
 pub struct RetentionEngine {
-    pub(super) context: StorageContext,
+    pub(super) context: LifecycleContext,
     pub(super) supervisor: Arc<Supervisor<RetentionKind>>,
 }
 
 /// State that the rules of all associations share.
 pub(super) struct RetentionKind {
-    context: StorageContext,
+    context: LifecycleContext,
     archives: Arc<Turns>,
     removals: Arc<Turns>,
     /// End of the [`START_PAUSE`].
@@ -67,7 +67,7 @@ pub(super) struct RunRequest {
 }
 
 impl RetentionEngine {
-    pub(crate) fn new(context: &StorageContext) -> Self {
+    pub(crate) fn new(context: &LifecycleContext) -> Self {
         Self {
             context: context.clone(),
             supervisor: context.supervise(RetentionKind {
@@ -182,7 +182,7 @@ impl RuleTimer {
 
 /// Rules of an association that wait for their time or for their turn.
 struct RunQueue<'c> {
-    context: &'c StorageContext,
+    context: &'c LifecycleContext,
     job: &'c Job<RetentionKind>,
     /// Rules that may be new or changed.
     unread: Vec<Arc<Resource>>,
@@ -397,6 +397,6 @@ impl<'c> RunQueue<'c> {
     }
 }
 
-async fn store_state(context: &StorageContext, key: JobKey, state: &RuleState) -> Result<(), Error> {
+async fn store_state(context: &LifecycleContext, key: JobKey, state: &RuleState) -> Result<(), Error> {
     write(context, key, vec![(state_row(key), Some(encode(state)?))]).await
 }

@@ -26,7 +26,7 @@ use super::records::{EntryList, RetentionRun, StoredRun, list_row, read_runs, ru
 use super::rules::{Rule, RuleScope};
 use super::settings::{RetentionAction, RetentionSettings};
 use super::walk::{RetentionEntry, RetentionWalk};
-use crate::context::StorageContext;
+use crate::context::LifecycleContext;
 use crate::mirrors::older_data_reason;
 
 /// Entries of a list.
@@ -48,7 +48,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// A run that has begun.
 pub(super) struct RuleRun<'c> {
-    context: &'c StorageContext,
+    context: &'c LifecycleContext,
     key: JobKey,
     stored: StoredRun,
     source: ChangeSource,
@@ -59,7 +59,7 @@ pub(super) struct RuleRun<'c> {
 }
 
 /// Returns the reason why a rule must not run; `None` if it may.
-pub(super) fn stopped_rule(context: &StorageContext, resource: &Resource) -> Option<String> {
+pub(super) fn stopped_rule(context: &LifecycleContext, resource: &Resource) -> Option<String> {
     let registry = context.registrar.current();
     let settings = match serde_json::from_str::<RetentionSettings>(&resource.settings) {
         Ok(settings) => settings,
@@ -77,7 +77,7 @@ pub(super) fn stopped_rule(context: &StorageContext, resource: &Resource) -> Opt
 
 /// Creates a run, and removes old ones. The caller stores its row.
 pub(super) async fn create_run(
-    context: &StorageContext,
+    context: &LifecycleContext,
     resource: &Resource,
     requested_by: Option<String>,
 ) -> Result<StoredRun, Error> {
@@ -109,7 +109,7 @@ pub(super) async fn create_run(
 }
 
 /// Removes the oldest runs if there are too many, or if their lists are too long.
-async fn remove_old_runs(context: &StorageContext, key: JobKey, runs: &[StoredRun]) -> Result<(), Error> {
+async fn remove_old_runs(context: &LifecycleContext, key: JobKey, runs: &[StoredRun]) -> Result<(), Error> {
     let mut bytes = 0;
     let latest = runs.iter().rev().take(RUNS_MAX_COUNT - 1).take_while(|run| {
         bytes += run.list_bytes;
@@ -143,7 +143,7 @@ async fn remove_old_runs(context: &StorageContext, key: JobKey, runs: &[StoredRu
 ///
 /// Returns false if the run has ended before.
 pub(super) async fn complete_interrupted(
-    context: &StorageContext,
+    context: &LifecycleContext,
     key: JobKey,
     number: u64,
 ) -> Result<bool, Error> {
@@ -202,7 +202,7 @@ impl StoredRun {
 }
 
 impl<'c> RuleRun<'c> {
-    pub(super) fn new(context: &'c StorageContext, key: JobKey, stored: StoredRun) -> Self {
+    pub(super) fn new(context: &'c LifecycleContext, key: JobKey, stored: StoredRun) -> Self {
         let origin = Origin {
             actor: Actor::Retention(key.id.to_string()),
             ..Origin::default()
@@ -361,12 +361,12 @@ impl<'c> RuleRun<'c> {
     ) -> Option<RetentionEntry> {
         let (path, version) = (TreePath::from_walk(&entry.path), entry.version);
         // Keeps the target as it is, until the tree refers to the object.
-        let mut _job = None;
+        let mut _guard = None;
         let command = match (archive, rule.new_path(&entry.path)) {
             (Some(_), _) if !self.is_wanted(&entry) => return None,
             (Some(archive), _) => match archive.copy(&path, version).await {
-                Ok(Some((file, job))) => {
-                    _job = Some(job);
+                Ok(Some((file, guard))) => {
+                    _guard = Some(guard);
                     Command::Offload { files: vec![file] }
                 }
                 Ok(None) => return None,
@@ -439,7 +439,7 @@ impl<'c> RuleRun<'c> {
 
 /// Writes rows of a rule. On a full disk nothing is written, so that files are still deleted.
 pub(super) async fn write(
-    context: &StorageContext,
+    context: &LifecycleContext,
     key: JobKey,
     rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 ) -> Result<(), Error> {

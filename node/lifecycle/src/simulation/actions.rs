@@ -254,14 +254,14 @@ impl Run {
         let Some(rule) = self.pick(&resources(node, ResourceKind::Retention)) else {
             return self.create_rule(node).await;
         };
-        let started = node.storage.retention.start_run(&rule, USER).await;
+        let started = node.lifecycle.retention.start_run(&rule, USER).await;
         let result = started.map_or_else(|error| error.to_string(), |_| "begun".to_owned());
         self.trace
             .add(format_args!("run rule {:x}: {result}", rule.id.as_u128()));
     }
 
     pub(super) fn request(&mut self, node: &Node, mirror: Uuid, request: MirrorRequest) {
-        let requested = node.storage.mirrors.request(ASSOCIATION, mirror, request);
+        let requested = node.lifecycle.mirrors.request(ASSOCIATION, mirror, request);
         if requested.is_ok() && request == Overwrite {
             self.oracle.note_overwrite(mirror);
         } else if requested.is_ok() && request == Recover {

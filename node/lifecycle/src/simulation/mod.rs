@@ -1,6 +1,6 @@
 //! Simulation of a node with storage targets that fail as real ones do. A seed decides the whole run.
 //!
-//! `SEED=n cargo test --workspace --lib storage::simulation` replays one seed, with the log of the node in its trace.
+//! `SEED=n cargo test --workspace --lib simulation::targets` replays one seed, with the log of the node in its trace.
 //! `FILEGRID_SEEDS=n` runs that many, from `FILEGRID_FIRST_SEED` on.
 //!
 //! | module | contents |

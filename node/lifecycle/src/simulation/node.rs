@@ -1,4 +1,4 @@
-//! Simulated node while it runs: one log, log shipping, and the tasks of the storage thread.
+//! Simulated node while it runs: one log, log shipping, and the jobs.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -27,7 +27,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::data::Data;
-use crate::StorageTasks;
+use crate::LifecycleJobs;
 use crate::recovery::{continue_lost_logs, include_unsearched, prepare_log};
 
 /// The only association.
@@ -49,7 +49,7 @@ const LOG_OPTIONS: LogOptions = LogOptions {
 /// A running node. Its tasks end with the runtime.
 pub(super) struct Node {
     pub(super) store: Store,
-    pub(super) storage: StorageTasks,
+    pub(super) lifecycle: LifecycleJobs,
     committer: Rc<Committer>,
     stop: StopSender,
     tasks: JoinHandle<()>,
@@ -102,7 +102,7 @@ impl Node {
                 .unwrap()[0];
             include_unsearched(&data.path(), shared.rows.as_ref()).unwrap();
         }
-        let (storage, run) = prepare_storage(&shared, &cluster, registry, secrets);
+        let (lifecycle, run) = prepare_jobs(&shared, &cluster, registry, secrets);
         let store = Store::new(shared.clone(), 0, Rc::clone(&disk));
         let committer = open_log(&shared, disk, first_sequence).await;
         store.add_committer(0, Rc::clone(&committer));
@@ -116,7 +116,7 @@ impl Node {
             Arc::clone(&cluster),
             None,
         );
-        prepare_log(&committer, &cluster, &storage.context.registrar.current())
+        prepare_log(&committer, &cluster, &lifecycle.context.registrar.current())
             .await
             .unwrap();
         shipper.spawn();
@@ -126,14 +126,14 @@ impl Node {
             .serve(Rc::clone(&committer), requests, &(Rc::new(uring::spawn) as Spawn));
         Self {
             store,
-            storage,
+            lifecycle,
             committer,
             stop,
             tasks,
         }
     }
 
-    /// Lets the tasks of the storage thread store their state.
+    /// Lets the jobs store their state.
     pub(super) async fn stop(self) {
         self.stop.stop();
         self.tasks.await.unwrap();
@@ -145,7 +145,7 @@ impl Node {
     }
 
     pub(super) fn registry(&self) -> Arc<Registry> {
-        self.storage.context.registrar.current()
+        self.lifecycle.context.registrar.current()
     }
 
     /// Commits a command of a user, and purges the directories that it has removed for good.
@@ -259,12 +259,12 @@ fn open_registry(data: &Data) -> Arc<RegistryCache> {
     registry
 }
 
-fn prepare_storage(
+fn prepare_jobs(
     shared: &Shared,
     cluster: &Arc<MetadataClient>,
     registry: Arc<RegistryCache>,
     secrets: Arc<SecretBox>,
-) -> (StorageTasks, impl AsyncFnOnce(StopSignal) + use<>) {
+) -> (LifecycleJobs, impl AsyncFnOnce(StopSignal) + use<>) {
     let registrar = RegistryWriter::start(
         Arc::clone(&registry),
         Arc::clone(cluster) as _,
@@ -283,7 +283,7 @@ fn prepare_storage(
     targets.set_runtime(Handle::current());
     let health = Health::new("commit".to_owned(), "simulated", Arc::default());
     health.note_space(1 << 40, 0, false);
-    StorageTasks::new(shared, &registrar.unwrap(), &targets, cluster, &health)
+    LifecycleJobs::new(shared, &registrar.unwrap(), &targets, cluster, &health)
 }
 
 async fn open_log(shared: &Shared, disk: Rc<dyn Disk>, first_sequence: u64) -> Rc<Committer> {

@@ -269,7 +269,13 @@ impl Oracle {
         self.removed
             .retain(|address| !state.objects.contains_key(address));
         for (id, mirror) in &self.places.mirrors {
-            if !node.storage.mirrors.status(ASSOCIATION, *id).unwrap().is_current {
+            if !node
+                .lifecycle
+                .mirrors
+                .status(ASSOCIATION, *id)
+                .unwrap()
+                .is_current
+            {
                 continue;
             }
             let mut wanted = BTreeSet::new();

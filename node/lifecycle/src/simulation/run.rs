@@ -206,7 +206,7 @@ impl Run {
         }
         for mirror in &mirrors {
             if node
-                .storage
+                .lifecycle
                 .mirrors
                 .status(ASSOCIATION, *mirror)
                 .unwrap()
@@ -260,10 +260,10 @@ impl Run {
             return None;
         }
         resources(node, ResourceKind::Mirror).iter().find_map(|mirror| {
-            let status = node.storage.mirrors.status(ASSOCIATION, mirror.id).unwrap();
+            let status = node.lifecycle.mirrors.status(ASSOCIATION, mirror.id).unwrap();
             let is_held = status.conflicts > 0 && status.missing == 0 && status.stopped_reason.is_none();
             (!status.is_current && !is_held).then(|| {
-                let missing = node.storage.mirrors.missing(mirror, None, 10).unwrap().items;
+                let missing = node.lifecycle.mirrors.missing(mirror, None, 10).unwrap().items;
                 format!(
                     "progress: mirror {:x} is not current: {status:?} {missing:?}",
                     mirror.id.as_u128()

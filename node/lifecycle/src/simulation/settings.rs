@@ -83,7 +83,7 @@ impl Run {
             target.association = AssociationId::NIL;
         }
         let (secrets, credentials) = (
-            node.storage.context.registrar.secrets(),
+            node.lifecycle.context.registrar.secrets(),
             credentials().to_string(),
         );
         target.sealed = secrets
@@ -249,7 +249,7 @@ fn with_settings(resource: &Resource, settings: &Value) -> Resource {
 /// Makes the checks of the API, and changes the registry.
 async fn submit(node: &Node, old: Option<&Resource>, new: Option<Resource>) -> Result<(), Error> {
     if let Some(target) = old.filter(|old| old.kind == ResourceKind::Target) {
-        check_target_change(&node.storage.context, target, new.as_ref(), CHECK_TIMEOUT).await?;
+        check_target_change(&node.lifecycle.context, target, new.as_ref(), CHECK_TIMEOUT).await?;
     }
     if let Some(mirror) = new.as_ref().filter(|new| new.kind == ResourceKind::Mirror)
         && find_overlap(
@@ -283,5 +283,5 @@ async fn submit(node: &Node, old: Option<&Resource>, new: Option<Resource>) -> R
         },
         (None, None) => return Ok(()),
     };
-    node.storage.context.registrar.submit(command).await.map(drop)
+    node.lifecycle.context.registrar.submit(command).await.map(drop)
 }

@@ -291,7 +291,7 @@ pub(super) fn is_searching(node: &Node, view: &dyn View) -> bool {
     view.scan(&from, &to, &mut note).unwrap();
     is_requested
         || has_lost_tree(view, ASSOCIATION).unwrap()
-        || node.storage.context.jobs.is_searching(ASSOCIATION)
+        || node.lifecycle.context.work.is_searching(ASSOCIATION)
 }
 
 /// Returns the objects that the mirrors have for a path, with their addresses.
