@@ -224,11 +224,7 @@ impl DavRequest<'_> {
             return Err(not_allowed());
         }
         self.check_locks(&self.path, true, false)?;
-        let command = Command::MakeDir {
-            path: self.path.clone(),
-            parents: self.files.is_in_root(&self.path),
-            existing_ok: false,
-        };
+        let command = self.files.mkdir_command(&self.path, false);
         let change = self.files.change(command).await.map_err(missing_parent)?;
         self.changed(exchange, ResponseHead::new(201), &change).await
     }

@@ -389,13 +389,10 @@ impl LockTable {
     ///
     /// If that cannot be stored.
     pub(super) async fn remove(&self, association: AssociationId, lock: &Lock) -> Result<(), Error> {
-        let is_removed = self.of(association)?.present().remove(lock);
-        let removed = if is_removed {
-            std::slice::from_ref(lock)
-        } else {
-            &[]
-        };
-        self.remove_rows(association, removed).await
+        if !self.of(association)?.present().remove(lock) {
+            return Ok(());
+        }
+        self.remove_rows(association, std::slice::from_ref(lock)).await
     }
 
     /// Removes the locks below a path, and those of the path itself if `with_own` is true.

@@ -9,9 +9,8 @@ use filegrid_tree::{AssociationId, FileContent, Id, Protocol, Row, TreeError, Tr
 
 use super::error::hide_root;
 use super::quota::{LimitedSource, UploadRoom, check_room};
-use super::receive_file::Source;
-use super::upload_appender::{AppendedContent, Received, UploadAppender};
-use super::upload_target::NewContent;
+use super::receive_file::{Source, StoredFile};
+use super::upload_appender::{Received, UploadAppender};
 
 /// Upload resource that a request works on.
 ///
@@ -103,7 +102,7 @@ impl ActiveUpload {
         body: &mut impl Source,
         announced: Option<u64>,
         saves_progress: bool,
-    ) -> Result<(AppendedContent, Option<Error>), Error> {
+    ) -> Result<(StoredFile, Option<Error>), Error> {
         let room = self.check_room(announced)?;
         let mut body = LimitedSource::new(body, room, self.offset());
         let (store, association, before) = (self.store.clone(), self.association, self.before.take());
@@ -134,22 +133,15 @@ impl ActiveUpload {
 
     /// Returns true if an upload with this content has all its bytes.
     #[must_use]
-    pub fn is_complete(&self, content: &AppendedContent) -> bool {
-        self.info.length == Some(content.new.content.size)
+    pub fn is_complete(&self, new: &StoredFile) -> bool {
+        self.info.length == Some(new.content.size)
     }
 
     /// Returns the stored content, if the upload has all its bytes but could not be published.
     #[must_use]
-    pub fn unpublished(&self) -> Option<AppendedContent> {
+    pub fn unpublished(&self) -> Option<StoredFile> {
         let resource = &self.before.as_ref()?.resource;
-        let new = NewContent {
-            content: resource.content(),
-            inline_blobs: Vec::new(),
-        };
-        let content = AppendedContent {
-            new,
-            _pin: PinSet::default(),
-        };
+        let content = StoredFile::pinned(resource.content(), PinSet::default());
         self.is_complete(&content).then_some(content)
     }
 
@@ -158,8 +150,8 @@ impl ActiveUpload {
     /// # Errors
     ///
     /// Those of [`Store::commit_upload`].
-    pub async fn store(&mut self, content: AppendedContent) -> Result<(), Error> {
-        let AppendedContent { new, _pin } = content;
+    pub async fn store(&mut self, new: StoredFile) -> Result<(), Error> {
+        // The rest of `new` pins the blob file until a row refers to it.
         self.store_content(new.content, new.inline_blobs).await
     }
 
@@ -170,8 +162,8 @@ impl ActiveUpload {
     /// # Errors
     ///
     /// Those of [`Store::commit_upload`].
-    pub async fn publish(&mut self, content: AppendedContent) -> Result<ChangeId, Error> {
-        let AppendedContent { new, _pin } = content;
+    pub async fn publish(&mut self, new: StoredFile) -> Result<ChangeId, Error> {
+        // The rest of `new` pins the blob file until a row refers to it.
         let length = new.content.size;
         let spare = new.inline_blobs.is_empty().then(|| new.content.clone());
         let op = UploadOp::Publish {

@@ -27,9 +27,8 @@ pub use self::path::CurrentDir;
 pub use self::pattern::Pattern;
 pub use self::quota::{LimitedSource, UploadRoom, UserSpace, with_limits};
 pub use self::read_ahead::{Ahead, copy};
-pub use self::receive_file::{ReceivedFile, Source, StoredFile, receive};
+pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents, receive};
 pub use self::send_file::{Sink, send};
-pub use self::upload_appender::AppendedContent;
 pub use self::upload_target::{ContinuedUpload, NewContent, UploadTarget, log_unless_kept};
 pub use self::user_files::UserFiles;
 

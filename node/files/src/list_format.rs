@@ -1,13 +1,11 @@
 //! Formats directory entries as lines: like `ls -l` for FTP and SFTP, or with the facts of MLSD.
 
 use filegrid_common::calendar;
-use filegrid_tree::{Row, RowRef};
+use filegrid_tree::{FileRow, Row, RowRef};
 
-/// Properties of a directory entry that listings show.
+/// Attributes of a file or directory that FTP and SFTP show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ListingEntry<'a> {
-    /// Name without its directory.
-    pub name: &'a str,
+pub struct Attrs {
     /// True for a directory.
     pub directory: bool,
     /// Size in bytes.
@@ -18,29 +16,38 @@ pub struct ListingEntry<'a> {
     pub created: i64,
 }
 
-impl<'a> ListingEntry<'a> {
-    /// Creates the entry of a row. A root that has no row yet (`None`) is an empty directory.
+impl Attrs {
+    /// Returns the attributes of a row. A root that has no row yet (`None`) is an empty directory.
     #[must_use]
-    pub fn of(name: &'a str, row: Option<&Row>) -> Self {
-        let (directory, size, modified, created) = match row {
-            Some(Row::File(row)) => (false, row.size, row.mtime, row.created_at),
-            Some(Row::Dir(row)) => (true, 0, row.mtime, row.created_at),
-            None => (true, 0, 0, 0),
+    pub fn of(row: Option<&Row>) -> Self {
+        let (modified, created) = match row {
+            Some(Row::File(row)) => return Self::of_file(row),
+            Some(Row::Dir(row)) => (row.mtime, row.created_at),
+            None => (0, 0),
         };
         Self {
-            name,
-            directory,
-            size,
+            directory: true,
+            size: 0,
             modified,
             created,
         }
     }
 
-    /// Creates the entry of a row that is read in place.
+    /// Returns the attributes of a file.
     #[must_use]
-    pub fn of_ref(name: &'a str, row: &RowRef<'_>) -> Self {
+    pub fn of_file(row: &FileRow) -> Self {
         Self {
-            name,
+            directory: false,
+            size: row.size,
+            modified: row.mtime,
+            created: row.created_at,
+        }
+    }
+
+    /// Returns the attributes of a row that is read in place.
+    #[must_use]
+    pub fn of_ref(row: &RowRef<'_>) -> Self {
+        Self {
             directory: row.is_dir(),
             size: row.size(),
             modified: row.mtime(),
@@ -121,7 +128,7 @@ impl Facts {
 
     /// Formats an entry as its facts, a space and its name.
     #[must_use]
-    pub fn line(&self, entry: &ListingEntry<'_>, writable: bool) -> String {
+    pub fn line(&self, name: &str, entry: &Attrs, writable: bool) -> String {
         let mut line = String::new();
         for fact in &self.0 {
             let value = match fact {
@@ -135,7 +142,7 @@ impl Facts {
             };
             line += &format!("{}={value};", fact.name());
         }
-        line + " " + &printable(entry.name)
+        line + " " + &printable(name)
     }
 }
 
@@ -151,7 +158,7 @@ fn perm(directory: bool, writable: bool) -> &'static str {
 
 /// Formats an entry like `ls -l`.
 #[must_use]
-pub fn long(entry: &ListingEntry<'_>, writable: bool, now_ms: i64) -> String {
+pub fn long(name: &str, entry: &Attrs, writable: bool, now_ms: i64) -> String {
     let mode = match (entry.directory, writable) {
         (true, true) => "drwxr-xr-x",
         (true, false) => "dr-xr-xr-x",
@@ -162,7 +169,7 @@ pub fn long(entry: &ListingEntry<'_>, writable: bool, now_ms: i64) -> String {
         "{mode}   1 ftp      ftp      {:>12} {} {}",
         entry.size,
         calendar::listed(entry.modified, now_ms),
-        printable(entry.name)
+        printable(name)
     )
 }
 
@@ -180,8 +187,8 @@ pub fn printable(text: &str) -> String {
 mod tests {
     use super::*;
 
-    const ENTRY: ListingEntry<'_> = ListingEntry {
-        name: "a b\n.txt",
+    const NAME: &str = "a b\n.txt";
+    const ENTRY: Attrs = Attrs {
         directory: false,
         size: 1234,
         modified: 1000,
@@ -191,11 +198,11 @@ mod tests {
     #[test]
     fn lines_hold_one_entry_each() {
         assert_eq!(
-            long(&ENTRY, true, 1_700_000_000_000),
+            long(NAME, &ENTRY, true, 1_700_000_000_000),
             "-rw-r--r--   1 ftp      ftp              1234 Jan  1  1970 a b?.txt"
         );
         assert_eq!(
-            Facts::default().line(&ENTRY, false),
+            Facts::default().line(NAME, &ENTRY, false),
             "type=file;size=1234;modify=19700101000001;create=19700101000000;perm=r; a b?.txt"
         );
     }
@@ -205,11 +212,11 @@ mod tests {
         let facts = Facts::parse("Size;nope;TYPE;");
         assert_eq!(facts.shown(), "type;size;");
         assert_eq!(facts.offered(), "type*;size*;modify;create;perm;");
-        assert_eq!(facts.line(&ENTRY, true), "type=file;size=1234; a b?.txt");
-        let directory = ListingEntry {
+        assert_eq!(facts.line(NAME, &ENTRY, true), "type=file;size=1234; a b?.txt");
+        let directory = Attrs {
             directory: true,
             ..ENTRY
         };
-        assert_eq!(facts.line(&directory, true), "type=dir; a b?.txt");
+        assert_eq!(facts.line(NAME, &directory, true), "type=dir; a b?.txt");
     }
 }

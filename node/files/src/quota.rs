@@ -82,11 +82,6 @@ impl<'a, S: Source> LimitedSource<'a, S> {
     pub fn new(source: &'a mut S, room: UploadRoom, length: u64) -> Self {
         Self { source, room, length }
     }
-
-    fn count(&mut self, bytes: usize) -> Result<(), Error> {
-        self.length += bytes as u64;
-        self.room.check(self.length)
-    }
 }
 
 impl<S: Source> Source for LimitedSource<'_, S> {
@@ -94,15 +89,10 @@ impl<S: Source> Source for LimitedSource<'_, S> {
         self.source.via()
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
-        let read = self.source.read_into(out).await?;
-        self.count(read)?;
-        Ok(read)
-    }
-
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let read = self.source.read_unless_paused(out).await?;
-        self.count(read.unwrap_or(0))?;
+        self.length += read.unwrap_or(0) as u64;
+        self.room.check(self.length)?;
         Ok(read)
     }
 }

@@ -11,7 +11,6 @@ use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
 use filegrid_tree::{AssociationId, Extent, FileContent};
-use futures::FutureExt as _;
 use futures::future::{Either, select};
 
 /// Size of the first buffer, enough for a small file.
@@ -28,14 +27,20 @@ pub trait Source {
         None
     }
 
-    /// Reads some bytes. Returns 0 at the end.
-    fn read_into(&mut self, out: &mut [u8]) -> impl Future<Output = Result<usize, Error>>;
-
-    /// Works like [`Source::read_into`], but may return `None` if the client has paused.
+    /// Reads some bytes. Returns 0 at the end, and may return `None` if the client has paused.
     ///
     /// The caller should then release the memory of `out` until more arrives.
-    fn read_unless_paused(&mut self, out: &mut [u8]) -> impl Future<Output = Result<Option<usize>, Error>> {
-        self.read_into(out).map(|read| read.map(Some))
+    fn read_unless_paused(&mut self, out: &mut [u8]) -> impl Future<Output = Result<Option<usize>, Error>>;
+
+    /// Works like [`Source::read_unless_paused`], but waits during a pause.
+    fn read_into(&mut self, out: &mut [u8]) -> impl Future<Output = Result<usize, Error>> {
+        async move {
+            loop {
+                if let Some(read) = self.read_unless_paused(out).await? {
+                    return Ok(read);
+                }
+            }
+        }
     }
 }
 
@@ -46,7 +51,34 @@ pub struct StoredFile {
     /// Small blob that will be written to the log together with the change.
     pub inline_blobs: Vec<InlineBlob>,
     /// Pin that keeps a large blob.
-    _pin: PinSet,
+    pub(super) _pin: PinSet,
+}
+
+impl StoredFile {
+    /// Returns the length in bytes.
+    #[must_use]
+    pub fn length(&self) -> u64 {
+        self.content.size
+    }
+
+    /// Creates a file with content that a pin keeps.
+    pub(super) fn pinned(content: FileContent, pin: PinSet) -> Self {
+        Self {
+            content,
+            inline_blobs: Vec::new(),
+            _pin: pin,
+        }
+    }
+
+    /// Creates a file with bytes that go to the log.
+    pub(super) fn small(store: &Store, bytes: Vec<u8>) -> Result<Self, Error> {
+        let (content, blob) = store.small_content(bytes)?;
+        Ok(Self {
+            content,
+            inline_blobs: blob.into_iter().collect(),
+            _pin: PinSet::default(),
+        })
+    }
 }
 
 /// Result of a transfer, which may be incomplete.
@@ -79,31 +111,21 @@ pub async fn receive(
         filled = fill(source, &mut buffer).await;
     }
     if !matches!(filled, Filled::Full) && buffer.len() <= INLINE_MAX_BYTES {
-        let (content, blob) = store.small_content(buffer.to_vec())?;
-        let stored = StoredFile {
-            content,
-            inline_blobs: blob.into_iter().collect(),
-            _pin: PinSet::default(),
-        };
         return Ok(ReceivedFile {
-            stored,
+            stored: StoredFile::small(store, buffer.to_vec())?,
             broken: filled.broken(),
         });
     }
     let mut writer = store.blob_writer(association).await?;
     let broken = large(source, &mut writer, buffer, filled).await?;
     let (extent, pin) = writer.finish().await?;
-    let stored = StoredFile {
-        _pin: pin,
-        content: content_of(extent, None),
-        inline_blobs: Vec::new(),
-    };
+    let stored = StoredFile::pinned(content_of(extent, None), pin);
     Ok(ReceivedFile { stored, broken })
 }
 
 /// Returns the content that consists of some extents.
 #[must_use]
-pub(super) fn content_of_extents(extents: Vec<Extent>) -> FileContent {
+pub fn content_of_extents(extents: Vec<Extent>) -> FileContent {
     let mut sum = crc32fast::Hasher::new();
     for extent in &extents {
         sum.combine(&crc32fast::Hasher::new_with_initial_len(

@@ -11,12 +11,11 @@ use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
 use filegrid_store::limits::{FILE_EXTENTS_MAX_COUNT, INLINE_MAX_BYTES};
-use filegrid_store::{BlobWriter, OpenUpload, PinSet, Store};
+use filegrid_store::{BlobWriter, OpenUpload, Store};
 use filegrid_tree::{AssociationId, Extent, FileContent};
 
 use super::read_ahead::Ahead;
-use super::receive_file::{SLOW_AFTER, Source, content_of_extents};
-use super::upload_target::NewContent;
+use super::receive_file::{SLOW_AFTER, Source, StoredFile, content_of_extents};
 use crate::limits::UPLOAD_CHECKPOINT_BYTES;
 
 /// Size of a buffer for a slow client.
@@ -36,22 +35,6 @@ pub(super) enum Received {
     Part,
     /// The source has failed.
     Broken(Error),
-}
-
-/// Content of an upload with the received bytes, ready to be stored or published.
-pub struct AppendedContent {
-    /// Extents, checksums and small blobs.
-    pub(super) new: NewContent,
-    /// Keeps the blob file until a row refers to it.
-    pub(super) _pin: PinSet,
-}
-
-impl AppendedContent {
-    /// Returns the length in bytes.
-    #[must_use]
-    pub fn length(&self) -> u64 {
-        self.new.content.size
-    }
 }
 
 /// Appends the bytes of one request to an upload.
@@ -280,7 +263,7 @@ impl<'a> UploadAppender<'a> {
     /// # Errors
     ///
     /// Fails if the disk fails.
-    pub(super) async fn finish(mut self, is_complete: bool) -> Result<AppendedContent, Error> {
+    pub(super) async fn finish(mut self, is_complete: bool) -> Result<StoredFile, Error> {
         if self.writer.is_none() {
             let logged = self.extents().len() - self.kept;
             let moved = self.logged_bytes() + self.buffer.len() as u64;
@@ -303,12 +286,13 @@ impl<'a> UploadAppender<'a> {
         if is_complete && !rest.is_empty() {
             writer.write(rest).await?;
             let (extent, pin) = writer.finish().await?;
-            return Ok(appended(join(self.kept_extents(), extent), pin));
+            let content = content_of_extents(join(self.kept_extents(), extent));
+            return Ok(StoredFile::pinned(content, pin));
         }
         let (extent, pin) = writer.finish().await?;
         let extents = join(self.kept_extents(), extent);
         let logged = self.append_to_log(&extents, rest.to_vec())?;
-        Ok(AppendedContent { _pin: pin, ..logged })
+        Ok(StoredFile { _pin: pin, ..logged })
     }
 
     /// Returns what the log has of the upload, followed by the received bytes.
@@ -327,30 +311,13 @@ impl<'a> UploadAppender<'a> {
     }
 
     /// Returns the content of some extents followed by bytes that go to the log.
-    fn append_to_log(&self, extents: &[Extent], bytes: Vec<u8>) -> Result<AppendedContent, Error> {
-        let (added, blob) = self.store.small_content(bytes)?;
-        let content = if extents.is_empty() {
-            added
-        } else {
-            content_of_extents([extents, &added.extents].concat())
-        };
-        let new = NewContent {
-            content,
-            inline_blobs: blob.into_iter().collect(),
-        };
-        Ok(AppendedContent {
-            new,
-            _pin: PinSet::default(),
-        })
+    fn append_to_log(&self, extents: &[Extent], bytes: Vec<u8>) -> Result<StoredFile, Error> {
+        let mut stored = StoredFile::small(self.store, bytes)?;
+        if !extents.is_empty() {
+            stored.content = content_of_extents([extents, &stored.content.extents].concat());
+        }
+        Ok(stored)
     }
-}
-
-fn appended(extents: Vec<Extent>, pin: PinSet) -> AppendedContent {
-    let new = NewContent {
-        content: content_of_extents(extents),
-        inline_blobs: Vec::new(),
-    };
-    AppendedContent { new, _pin: pin }
 }
 
 fn too_short() -> Error {

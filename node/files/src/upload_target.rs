@@ -6,9 +6,7 @@ use std::fmt::Display;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
-use filegrid_store::{
-    FileReader, InlineBlob, OpenFile, ResumableCommand, ResumableOp, ResumableUpload, StoreError,
-};
+use filegrid_store::{InlineBlob, OpenFile, ResumableCommand, ResumableOp, ResumableUpload, StoreError};
 use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, Row, TreePath, lookup};
 
 use super::quota::UploadRoom;
@@ -37,7 +35,7 @@ pub struct ContinuedUpload {
 }
 
 /// Content that is ready to be published.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct NewContent {
     /// Extents and checksums.
     pub content: FileContent,
@@ -80,7 +78,7 @@ impl UploadTarget {
             .store
             .open_resumable(files.association, self.account, &self.path)?;
         let opened = opened.filter(|(upload, _)| upload.base.is_none());
-        Ok(opened.map(|(upload, content): (ResumableUpload, FileReader)| {
+        Ok(opened.map(|(upload, content)| {
             let continued = ContinuedUpload {
                 id: upload.id,
                 base: upload.base,

@@ -179,6 +179,16 @@ impl UserFiles {
         path.parent().unwrap_or_default() == self.root
     }
 
+    /// Returns the command that creates a directory, and with it the root if that has no row yet.
+    #[must_use]
+    pub fn mkdir_command(&self, path: &TreePath, existing_ok: bool) -> Command {
+        Command::MakeDir {
+            path: path.clone(),
+            parents: self.is_in_root(path),
+            existing_ok,
+        }
+    }
+
     /// Commits a command of the user. Returns when the change is durable and visible.
     ///
     /// # Errors

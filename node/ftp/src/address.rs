@@ -1,23 +1,13 @@
 //! Formats of data connection addresses in PORT, EPRT and PASV.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::str::FromStr;
 
 /// Parses the argument of PORT: six numbers (RFC 959 §5.3.2).
 #[must_use]
 pub fn parse_port(text: &str) -> Option<SocketAddrV4> {
-    let mut numbers = [0_u8; 6];
-    let mut parts = text.split(',');
-    for number in &mut numbers {
-        let part = parts.next()?.trim();
-        if part.is_empty() || !part.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        *number = part.parse().ok()?;
-    }
-    if parts.next().is_some() {
-        return None;
-    }
-    let [a, b, c, d, high, low] = numbers;
+    let numbers: Option<Vec<u8>> = text.split(',').map(|part| parse_digits(part.trim())).collect();
+    let [a, b, c, d, high, low] = numbers?.try_into().ok()?;
     Some(SocketAddrV4::new(
         Ipv4Addr::new(a, b, c, d),
         u16::from_be_bytes([high, low]),
@@ -43,27 +33,23 @@ pub fn parse_eprt(text: &str) -> Result<SocketAddr, EprtError> {
     if !('\u{21}'..='\u{7e}').contains(&delimiter) {
         return Err(EprtError::Malformed);
     }
-    let mut parts = text.split(delimiter);
-    let (Some(""), Some(family), Some(address), Some(port), Some(""), None) = (
-        parts.next(),
-        parts.next(),
-        parts.next(),
-        parts.next(),
-        parts.next(),
-        parts.next(),
-    ) else {
+    let parts: Vec<_> = text.split(delimiter).collect();
+    let ["", family, address, port, ""] = parts[..] else {
         return Err(EprtError::Malformed);
     };
-    if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(EprtError::Malformed);
-    }
-    let port = port.parse().map_err(|_| EprtError::Malformed)?;
+    let port = parse_digits(port).ok_or(EprtError::Malformed)?;
     let address: IpAddr = match family {
         "1" => IpAddr::V4(address.parse().map_err(|_| EprtError::Malformed)?),
         "2" => IpAddr::V6(address.parse().map_err(|_| EprtError::Malformed)?),
         _ => return Err(EprtError::Family),
     };
     Ok(SocketAddr::new(address, port))
+}
+
+/// Parses a number that consists of digits only, without a sign.
+pub(super) fn parse_digits<T: FromStr>(text: &str) -> Option<T> {
+    let has_only_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    text.parse().ok().filter(|_| has_only_digits)
 }
 
 /// Formats an address as the six numbers of a PASV reply.

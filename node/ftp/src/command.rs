@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use encoding_rs::WINDOWS_1252;
 use filegrid_common::calendar;
 
-use super::address::{EprtError, parse_eprt, parse_port};
+use super::address::{EprtError, parse_digits, parse_eprt, parse_port};
 use super::reply::FtpReply;
 
 /// Argument of EPSV (RFC 2428 §3).
@@ -236,9 +236,7 @@ fn eprt(text: &str) -> Result<SocketAddr, FtpReply> {
 }
 
 fn offset(text: &str) -> Result<u64, FtpReply> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = text.parse().ok().filter(|_| digits);
-    number.ok_or_else(|| FtpReply::new(501, "A number of bytes is needed"))
+    parse_digits(text).ok_or_else(|| FtpReply::new(501, "A number of bytes is needed"))
 }
 
 fn mfmt(text: &str) -> Result<FtpCommand, FtpReply> {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::uring::Socket;
-use filegrid_net::{ConnectionTimer, Phase, Stream, StreamReader, StreamWriter};
+use filegrid_net::{Connection, ConnectionTimer, Phase};
 
 use super::line_reader::{LineEvent, LineParser};
 use super::reply::FtpReply;
@@ -14,10 +14,7 @@ use crate::limits::FTP_PIPELINE_MAX_COUNT;
 
 /// Control connection of a session.
 pub(super) struct ControlConnection {
-    stream: Rc<Stream>,
-    watch: Rc<ConnectionTimer>,
-    inbound: StreamReader,
-    outbound: StreamWriter,
+    connection: Connection,
     lines: LineParser,
     /// Lines that were received ahead, each with a repeat count.
     ///
@@ -26,33 +23,23 @@ pub(super) struct ControlConnection {
     queue: VecDeque<(LineEvent, u32)>,
     /// True once the peer has finished sending.
     ended: bool,
-    /// True if the client is connected to another node and uses TLS there.
-    is_secure_there: bool,
+    /// Protocol that metrics count the replies under.
+    via: ClientProtocol,
 }
 
 impl ControlConnection {
-    pub(super) fn new(stream: Rc<Stream>, watch: Rc<ConnectionTimer>) -> Self {
+    /// Creates a control connection. `is_secure` is true if the client uses TLS, perhaps to another node.
+    pub(super) fn new(connection: Connection, is_secure: bool) -> Self {
         Self {
-            inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&watch), Vec::new()),
-            outbound: StreamWriter::new(Rc::clone(&stream), Rc::clone(&watch)),
-            stream,
-            watch,
+            connection,
             lines: LineParser::default(),
             queue: VecDeque::new(),
             ended: false,
-            is_secure_there: false,
-        }
-    }
-
-    /// Creates the control connection of a client that is connected to another node.
-    pub(super) fn for_relayed_client(
-        stream: Rc<Stream>,
-        watch: Rc<ConnectionTimer>,
-        is_secure_there: bool,
-    ) -> Self {
-        Self {
-            is_secure_there,
-            ..Self::new(stream, watch)
+            via: if is_secure {
+                ClientProtocol::Ftps
+            } else {
+                ClientProtocol::Ftp
+            },
         }
     }
 
@@ -60,9 +47,10 @@ impl ControlConnection {
     ///
     /// The caller must drop `self`, and the queued lines with it: commands that were sent in the clear must
     /// not be executed as if they had come through TLS.
-    pub(super) fn parts(&mut self) -> (Rc<Stream>, Rc<ConnectionTimer>, Vec<u8>) {
-        let unread = self.inbound.take_unread();
-        (Rc::clone(&self.stream), Rc::clone(&self.watch), unread)
+    pub(super) fn parts(&mut self) -> (Rc<Socket>, Rc<ConnectionTimer>, Vec<u8>) {
+        let Connection { stream, watch, .. } = &self.connection;
+        let (socket, watch) = (Rc::clone(stream.socket()), Rc::clone(watch));
+        (socket, watch, self.connection.inbound.take_unread())
     }
 
     /// Returns the next line; `None` if the peer has finished sending.
@@ -78,7 +66,7 @@ impl ControlConnection {
             if self.ended {
                 return Ok(None);
             }
-            self.watch.enter(phase);
+            self.connection.watch.enter(phase);
             self.receive(1).await?;
         }
     }
@@ -108,7 +96,7 @@ impl ControlConnection {
     ///
     /// If the peer is gone.
     pub(super) async fn look_ahead(&mut self) -> Result<(), Error> {
-        self.watch.enter(Phase::Busy);
+        self.connection.watch.enter(Phase::Busy);
         if self.ended || self.queue.len() >= FTP_PIPELINE_MAX_COUNT {
             // Back-pressure: further lines stay in the socket until the queue has room.
             return std::future::pending().await;
@@ -133,7 +121,7 @@ impl ControlConnection {
 
     /// Returns the socket of the connection.
     pub(super) fn socket(&self) -> &Socket {
-        self.stream.socket()
+        self.connection.stream.socket()
     }
 
     /// Returns true if the peer has finished sending.
@@ -143,13 +131,13 @@ impl ControlConnection {
 
     /// Fills the queue with up to `most` lines from the receive buffer; receives first if that is empty.
     async fn receive(&mut self, most: usize) -> Result<(), Error> {
-        if self.inbound.bytes().is_empty() && self.inbound.receive(0).await? == 0 {
+        if self.connection.inbound.bytes().is_empty() && self.connection.inbound.receive(0).await? == 0 {
             self.ended = true;
             return Ok(());
         }
-        while self.queue.len() < most && !self.inbound.bytes().is_empty() {
-            let (taken, event) = self.lines.take(self.inbound.bytes());
-            self.inbound.consume(taken);
+        while self.queue.len() < most && !self.connection.inbound.bytes().is_empty() {
+            let (taken, event) = self.lines.take(self.connection.inbound.bytes());
+            self.connection.inbound.consume(taken);
             if let Some(event) = event {
                 self.push(event);
             }
@@ -163,16 +151,10 @@ impl ControlConnection {
     ///
     /// If the peer is gone or does not read the reply.
     pub(super) async fn reply(&mut self, reply: &FtpReply) -> Result<(), Error> {
-        self.watch.enter(Phase::Reply);
-        let is_secure = self.is_secure_there || self.stream.is_tls();
-        let via = if is_secure {
-            ClientProtocol::Ftps
-        } else {
-            ClientProtocol::Ftp
-        };
-        metrics::answered(via, reply.code());
-        reply.write(self.outbound.held());
-        self.outbound.send(b"", b"").await
+        self.connection.watch.enter(Phase::Reply);
+        metrics::answered(self.via, reply.code());
+        reply.write(self.connection.outbound.held());
+        self.connection.outbound.send(b"", b"").await
     }
 
     /// Sends a part of a long reply, in wire format.
@@ -181,13 +163,13 @@ impl ControlConnection {
     ///
     /// As for [`ControlConnection::reply`].
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.watch.enter(Phase::Reply);
-        self.outbound.send(bytes, b"").await
+        self.connection.watch.enter(Phase::Reply);
+        self.connection.outbound.send(bytes, b"").await
     }
 
     /// Sends what is buffered and closes the connection.
     pub(super) async fn end(&self) {
-        self.watch.enter(Phase::Reply);
-        self.outbound.end().await;
+        self.connection.watch.enter(Phase::Reply);
+        self.connection.outbound.end().await;
     }
 }

@@ -15,17 +15,14 @@ use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::OpenSession;
 use filegrid_base::uring::{self, Listener, Socket};
 use filegrid_files::{Sink, Source};
-use filegrid_net::{
-    HandshakeError, HandshakeLimiter, Phase, Proxies, Stream, StreamReader, StreamWriter, TimeoutSweeper,
-    accept_tls,
-};
+use filegrid_net::{Connection, HandshakeError, Phase, Proxies, accept_tls};
 use futures::channel::mpsc;
 use futures::future::{Either, select};
 use rustls::server::ServerConfig;
 
 use super::abort::Abort;
 use super::reply::FtpReply;
-use super::server::FtpSettings;
+use super::server::{FtpService, FtpSettings};
 use crate::limits::FTP_CLIENT_DEATH_MAX;
 
 /// Way in which the next data connection will be opened.
@@ -136,13 +133,6 @@ pub(super) fn aborted() -> FtpReply {
     FtpReply::new(426, "The transfer was aborted")
 }
 
-/// TLS settings of a data connection.
-pub(super) struct Security {
-    pub(super) config: Arc<ServerConfig>,
-    /// Refuses a client that does not resume the TLS session of the control connection.
-    pub(super) resumption_required: bool,
-}
-
 /// Opens data connections of a session whose client is connected to another node.
 ///
 /// Each is a socket pair. The other end goes to the relay, which passes its bytes to that node.
@@ -185,15 +175,13 @@ pub(super) enum TransferDirection {
 
 /// Open data connection.
 pub(super) struct DataConnection {
-    inbound: StreamReader,
-    outbound: StreamWriter,
-    /// Protocol that metrics count the transfer under: that of the control connection.
-    pub(super) via: ClientProtocol,
+    connection: Connection,
+    /// Protocol that metrics count the transfer under; `None` if the home node counts it.
+    pub(super) via: Option<ClientProtocol>,
     /// Entry of the session in the operator's list, which counts the transferred bytes too.
     pub(super) listed: Option<Arc<OpenSession>>,
     /// Share of the account in the bandwidth; `None` if the home node limits the transfer.
     pub(super) throttle: Option<Throttle>,
-    is_tls: bool,
     /// Number of bytes transferred so far.
     pub(super) moved: u64,
     way: TransferDirection,
@@ -205,25 +193,24 @@ pub(super) struct DataConnection {
 }
 
 impl DataConnection {
-    /// Prepares a new connection for the transfer, with a TLS handshake if `security` is given.
+    /// Prepares a new connection for the transfer, with a TLS handshake if `tls` is given.
     ///
     /// # Errors
     ///
     /// The reply to the client: 425, or 522 if it has not resumed the TLS session of the control connection.
     pub(super) async fn start(
         socket: Rc<Socket>,
-        sweeper: &TimeoutSweeper,
-        handshakes: &HandshakeLimiter,
-        security: Option<Security>,
+        ftp: &FtpService,
+        tls: Option<Arc<ServerConfig>>,
         way: TransferDirection,
     ) -> Result<Self, FtpReply> {
-        let watch = sweeper.watch(Rc::clone(&socket));
-        let session = match security {
+        let watch = ftp.sweeper.watch(Rc::clone(&socket));
+        let session = match tls {
             None => None,
-            Some(security) => {
-                let shaken = accept_tls(handshakes, security.config, &socket, &watch, &[]).await;
+            Some(config) => {
+                let shaken = accept_tls(&ftp.handshakes, config, &socket, &watch, &[]).await;
                 let shaken = shaken.map_err(|error| handshake_failed(&error))?;
-                if security.resumption_required && !shaken.resumed {
+                if ftp.settings.resumption_required && !shaken.resumed {
                     return Err(FtpReply::new(
                         522,
                         "The data connection has to resume the control connection's session",
@@ -232,24 +219,15 @@ impl DataConnection {
                 Some(shaken.session)
             }
         };
-        let via = if session.is_some() {
-            ClientProtocol::Ftps
-        } else {
-            ClientProtocol::Ftp
-        };
-        let is_tls = session.is_some();
-        let stream = Stream::new(socket, session);
         watch.enter(match way {
             TransferDirection::In { .. } => Phase::Body,
             TransferDirection::Out => Phase::Reply,
         });
         Ok(Self {
-            inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&watch), Vec::new()),
-            outbound: StreamWriter::new(stream, watch),
-            via,
+            connection: Connection::new(socket, session, watch, Vec::new()),
+            via: None,
             listed: None,
             throttle: None,
-            is_tls,
             moved: 0,
             way,
             started: clock::monotonic(),
@@ -267,12 +245,7 @@ impl DataConnection {
 
     /// Returns true if the connection used TLS and ended without `close_notify`.
     pub(super) fn was_cut_off(&self) -> bool {
-        self.inbound.was_cut_off()
-    }
-
-    /// Returns true if the transfer was aborted before the client had sent everything.
-    pub(super) fn was_aborted(&self, abort: &Abort) -> bool {
-        abort.is_revoked() || abort.was_raised_by(self.ended.unwrap_or_else(clock::monotonic))
+        self.connection.inbound.was_cut_off()
     }
 
     /// Returns true if a received upload is all that the client wanted to send.
@@ -280,14 +253,15 @@ impl DataConnection {
     /// Plain FTP marks the end of a file by closing the data connection. If a client is killed, both
     /// connections end, in any order and some milliseconds apart. So this may wait for `FTP_CLIENT_DEATH_MAX`
     /// to see if the control connection ends too. Uploads that took less time than that are trusted, and so
-    /// is `close_notify` of TLS.
-    pub(super) async fn is_confirmed(&self, abort: &Abort) -> bool {
+    /// is `close_notify` of TLS. With `publishes_unconfirmed`, only an abort counts against the upload.
+    pub(super) async fn is_confirmed(&self, abort: &Abort, publishes_unconfirmed: bool) -> bool {
         let ended = self.ended.unwrap_or_else(clock::monotonic);
-        if self.was_aborted(abort) {
+        if abort.is_revoked() || abort.was_raised_by(ended) {
             return false;
         }
-        let has_notified = self.is_tls && !self.was_cut_off();
-        if has_notified || abort.is_complete() || ended.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX {
+        let has_notified = self.connection.stream.is_tls() && !self.was_cut_off();
+        let is_short = ended.duration_since(self.started) <= FTP_CLIENT_DEATH_MAX;
+        if publishes_unconfirmed || has_notified || abort.is_complete() || is_short {
             return true;
         }
         let decided = ended + FTP_CLIENT_DEATH_MAX;
@@ -304,7 +278,7 @@ impl DataConnection {
     /// Sends what is buffered and shuts the connection down for writing.
     pub(super) async fn end(&self) {
         if !self.is_shut.replace(true) {
-            self.outbound.end().await;
+            self.connection.outbound.end().await;
         }
     }
 }
@@ -319,16 +293,16 @@ fn handshake_failed(error: &HandshakeError) -> FtpReply {
 
 impl Source for DataConnection {
     fn via(&self) -> Option<ClientProtocol> {
-        Some(self.via)
+        self.via
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let out = match &self.throttle {
             Some(throttle) => throttle.admit_into(out).await?,
             None => out,
         };
         loop {
-            match self.inbound.receive_into(out, u64::MAX).await {
+            match self.connection.inbound.receive_into(out, u64::MAX).await {
                 Ok(Some(n)) => {
                     self.count(n as u64);
                     if let Some(throttle) = &self.throttle {
@@ -337,16 +311,16 @@ impl Source for DataConnection {
                     if n == 0 {
                         self.ended.get_or_insert_with(clock::monotonic);
                     }
-                    return Ok(n);
+                    return Ok(Some(n));
                 }
                 // The client pauses. `out` stays allocated meanwhile, which is little memory.
                 Ok(None) => {}
                 Err(Error::Disconnected)
-                    if self.inbound.was_cut_off()
+                    if self.connection.inbound.was_cut_off()
                         && self.way == (TransferDirection::In { lenient: true }) =>
                 {
                     self.ended.get_or_insert_with(clock::monotonic);
-                    return Ok(0);
+                    return Ok(Some(0));
                 }
                 Err(error) => return Err(error),
             }
@@ -356,7 +330,7 @@ impl Source for DataConnection {
 
 impl Sink for DataConnection {
     fn via(&self) -> Option<ClientProtocol> {
-        Some(self.via)
+        self.via
     }
 
     fn throttle(&self) -> Option<&Throttle> {
@@ -364,16 +338,16 @@ impl Sink for DataConnection {
     }
 
     fn takes_files(&self) -> bool {
-        self.outbound.takes_files()
+        self.connection.outbound.takes_files()
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.count(bytes.len() as u64);
-        self.outbound.send(bytes, b"").await
+        self.connection.outbound.send(bytes, b"").await
     }
 
     async fn send_file(&mut self, file: BorrowedFd<'_>, offset: u64, length: u64) -> Result<(), Error> {
         self.count(length);
-        self.outbound.send_file(file, offset, length).await
+        self.connection.outbound.send_file(file, offset, length).await
     }
 }

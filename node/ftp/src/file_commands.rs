@@ -100,12 +100,7 @@ impl Session {
 
     async fn make_dir(&self, text: &str) -> Result<CommandResult, Error> {
         let (files, path) = (self.files()?, self.path(text)?);
-        let command = Command::MakeDir {
-            path: path.clone(),
-            parents: files.is_in_root(&path),
-            existing_ok: false,
-        };
-        files.change(command).await?;
+        files.change(files.mkdir_command(&path, false)).await?;
         Ok(FtpReply::new(257, format!("{} is there now", quoted(&self.shown(&path)))).into())
     }
 
@@ -196,8 +191,7 @@ impl Session {
             }
             HashAlgorithm::Sha256 => {
                 let found = self.files()?.sha256(&self.file_path(text)?).await?;
-                let hex = |sha256: [u8; 32]| sha256.iter().map(|byte| format!("{byte:02x}")).collect();
-                Ok(found.map(|(size, sha256)| (size, hex(sha256))))
+                Ok(found.map(|(size, sha256)| (size, hex::encode(sha256))))
             }
         }
     }

@@ -7,8 +7,9 @@ const WILL: u8 = 251;
 const DONT: u8 = 254;
 
 /// State of the Telnet parser.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Telnet {
+    #[default]
     Text,
     /// After an IAC.
     Command,
@@ -17,7 +18,7 @@ enum Telnet {
 }
 
 /// Parser that collects the bytes of a line.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LineParser {
     line: Vec<u8>,
     telnet: Telnet,
@@ -34,16 +35,6 @@ pub enum LineEvent {
     TooLong,
     /// Line that exceeds the limit for skipping, too: the connection should be closed.
     Endless,
-}
-
-impl Default for LineParser {
-    fn default() -> Self {
-        Self {
-            line: Vec::new(),
-            telnet: Telnet::Text,
-            dropped: 0,
-        }
-    }
 }
 
 impl LineParser {
@@ -65,12 +56,6 @@ impl LineParser {
             }
         }
         (bytes.len(), None)
-    }
-
-    /// Returns true if a line has begun.
-    #[must_use]
-    pub fn has_begun(&self) -> bool {
-        !self.line.is_empty()
     }
 
     /// Returns the byte as text; `None` if it belongs to a Telnet command.

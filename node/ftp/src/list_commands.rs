@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_files::limits::LISTING_PIECE_BYTES;
-use filegrid_files::list_format::{Facts, ListingEntry, long, printable};
+use filegrid_files::list_format::{Attrs, Facts, long, printable};
 use filegrid_files::{DirWalk, Pattern, Sink as _, UserFiles};
 use filegrid_store::Store;
 use filegrid_tree::{Row, RowRef, TreeError, TreePath};
@@ -123,8 +123,8 @@ impl Session {
             None => target.files.row(&target.path)?,
         };
         let shown = self.shown(&target.path);
-        let entry = ListingEntry::of(&shown, row.as_ref());
-        let line = self.state.facts.line(&entry, target.files.may_write);
+        let attrs = Attrs::of(row.as_ref());
+        let line = self.state.facts.line(&shown, &attrs, target.files.may_write);
         Ok(FtpReply::lines(250, vec![format!("Listing {shown}"), line, "End".to_owned()]).into())
     }
 
@@ -214,13 +214,13 @@ impl Listing {
                 let Some((name, row)) = file.take() else {
                     return Ok(None);
                 };
-                format.write(&ListingEntry::of(&name, Some(&row)), &mut lines);
+                format.write(&name, &Attrs::of(Some(&row)), &mut lines);
             }
             Entries::Directory(walk) if walk.is_at_end() => return Ok(None),
             Entries::Directory(walk) => {
                 let view = self.store.view();
                 let add = &mut |name: &str, row: RowRef<'_>| {
-                    format.write(&ListingEntry::of_ref(name, &row), &mut lines);
+                    format.write(name, &Attrs::of_ref(&row), &mut lines);
                     if lines.len() < LISTING_PIECE_BYTES {
                         ControlFlow::Continue(())
                     } else {
@@ -235,11 +235,11 @@ impl Listing {
 }
 
 impl Format {
-    fn write(&self, entry: &ListingEntry<'_>, out: &mut Vec<u8>) {
+    fn write(&self, name: &str, attrs: &Attrs, out: &mut Vec<u8>) {
         let line = match &self.form {
-            Form::Long => long(entry, self.writable, self.now_ms),
-            Form::Names => format!("{}{}", self.prefix, printable(entry.name)),
-            Form::Facts(facts) => facts.line(entry, self.writable),
+            Form::Long => long(name, attrs, self.writable, self.now_ms),
+            Form::Names => format!("{}{}", self.prefix, printable(name)),
+            Form::Facts(facts) => facts.line(name, attrs, self.writable),
         };
         out.extend_from_slice(line.as_bytes());
         out.extend_from_slice(b"\r\n");

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use filegrid_common::threads;
+use ipnet::IpNet;
 
 /// Interval between two look-ups of the host names.
 const LOOK_UP_INTERVAL: Duration = Duration::from_secs(60);
@@ -14,8 +15,7 @@ const LOOK_UP_INTERVAL: Duration = Duration::from_secs(60);
 /// Address that PASV replies contain for clients of one network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    network: IpAddr,
-    prefix_bits: u32,
+    network: IpNet,
     target: Target,
 }
 
@@ -40,10 +40,7 @@ impl Rule {
         let (network, target) = text.split_once('=').ok_or_else(wrong)?;
         let (network, bits) = network.trim().split_once('/').ok_or_else(wrong)?;
         let network: IpAddr = network.parse().map_err(|_| wrong())?;
-        let bits: u32 = bits.parse().map_err(|_| wrong())?;
-        if bits > if network.is_ipv4() { 32 } else { 128 } {
-            return Err(wrong());
-        }
+        let network = IpNet::new(network, bits.parse().map_err(|_| wrong())?).map_err(|_| wrong())?;
         let target = match target.trim() {
             "" => return Err(wrong()),
             "own" => Target::Own,
@@ -51,25 +48,7 @@ impl Rule {
                 .parse()
                 .map_or_else(|_| Target::Name(other.to_owned()), Target::Address),
         };
-        Ok(Self {
-            network,
-            prefix_bits: bits,
-            target,
-        })
-    }
-
-    fn covers(&self, client: IpAddr) -> bool {
-        match (self.network, client) {
-            (IpAddr::V4(network), IpAddr::V4(client)) => {
-                let differing = u32::from(network) ^ u32::from(client);
-                differing.leading_zeros() >= self.prefix_bits
-            }
-            (IpAddr::V6(network), IpAddr::V6(client)) => {
-                let differing = u128::from(network) ^ u128::from(client);
-                differing.leading_zeros() >= self.prefix_bits
-            }
-            _ => false,
-        }
+        Ok(Self { network, target })
     }
 }
 
@@ -100,7 +79,8 @@ impl PublicAddresses {
     /// Returns the address for a client; `None` for the local address of its control connection.
     #[must_use]
     pub fn address_for(&self, client: IpAddr) -> Option<Ipv4Addr> {
-        match &self.rules.iter().find(|rule| rule.covers(client))?.target {
+        let rule = self.rules.iter().find(|rule| rule.network.contains(&client))?;
+        match &rule.target {
             Target::Own => None,
             Target::Address(address) => Some(*address),
             Target::Name(name) => self.known.load().get(name).copied(),

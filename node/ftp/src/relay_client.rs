@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_auth::AccountPrincipal;
@@ -106,13 +107,13 @@ impl FtpRelay {
             retry_after: Duration::from_secs(RELAY_RETRY_S),
         };
         sent.await.map_err(|_| gone())?;
-        let mut away = Self {
+        let mut relay = Self {
             link,
             received: Vec::new(),
             stale: false,
         };
-        match away.reply().await {
-            Ok(reply) if reply.code() == 230 => Ok(away),
+        match relay.reply().await {
+            Ok(reply) if reply.code() == 230 => Ok(relay),
             // The home node counts the sessions.
             Ok(reply) if reply.code() == 530 => Err(Error::TooManyRequests {
                 detail: reply.failure().unwrap_or_default(),
@@ -160,36 +161,23 @@ impl FtpRelay {
         next_reply(&mut self.link.inbound, &mut self.received).await
     }
 
-    /// Relays the reply to STAT line by line, since a directory may be large. Returns its code.
-    async fn pass_listing(&mut self, control: &mut ControlConnection) -> Result<u16, RelayLost> {
+    /// Relays the reply to STAT line by line, since a directory may be large.
+    async fn pass_listing(&mut self, control: &mut ControlConnection) -> Result<(), RelayLost> {
         self.link.receiving.enter(Phase::Body);
-        loop {
-            if let Some(code) = self.pass_lines(control).await? {
-                return Ok(code);
-            }
-            let Some((kind, length)) = next_frame(&mut self.link.inbound).await? else {
-                return Err(RelayLost);
-            };
-            if kind == FrameKind::Reply {
-                self.received
-                    .extend_from_slice(payload(&self.link.inbound, length));
-            }
-            consume_frame(&mut self.link.inbound, length);
+        while !self.pass_lines(control).await? {
+            receive_reply_frame(&mut self.link.inbound, &mut self.received).await?;
         }
+        Ok(())
     }
 
-    /// Relays complete lines. Returns the code if the reply has ended.
-    async fn pass_lines(&mut self, control: &mut ControlConnection) -> Result<Option<u16>, RelayLost> {
-        let mut at = 0;
-        let mut code = None;
-        while code.is_none()
+    /// Relays complete lines. Returns true if the reply has ended.
+    async fn pass_lines(&mut self, control: &mut ControlConnection) -> Result<bool, RelayLost> {
+        let (mut at, mut has_ended) = (0, false);
+        while !has_ended
             && let Some(rest) = self.received.get(at..)
             && let Some(length) = memchr::memchr(b'\n', rest)
         {
-            let line = rest.get(..length).unwrap_or_default();
-            let number = line.get(..3).and_then(|digits| std::str::from_utf8(digits).ok());
-            let number = number.and_then(|digits| digits.parse().ok());
-            code = number.filter(|_| line.get(3) == Some(&b' '));
+            has_ended = matches!(rest, [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ', ..]);
             at += length + 1;
         }
         if self.received.len() - at > FTP_RELAY_REPLY_MAX_BYTES {
@@ -197,7 +185,7 @@ impl FtpRelay {
         }
         control.write(self.received.get(..at).unwrap_or_default()).await?;
         self.received.drain(..at);
-        Ok(code)
+        Ok(has_ended)
     }
 
     /// Relays an upload and returns the final reply; `None` if the client has aborted it.
@@ -210,18 +198,15 @@ impl FtpRelay {
         abort: &Abort,
         (publishes_unconfirmed, last_phase): (bool, Phase),
     ) -> Result<Option<FtpReply>, RelayLost> {
-        let Self {
-            link, received: said, ..
-        } = self;
         let NodeConnection {
             inbound,
             outbound,
             receiving,
             ..
-        } = link;
+        } = &mut self.link;
         // The other node replies after the upload, so it must not time out before.
         receiving.enter(Phase::Busy);
-        let mut pending_reply = pin!(next_reply(inbound, said));
+        let mut pending_reply = pin!(next_reply(inbound, &mut self.received));
         let mut buffer = vec![0; FTP_RELAY_BUFFER_BYTES];
         loop {
             let read = {
@@ -233,11 +218,7 @@ impl FtpRelay {
                 }
             };
             // Only this node sees the client's connections, and so if the client was killed.
-            let is_whole = match read {
-                Ok(0) if publishes_unconfirmed => !data.was_aborted(abort),
-                Ok(0) => data.is_confirmed(abort).await,
-                _ => false,
-            };
+            let is_whole = matches!(read, Ok(0)) && data.is_confirmed(abort, publishes_unconfirmed).await;
             match read {
                 Ok(0) if is_whole => {
                     send_frames(outbound, FrameKind::End, b"").await?;
@@ -317,27 +298,33 @@ impl FtpRelay {
 }
 
 /// Limits the length of a reply that is not relayed line by line.
-fn bounded(said: &[u8]) -> Result<(), RelayLost> {
-    if said.len() > FTP_RELAY_REPLY_MAX_BYTES {
+fn bounded(received: &[u8]) -> Result<(), RelayLost> {
+    if received.len() > FTP_RELAY_REPLY_MAX_BYTES {
         return Err(RelayLost);
     }
     Ok(())
 }
 
-/// Returns the next reply. Cancellation-safe: received bytes stay in `said`.
-async fn next_reply(inbound: &mut StreamReader, said: &mut Vec<u8>) -> Result<FtpReply, RelayLost> {
+/// Returns the next reply. Cancellation-safe: received bytes stay in `received`.
+async fn next_reply(inbound: &mut StreamReader, received: &mut Vec<u8>) -> Result<FtpReply, RelayLost> {
     loop {
-        if let Some((reply, length)) = FtpReply::read(said) {
-            said.drain(..length);
+        if let Some((reply, length)) = FtpReply::read(received) {
+            received.drain(..length);
             return Ok(reply);
         }
-        bounded(said)?;
-        let (kind, length) = next_frame(inbound).await?.ok_or(RelayLost)?;
-        if kind == FrameKind::Reply {
-            said.extend_from_slice(payload(inbound, length));
-        }
-        consume_frame(inbound, length);
+        bounded(received)?;
+        receive_reply_frame(inbound, received).await?;
     }
+}
+
+/// Receives a frame, and appends its payload to `received` if it is part of a reply.
+async fn receive_reply_frame(inbound: &mut StreamReader, received: &mut Vec<u8>) -> Result<(), RelayLost> {
+    let (kind, length) = next_frame(inbound).await?.ok_or(RelayLost)?;
+    if kind == FrameKind::Reply {
+        received.extend_from_slice(payload(inbound, length));
+    }
+    consume_frame(inbound, length);
+    Ok(())
 }
 
 impl Session {
@@ -363,36 +350,32 @@ impl Session {
 
     async fn open_relay(&mut self, node: u64, account: &AccountPrincipal) -> Result<(), Error> {
         let secure = self.state.is_secure();
-        let away = FtpRelay::begin(&self.ftp.links, node, account, self.log, secure).await?;
+        let relay = FtpRelay::begin(&self.ftp.links, node, account, self.log, secure).await?;
         metrics::mine().via(self.protocol().into()).relayed.add(1);
-        self.relay = Some(away);
+        self.relay = Some(relay);
         Ok(())
     }
 
     /// Relays a command to the node that has the files.
     pub(super) async fn relay_command(&mut self, command: &FtpCommand, line: &[u8]) -> CommandResult {
-        let Some(mut away) = self.relay.take() else {
+        let Some(mut relay) = self.relay.take() else {
             return CommandResult::Disconnect;
         };
-        let done = match command {
-            _ if self.state.has_data_connection(command) => {
-                self.relay_transfer(&mut away, command, line).await
+        let done = async {
+            if command.transfer_verb().is_some() {
+                return self.relay_transfer(&mut relay, command, line).await;
             }
-            FtpCommand::Stat(Some(_)) => match away.send_command(line).await {
-                Ok(()) => away
-                    .pass_listing(&mut self.control)
-                    .await
-                    .map(|_| CommandResult::Replied),
-                Err(gone) => Err(gone),
-            },
-            _ => match away.send_command(line).await {
-                Ok(()) => away.reply().await.map(CommandResult::from),
-                Err(gone) => Err(gone),
-            },
+            relay.send_command(line).await?;
+            if matches!(command, FtpCommand::Stat(Some(_))) {
+                relay.pass_listing(&mut self.control).await?;
+                return Ok(CommandResult::Replied);
+            }
+            relay.reply().await.map(CommandResult::from)
         };
+        let done = done.await;
         match done {
             Ok(done) => {
-                self.relay = Some(away);
+                self.relay = Some(relay);
                 done
             }
             Err(gone) => gone.into(),
@@ -401,7 +384,7 @@ impl Session {
 
     async fn relay_transfer(
         &mut self,
-        away: &mut FtpRelay,
+        relay: &mut FtpRelay,
         command: &FtpCommand,
         line: &[u8],
     ) -> Result<CommandResult, RelayLost> {
@@ -411,8 +394,8 @@ impl Session {
         if matches!(self.data_mode, DataMode::None) {
             return Ok(data_connection::no_data_mode().into());
         }
-        away.send_command(line).await?;
-        let first = away.reply().await?;
+        relay.send_command(line).await?;
+        let first = relay.reply().await?;
         if first.code() >= 200 {
             return Ok(self.refuse_transfer(first.into()));
         }
@@ -420,9 +403,9 @@ impl Session {
             FtpCommand::Stor(_) | FtpCommand::Stou(_) | FtpCommand::Appe(_) => self.upload_direction(),
             _ => TransferDirection::Out,
         };
-        let abort = std::rc::Rc::new(Abort::default());
-        self.handle.transfers(Some(std::rc::Rc::clone(&abort)));
-        let done = self.run_relayed_transfer(away, &first, way, &abort).await;
+        let abort = Rc::new(Abort::default());
+        self.handle.transfers(Some(Rc::clone(&abort)));
+        let done = self.run_relayed_transfer(relay, &first, way, &abort).await;
         self.handle.transfers(None);
         done
     }
@@ -430,27 +413,16 @@ impl Session {
     /// Opens the data connection to the client, sends the first reply, and relays the transfer.
     async fn run_relayed_transfer(
         &mut self,
-        away: &mut FtpRelay,
+        relay: &mut FtpRelay,
         first: &FtpReply,
         way: TransferDirection,
-        abort: &std::rc::Rc<Abort>,
+        abort: &Rc<Abort>,
     ) -> Result<CommandResult, RelayLost> {
-        let plan = std::mem::take(&mut self.data_mode);
-        let ftp = std::rc::Rc::clone(&self.ftp);
-        let opened = match self.security(way) {
-            Ok(security) => {
-                let opening = data_connection::open(plan, self.ends, &ftp.settings, abort);
-                let socket = self.watch_control(opening, abort).await;
-                socket
-                    .map(|socket| (socket, security))
-                    .map_err(CommandResult::from)
-            }
-            Err(done) => Err(done),
-        };
-        let (socket, security) = match opened {
+        let (socket, tls) = match self.open_data(way, abort).await {
             Ok(opened) => opened,
-            Err(done) => return away.give_up().await.map(|()| done),
+            Err(reply) => return relay.give_up().await.map(|()| reply.into()),
         };
+        let ftp = Rc::clone(&self.ftp);
         if self.control.reply(first).await.is_err() {
             return Ok(CommandResult::Disconnect);
         }
@@ -461,14 +433,13 @@ impl Session {
             (account.publish_unconfirmed, last_phase)
         });
         let working = async {
-            let started = DataConnection::start(socket, &ftp.sweeper, &ftp.handshakes, security, way).await;
-            let mut data = match started {
+            let mut data = match DataConnection::start(socket, &ftp, tls, way).await {
                 Ok(data) => data,
-                Err(reply) => return away.give_up().await.map(|()| reply.into()),
+                Err(reply) => return relay.give_up().await.map(|()| reply.into()),
             };
             let last = match way {
-                TransferDirection::In { .. } => away.upload(&mut data, abort, rules).await?,
-                TransferDirection::Out => away.download(&mut data, abort).await?,
+                TransferDirection::In { .. } => relay.upload(&mut data, abort, rules).await?,
+                TransferDirection::Out => relay.download(&mut data, abort).await?,
             };
             data.end().await;
             Ok(match last {

@@ -11,20 +11,17 @@ use std::rc::Rc;
 use filegrid_auth::AccountPrincipal;
 use filegrid_auth::client_limits::LimitedUser;
 use filegrid_auth::session_log::SessionLog;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
 use filegrid_cluster::relay::{RelayedFtpHandler, RelayedFtpSession};
 use filegrid_net::relay_frames::{
     FRAME_MAX_BYTES, FrameKind, consume_frame, next_frame, payload, send_frames,
 };
-use filegrid_net::{ConnectionTimer, Phase, Stream, StreamReader, StreamWriter};
+use filegrid_net::{Connection, Phase, StreamReader, StreamWriter};
 use futures::channel::mpsc;
 use futures::future::{join, select};
 
-use super::control_connection::ControlConnection;
-use super::data_connection::{ControlAddresses, DataMode, DataSocketSender, RelayedDataSocket};
+use super::data_connection::{ControlAddresses, DataSocketSender, RelayedDataSocket};
 use super::reply::FtpReply;
 use super::server::FtpService;
 use super::session::Session;
@@ -37,15 +34,10 @@ pub fn relayed_sessions(ftp: Rc<FtpService>) -> RelayedFtpHandler {
 }
 
 /// Serves a relayed session to its end.
-async fn serve_relayed(
-    ftp: Rc<FtpService>,
-    arrived: RelayedFtpSession,
-    (stream, watch, inbound): (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
-) {
+async fn serve_relayed(ftp: Rc<FtpService>, arrived: RelayedFtpSession, mut connection: Connection) {
     // The other node has the client's connection, and with it the idle timeout.
-    watch.enter(Phase::Busy);
-    let mut outbound = StreamWriter::new(stream, watch);
-    let (session, pump) = match begin(&ftp, arrived).await {
+    connection.watch.enter(Phase::Busy);
+    let (mut session, pump) = match begin(&ftp, arrived).await {
         Ok(begun) => begun,
         Err(error) => {
             tracing::info!(%error, client = %arrived.log.client, "relayed FTP session refused");
@@ -58,11 +50,13 @@ async fn serve_relayed(
             };
             FtpReply::new(code, error.to_string()).write(&mut refusal);
             // Fails only if the other node is gone.
-            let _ = send_frames(&mut outbound, FrameKind::Reply, &refusal).await;
+            let _ = send_frames(&mut connection.outbound, FrameKind::Reply, &refusal).await;
             return;
         }
     };
-    join(run(session), pump.run(inbound, outbound)).await;
+    // The session must be dropped when it ends: that closes its sockets, and releases its permit.
+    let running = async move { session.run(FtpReply::new(230, "Logged in")).await };
+    join(running, pump.run(connection.inbound, connection.outbound)).await;
 }
 
 async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Session, Pump), Error> {
@@ -79,14 +73,9 @@ async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Sess
     let permit = ftp.limits.begin_session(&LimitedUser::from(&account)).await?;
     let failed = |error: std::io::Error| Error::Internal(error.to_string());
     let (theirs, control) = Socket::pair(SocketAddr::new(log.client, 0)).map_err(failed)?;
-    let (door, opened) = mpsc::unbounded();
-    let session = session(
-        Rc::clone(ftp),
-        account,
-        (theirs, DataSocketSender(door)),
-        log,
-        is_secure,
-    );
+    let (sender, opened) = mpsc::unbounded();
+    let mut session = session(ftp, account, theirs, log, is_secure);
+    session.data_sockets = Some(DataSocketSender(sender));
     session.handle.count(permit);
     let pump = Pump {
         control,
@@ -97,24 +86,12 @@ async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Sess
 }
 
 fn session(
-    ftp: Rc<FtpService>,
+    ftp: &Rc<FtpService>,
     account: AccountPrincipal,
-    (control, door): (Socket, DataSocketSender),
+    control: Socket,
     log: SessionLog,
     secure: bool,
 ) -> Session {
-    let peer = log.client;
-    let control = Rc::new(control);
-    let watch = ftp.sweeper.watch(Rc::clone(&control));
-    let handle = ftp.sessions.open();
-    handle.is_on(Rc::clone(&watch));
-    handle.belongs_to(Some(account.clone()));
-    let protocol = if secure {
-        ClientProtocol::Ftps
-    } else {
-        ClientProtocol::Ftp
-    };
-    handle.list(&log, protocol);
     // The other node enforces TLS. The socket pairs of this session never use it.
     let policy = match ftp.settings.policy.tls {
         TlsPolicy::Required => Policy {
@@ -125,31 +102,15 @@ fn session(
     };
     let mut state = SessionState::new(policy, secure);
     state.set_logged_in(account.may_write);
-    Session {
-        state,
-        control: ControlConnection::for_relayed_client(Stream::plain(control), watch, secure),
-        data_mode: DataMode::None,
-        ends: ControlAddresses { peer, local: peer },
-        account: Some(account),
-        handle,
-        handshakes: None,
-        relay: None,
-        data_sockets: Some(door),
-        failures: 0,
-        since: clock::monotonic(),
-        log,
-        operation: None,
-        attempted_user: None,
-        ftp,
-    }
-}
-
-async fn run(mut session: Session) {
-    let hello = FtpReply::new(230, "Logged in");
-    if session.control.reply(&hello).await.is_ok() {
-        session.run_commands().await;
-    }
-    session.control.end().await;
+    let (control, peer) = (Rc::new(control), log.client);
+    let watch = ftp.sweeper.watch(Rc::clone(&control));
+    let connection = Connection::new(control, None, watch, Vec::new());
+    let ends = ControlAddresses { peer, local: peer };
+    let mut session = Session::new(Rc::clone(ftp), connection, state, ends, log);
+    session.handle.belongs_to(Some(account.clone()));
+    session.handle.list(&log, session.protocol().into());
+    session.account = Some(account);
+    session
 }
 
 /// Moves bytes between the session's socket pairs and the other node.

@@ -4,80 +4,61 @@ use std::os::fd::BorrowedFd;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::{Ahead, Sink, Source, send};
+use filegrid_files::{Ahead, Sink, Source, content_of_extents, send};
 use filegrid_store::{FileReader, OpenFile};
 use filegrid_tree::{Extent, FileContent};
 
 use super::data_connection::DataConnection;
 
-/// Existing bytes at the start of a file that an upload continues.
-pub(super) struct Prefix {
-    extents: Vec<Extent>,
-    size: u64,
-    crc32: u32,
+/// Returns the content of the first `size` bytes of a file that has at least as many.
+///
+/// If that cuts an extent, the extent is verified, and its first bytes get a CRC32 of their own.
+pub(super) async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileContent, Error> {
+    if size == opened.row.size {
+        return Ok(FileContent {
+            extents: opened.row.extents.clone(),
+            size,
+            crc32: opened.row.crc32,
+            sha256: None,
+        });
+    }
+    let (mut extents, mut start) = (Vec::new(), 0);
+    for extent in &opened.row.extents {
+        let length = extent.length.min(size - start);
+        if length == 0 {
+            break;
+        }
+        let crc32 = if length == extent.length {
+            extent.crc32
+        } else {
+            let mut summing = Summing(crc32fast::Hasher::new());
+            send(&mut summing, &opened.content, start..start + length).await?;
+            opened.content.verify_rest().await?;
+            summing.0.finalize()
+        };
+        extents.push(Extent {
+            length,
+            crc32,
+            ..*extent
+        });
+        start += length;
+    }
+    Ok(content_of_extents(extents))
 }
 
-impl Prefix {
-    /// Creates a prefix of the whole file.
-    pub(super) fn whole(opened: &OpenFile) -> Self {
-        Self {
-            extents: opened.row.extents.clone(),
-            size: opened.row.size,
-            crc32: opened.row.crc32,
-        }
+/// Returns a prefix followed by `added`.
+pub(super) fn concat(mut prefix: FileContent, added: &FileContent) -> FileContent {
+    if prefix.size == 0 {
+        return added.clone();
     }
-
-    /// Creates a prefix of the first `size` bytes of a file that has at least as many.
-    ///
-    /// If that cuts an extent, the extent is verified, and its first bytes get a CRC32 of their own.
-    pub(super) async fn of(opened: &OpenFile, size: u64) -> Result<Self, Error> {
-        if size == opened.row.size {
-            return Ok(Self::whole(opened));
-        }
-        let (mut extents, mut sum, mut start) = (Vec::new(), crc32fast::Hasher::new(), 0);
-        for extent in &opened.row.extents {
-            let length = extent.length.min(size - start);
-            if length == 0 {
-                break;
-            }
-            let crc32 = if length == extent.length {
-                extent.crc32
-            } else {
-                let mut summing = Summing(crc32fast::Hasher::new());
-                send(&mut summing, &opened.content, start..start + length).await?;
-                opened.content.verify_rest().await?;
-                summing.0.finalize()
-            };
-            extents.push(Extent {
-                length,
-                crc32,
-                ..*extent
-            });
-            sum.combine(&crc32fast::Hasher::new_with_initial_len(crc32, length));
-            start += length;
-        }
-        Ok(Self {
-            extents,
-            size,
-            crc32: sum.finalize(),
-        })
-    }
-
-    /// Returns the content of the prefix followed by `added`.
-    pub(super) fn and_then(self, added: &FileContent) -> FileContent {
-        if self.size == 0 {
-            return added.clone();
-        }
-        let mut sum = crc32fast::Hasher::new_with_initial_len(self.crc32, self.size);
-        sum.combine(&crc32fast::Hasher::new_with_initial_len(added.crc32, added.size));
-        let mut extents = self.extents;
-        extents.extend_from_slice(&added.extents);
-        FileContent {
-            extents,
-            size: self.size + added.size,
-            crc32: sum.finalize(),
-            sha256: None,
-        }
+    let mut sum = crc32fast::Hasher::new_with_initial_len(prefix.crc32, prefix.size);
+    sum.combine(&crc32fast::Hasher::new_with_initial_len(added.crc32, added.size));
+    prefix.extents.extend_from_slice(&added.extents);
+    FileContent {
+        extents: prefix.extents,
+        size: prefix.size + added.size,
+        crc32: sum.finalize(),
+        sha256: None,
     }
 }
 
@@ -126,9 +107,9 @@ impl Source for Chained<'_> {
         (self.at == self.size).then(|| Source::via(self.data)).flatten()
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         if self.at == self.size {
-            return self.data.read_into(out).await;
+            return self.data.read_unless_paused(out).await;
         }
         let left = usize::try_from(self.size - self.at).unwrap_or(usize::MAX);
         let most = out.len().min(left);
@@ -141,6 +122,6 @@ impl Source for Chained<'_> {
         if self.at == self.size {
             self.content.verify_rest().await?;
         }
-        Ok(read)
+        Ok(Some(read))
     }
 }

@@ -74,10 +74,10 @@ pub struct FtpService {
 }
 
 /// Handle by which a session is ended from outside.
-#[derive(Default)]
 pub(super) struct SessionHandle {
     account: RefCell<Option<AccountPrincipal>>,
-    watch: RefCell<Option<Rc<ConnectionTimer>>>,
+    /// Timer of the control connection, which wakes the session when it is ended.
+    watch: Rc<ConnectionTimer>,
     abort: RefCell<Option<Rc<Abort>>>,
     /// Entry in the operator's list of sessions, while an account is logged in.
     listed: RefCell<Option<Arc<OpenSession>>>,
@@ -120,11 +120,6 @@ impl SessionHandle {
         }
     }
 
-    /// Sets the timer of the control connection, which wakes the session when it is ended.
-    pub(super) fn is_on(&self, watch: Rc<ConnectionTimer>) {
-        self.watch.replace(Some(watch));
-    }
-
     /// Sets the abort flag of the running transfer; `None` after it.
     pub(super) fn transfers(&self, abort: Option<Rc<Abort>>) {
         self.abort.replace(abort);
@@ -150,9 +145,7 @@ impl SessionHandle {
         if let Some(abort) = self.abort.borrow().as_ref() {
             abort.revoke();
         }
-        if let Some(watch) = self.watch.borrow().as_ref() {
-            watch.wake();
-        }
+        self.watch.wake();
     }
 }
 
@@ -161,8 +154,15 @@ impl SessionHandle {
 pub struct Sessions(RefCell<Vec<Weak<SessionHandle>>>);
 
 impl Sessions {
-    pub(super) fn open(&self) -> Rc<SessionHandle> {
-        let handle = Rc::new(SessionHandle::default());
+    pub(super) fn open(&self, watch: Rc<ConnectionTimer>) -> Rc<SessionHandle> {
+        let handle = Rc::new(SessionHandle {
+            account: RefCell::default(),
+            watch,
+            abort: RefCell::default(),
+            listed: RefCell::default(),
+            permit: RefCell::default(),
+            ended: Cell::new(false),
+        });
         self.0.borrow_mut().push(Rc::downgrade(&handle));
         handle
     }

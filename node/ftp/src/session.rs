@@ -16,8 +16,8 @@ use filegrid_base::uring::{self, Socket};
 use filegrid_base::{clock, metrics};
 use filegrid_files::limits::{LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
 use filegrid_files::{UserFiles, hide_root};
-use filegrid_net::tls::FtpTlsConfigs;
-use filegrid_net::{ConnectionPermit, ConnectionTimer, HandshakeError, Phase, Stream, accept_tls};
+use filegrid_net::tls::{self, FtpTlsConfigs};
+use filegrid_net::{Connection, ConnectionPermit, ConnectionTimer, HandshakeError, Phase, accept_tls};
 use filegrid_tree::{Protocol, TreePath};
 use futures::future::{Either, select};
 
@@ -27,7 +27,7 @@ use super::command::{Epsv, FtpCommand};
 use super::control_connection::ControlConnection;
 use super::data_connection::{ControlAddresses, DataMode, DataSocketSender};
 use super::line_reader::LineEvent;
-use super::list_commands::without_options;
+use super::list_commands::{Form, without_options};
 use super::relay_client::{FtpRelay, is_local_command};
 use super::reply::FtpReply;
 use super::server::{FtpService, SessionHandle};
@@ -98,50 +98,35 @@ pub(super) async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: Connectio
     };
     let socket = Rc::new(socket);
     let watch = ftp.sweeper.watch(Rc::clone(&socket));
-    let handle = ftp.sessions.open();
-    handle.is_on(Rc::clone(&watch));
-    let (control, handshakes) = if implicit {
-        let Some((stream, handshakes)) = secure(&ftp, &socket, &watch, &[]).await else {
-            return;
-        };
-        (ControlConnection::new(stream, watch), Some(handshakes))
+    let (tls, handshakes) = if implicit {
+        match secure(&ftp, &socket, &watch, &[]).await {
+            Some((tls, handshakes)) => (Some(tls), Some(handshakes)),
+            None => return,
+        }
     } else {
-        (ControlConnection::new(Stream::plain(socket), watch), None)
+        (None, None)
     };
-    let mut session = Session {
-        state: SessionState::new(ftp.settings.policy, implicit),
-        ftp,
-        control,
-        data_mode: DataMode::None,
-        ends,
-        account: None,
-        handle,
-        handshakes,
-        relay: None,
-        data_sockets: None,
-        failures: 0,
-        since: clock::monotonic(),
-        log: SessionLog {
-            id: RequestId::new(),
-            client: ends.peer,
-        },
-        operation: None,
-        attempted_user: None,
+    let log = SessionLog {
+        id: RequestId::new(),
+        client: ends.peer,
     };
-    session.run().await;
-    session.control.end().await;
+    let state = SessionState::new(ftp.settings.policy, implicit);
+    let connection = Connection::new(socket, tls, watch, Vec::new());
+    let mut session = Session::new(ftp, connection, state, ends, log);
+    session.handshakes = handshakes;
+    session.run(FtpReply::new(220, "filegrid")).await;
 }
 
 /// Switches the control connection to TLS. `early` is the received beginning of the handshake.
-async fn secure(
+pub(super) async fn secure(
     ftp: &FtpService,
-    socket: &Rc<Socket>,
+    socket: &Socket,
     watch: &ConnectionTimer,
     early: &[u8],
-) -> Option<(Rc<Stream>, FtpTlsConfigs)> {
+) -> Option<(Box<tls::Session>, FtpTlsConfigs)> {
     let handshakes = ftp.tls.as_ref()?.ftp().ok()?;
     match accept_tls(&ftp.handshakes, handshakes.control.clone(), socket, watch, early).await {
-        Ok(shaken) => Some((Stream::new(Rc::clone(socket), Some(shaken.session)), handshakes)),
+        Ok(shaken) => Some((shaken.session, handshakes)),
         Err(error) => {
             tracing::debug!(%error, peer = %socket.peer(), "TLS handshake of a control connection failed");
             if matches!(error, HandshakeError::Plain(_)) {
@@ -154,16 +139,43 @@ async fn secure(
 }
 
 impl Session {
-    async fn run(&mut self) {
-        let greeting = FtpReply::new(220, "filegrid");
-        if self.control.reply(&greeting).await.is_err() {
-            return;
+    /// Creates a session without an account.
+    pub(super) fn new(
+        ftp: Rc<FtpService>,
+        connection: Connection,
+        state: SessionState,
+        ends: ControlAddresses,
+        log: SessionLog,
+    ) -> Self {
+        Self {
+            handle: ftp.sessions.open(Rc::clone(&connection.watch)),
+            ftp,
+            control: ControlConnection::new(connection, state.is_secure()),
+            state,
+            data_mode: DataMode::None,
+            ends,
+            account: None,
+            handshakes: None,
+            relay: None,
+            data_sockets: None,
+            failures: 0,
+            since: clock::monotonic(),
+            log,
+            operation: None,
+            attempted_user: None,
         }
-        self.run_commands().await;
+    }
+
+    /// Sends the first reply, executes commands, and closes the connection.
+    pub(super) async fn run(&mut self, greeting: FtpReply) {
+        if self.control.reply(&greeting).await.is_ok() {
+            self.run_commands().await;
+        }
+        self.control.end().await;
     }
 
     /// Executes commands until the session ends.
-    pub(super) async fn run_commands(&mut self) {
+    async fn run_commands(&mut self) {
         loop {
             let (reply, failure) = match self.execute_next().await {
                 CommandResult::Reply(reply) => {
@@ -245,8 +257,8 @@ impl Session {
         };
         let next = match &mut self.relay {
             None => self.control.next(phase).await,
-            Some(away) => {
-                let (next, unasked) = (pin!(self.control.next(phase)), pin!(away.wait_for_end()));
+            Some(relay) => {
+                let (next, unasked) = (pin!(self.control.next(phase)), pin!(relay.wait_for_end()));
                 match select(next, unasked).await {
                     Either::Left((next, _)) => next,
                     Either::Right((last, _)) => return last.into(),
@@ -282,8 +294,8 @@ impl Session {
                 return self.relay_command(&command, &line).await;
             }
             Ok(command) => {
-                if let Some(away) = &mut self.relay {
-                    away.note(&command);
+                if let Some(relay) = &mut self.relay {
+                    relay.note(&command);
                 }
                 self.operation = self.operation_of(&command);
                 self.state.handle_command(command)
@@ -330,14 +342,8 @@ impl Session {
             FtpCommand::Stor(path) => self.store(&path, &context).await,
             FtpCommand::Appe(path) => self.append(&path).await,
             FtpCommand::Stou(name) => self.store_unique(name.as_deref(), context.announced).await,
-            FtpCommand::List(argument) => {
-                self.list(argument.as_deref(), super::list_commands::Form::Long)
-                    .await
-            }
-            FtpCommand::Nlst(argument) => {
-                self.list(argument.as_deref(), super::list_commands::Form::Names)
-                    .await
-            }
+            FtpCommand::List(argument) => self.list(argument.as_deref(), Form::Long).await,
+            FtpCommand::Nlst(argument) => self.list(argument.as_deref(), Form::Names).await,
             FtpCommand::Mlsd(path) => self.list_facts(path.as_deref()).await,
             FtpCommand::Stat(Some(path)) => self.stat(&path).await,
             other => self
@@ -350,8 +356,7 @@ impl Session {
     async fn pass(&mut self, password: String) -> CommandResult {
         let name = self.state.pending_username().unwrap_or_default().to_owned();
         self.attempted_user = Some(name.clone());
-        let peer: IpAddr = self.ends.peer;
-        let answer = self.ftp.login.account(&name, password, peer).await;
+        let answer = self.ftp.login.account(&name, password, self.ends.peer).await;
         metrics::logged_in(self.protocol().into(), &answer);
         match answer {
             Ok(account) => {
@@ -397,11 +402,11 @@ impl Session {
         {
             return CommandResult::Disconnect;
         }
-        let (stream, watch, unread) = self.control.parts();
-        let socket = Rc::clone(stream.socket());
+        let (socket, watch, unread) = self.control.parts();
         match secure(&self.ftp, &socket, &watch, &unread).await {
-            Some((stream, handshakes)) => {
-                self.control = ControlConnection::new(stream, watch);
+            Some((tls, handshakes)) => {
+                let connection = Connection::new(socket, Some(tls), watch, Vec::new());
+                self.control = ControlConnection::new(connection, true);
                 self.handshakes = Some(handshakes);
                 self.state.set_secure(mechanism);
                 self.account = None;

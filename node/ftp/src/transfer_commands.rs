@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use filegrid_auth::client_limits::{Direction, Throttle};
 use filegrid_base::error::Error;
+use filegrid_base::uring::Socket;
 use filegrid_files::{UploadTarget, send};
 use filegrid_tree::TreePath;
+use rustls::server::ServerConfig;
 
 use super::abort::Abort;
-use super::data_connection::{self, DataConnection, DataMode, Security, TransferDirection};
+use super::data_connection::{self, DataConnection, DataMode, TransferDirection};
 use super::reply::FtpReply;
 use super::session::{CommandResult, Session};
 use super::session_state::Context;
@@ -186,24 +188,15 @@ impl Session {
         moved: &mut u64,
         work: impl AsyncFnOnce(&mut DataConnection, &Abort) -> Result<(), Error>,
     ) -> Result<(), CommandResult> {
-        let plan = std::mem::take(&mut self.data_mode);
-        let security = self.security(way)?;
+        let (socket, tls) = self.open_data(way, abort).await?;
         let ftp = Rc::clone(&self.ftp);
-        let socket = match &self.data_sockets {
-            Some(door) => door.open(self.ends, abort)?,
-            None => {
-                let opening = data_connection::open(plan, self.ends, &ftp.settings, abort);
-                self.watch_control(opening, abort).await?
-            }
-        };
         let (via, listed, throttle) = (self.protocol().into(), self.handle.listed(), self.throttle(way));
         if self.control.reply(&FtpReply::new(150, intro)).await.is_err() {
             return Err(CommandResult::Disconnect);
         }
         let working = async {
-            let started = DataConnection::start(socket, &ftp.sweeper, &ftp.handshakes, security, way).await;
-            let mut data = started?;
-            data.via = via;
+            let mut data = DataConnection::start(socket, &ftp, tls, way).await?;
+            data.via = Some(via);
             data.listed = listed;
             data.throttle = throttle;
             let worked = work(&mut data, abort).await;
@@ -228,20 +221,26 @@ impl Session {
         Some(self.ftp.limits.throttle(account.into(), direction))
     }
 
-    /// Returns the TLS settings of a data connection; `None` if it does not use TLS.
-    pub(super) fn security(&self, way: TransferDirection) -> Result<Option<Security>, CommandResult> {
-        if !self.state.is_protected() || self.data_sockets.is_some() {
-            return Ok(None);
+    /// Opens the data connection. Returns it with its TLS configuration, if it uses TLS.
+    pub(super) async fn open_data(
+        &mut self,
+        way: TransferDirection,
+        abort: &Rc<Abort>,
+    ) -> Result<(Rc<Socket>, Option<Arc<ServerConfig>>), FtpReply> {
+        let plan = std::mem::take(&mut self.data_mode);
+        if let Some(sender) = &self.data_sockets {
+            // The client's node terminates TLS.
+            return Ok((sender.open(self.ends, abort)?, None));
         }
-        let config = self.handshakes.as_ref().map(|handshakes| match way {
-            TransferDirection::In { .. } => Arc::clone(&handshakes.upload),
-            TransferDirection::Out => Arc::clone(&handshakes.download),
-        });
-        let config = config.ok_or_else(|| CommandResult::from(FtpReply::new(425, "Send AUTH TLS first")))?;
-        Ok(Some(Security {
-            config,
-            resumption_required: self.ftp.settings.resumption_required,
-        }))
+        let tls = match (&self.handshakes, way) {
+            _ if !self.state.is_protected() => None,
+            (None, _) => return Err(FtpReply::new(425, "Send AUTH TLS first")),
+            (Some(configs), TransferDirection::In { .. }) => Some(Arc::clone(&configs.upload)),
+            (Some(configs), TransferDirection::Out) => Some(Arc::clone(&configs.download)),
+        };
+        let ftp = Rc::clone(&self.ftp);
+        let opening = data_connection::open(plan, self.ends, &ftp.settings, abort);
+        Ok((self.watch_control(opening, abort).await?, tls))
     }
 }
 

@@ -10,13 +10,13 @@ use filegrid_files::{
     ContinuedUpload, LimitedSource, NewContent, ReceivedFile, UploadRoom, UploadTarget, log_unless_kept,
     receive,
 };
-use filegrid_store::{InlineBlob, OpenFile, StoreError};
+use filegrid_store::{OpenFile, StoreError};
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
 use super::abort::Abort;
 use super::data_connection::DataConnection;
 use super::reply::FtpReply;
-use super::resume::{Chained, Prefix};
+use super::resume::{Chained, concat, prefix_of};
 use super::session::CommandResult;
 use crate::limits::{FTP_APPEND_TRIES_MAX_COUNT, FTP_UNIQUE_TRIES_MAX_COUNT};
 
@@ -111,11 +111,7 @@ impl Upload {
         }
         let ReceivedFile { stored, broken } = self.receive(data, &base).await?;
         data.end().await;
-        let is_complete = match &broken {
-            None if self.publishes_unconfirmed => !data.was_aborted(abort),
-            None => data.is_confirmed(abort).await,
-            Some(_) => false,
-        };
+        let is_complete = broken.is_none() && data.is_confirmed(abort, self.publishes_unconfirmed).await;
         // The rest of `stored` pins the received blob until this function returns.
         let new = NewContent {
             content: stored.content,
@@ -144,10 +140,10 @@ impl Upload {
             let mut limited = LimitedSource::new(&mut whole, self.room, 0);
             return receive(&mut limited, store, association).await;
         }
-        let prefix = Prefix::of(opened, *offset).await?;
+        let prefix = prefix_of(opened, *offset).await?;
         let mut limited = LimitedSource::new(data, self.room, *offset);
         let mut received = receive(&mut limited, store, association).await?;
-        received.stored.content = prefix.and_then(&received.stored.content);
+        received.stored.content = concat(prefix, &received.stored.content);
         Ok(received)
     }
 
@@ -186,7 +182,7 @@ impl Upload {
         let wanted = self.target.path.to_string();
         let published = find_unique_name(&wanted, async |path: &str| -> Result<bool, Error> {
             self.target.path = TreePath::parse(path).map_err(|error| Error::BadRequest(error.to_string()))?;
-            let published = self.target.publish(copy_of(new), Precondition::Absent, None);
+            let published = self.target.publish(new.clone(), Precondition::Absent, None);
             match published.await {
                 Ok(()) => Ok(true),
                 Err(StoreError::Tree(
@@ -204,7 +200,7 @@ impl Upload {
             if abort.is_revoked() {
                 return Err(Error::Disconnected);
             }
-            let mut new = copy_of(added);
+            let mut new = added.clone();
             // The open file pins its blobs until the new version refers to them.
             let opened = match self.target.files.open(&self.target.path) {
                 Ok(opened) if opened.row.is_remote() => return Err(archived_meanwhile()),
@@ -214,7 +210,7 @@ impl Upload {
             };
             let base = match &opened {
                 Some(opened) => {
-                    new.content = Prefix::whole(opened).and_then(&added.content);
+                    new.content = concat(prefix_of(opened, opened.row.size).await?, &added.content);
                     Precondition::Version(opened.row.version)
                 }
                 None => Precondition::Absent,
@@ -274,16 +270,4 @@ pub(super) async fn find_unique_name(
         }
     }
     Err(Error::Conflict(format!("all names like {wanted} are taken")))
-}
-
-/// Copies content for one attempt to publish it: the next attempt needs it again.
-fn copy_of(new: &NewContent) -> NewContent {
-    let blobs = new.inline_blobs.iter().map(|blob| InlineBlob {
-        id: blob.id,
-        bytes: blob.bytes.clone(),
-    });
-    NewContent {
-        content: new.content.clone(),
-        inline_blobs: blobs.collect(),
-    }
 }

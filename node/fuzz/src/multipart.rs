@@ -54,7 +54,7 @@ fn split(boundary: &str, body: &[u8], stride: usize) -> Outcome {
             let consumed = match step {
                 ParserEvent::NeedMore => {
                     assert!(
-                        !open || input.len() < splitter.tail_max_bytes(),
+                        !open || input.len() < "\r\n--".len() + boundary.len(),
                         "the parser holds back more payload than a delimiter"
                     );
                     break;

@@ -29,7 +29,7 @@ impl Validators<'_> {
     /// Evaluates the conditions in the order of §13.2.2.
     #[must_use]
     pub fn evaluate(&self, head: &RequestHead) -> Verdict {
-        if let Some(tags) = joined(head, "if-match") {
+        if let Some(tags) = head.joined_headers("if-match") {
             if !self.matches(&tags, true) {
                 return Verdict::Failed;
             }
@@ -39,7 +39,7 @@ impl Validators<'_> {
         {
             return Verdict::Failed;
         }
-        if let Some(tags) = joined(head, "if-none-match") {
+        if let Some(tags) = head.joined_headers("if-none-match") {
             if self.matches(&tags, false) {
                 return Verdict::NotModified;
             }
@@ -97,9 +97,4 @@ pub fn file_etag(version: u64, size: u64) -> String {
 
 fn date(value: &[u8]) -> Option<u64> {
     parse_http_date(std::str::from_utf8(value).ok()?.trim()).map(i64::unsigned_abs)
-}
-
-fn joined(head: &RequestHead, name: &str) -> Option<String> {
-    let values: Vec<_> = head.headers(name).map(String::from_utf8_lossy).collect();
-    (!values.is_empty()).then(|| values.join(","))
 }

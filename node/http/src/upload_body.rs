@@ -157,14 +157,6 @@ impl Source for UploadBody<'_> {
         Some(self.exchange.via())
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
-        loop {
-            if let Some(read) = self.read_unless_paused(out).await? {
-                return Ok(read);
-            }
-        }
-    }
-
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let read = self.exchange.read_into(out).await?;
         let bytes = out.get(..read.unwrap_or(0)).unwrap_or_default();
@@ -223,9 +215,11 @@ fn expected_digests(head: &RequestHead) -> Result<Vec<ExpectedDigest>, Error> {
     for field in head.headers("oc-checksum") {
         match split_at(field, b':') {
             Some((name, value)) if name.eq_ignore_ascii_case(b"sha1") => {
-                add(&SHA1_FOR_LEGACY_USE_ONLY, decode_hex(value))?;
+                add(&SHA1_FOR_LEGACY_USE_ONLY, hex::decode(value).ok())?;
             }
-            Some((name, value)) if name.eq_ignore_ascii_case(b"sha256") => add(&SHA256, decode_hex(value))?,
+            Some((name, value)) if name.eq_ignore_ascii_case(b"sha256") => {
+                add(&SHA256, hex::decode(value).ok())?
+            }
             _ => {}
         }
     }
@@ -237,14 +231,6 @@ fn split_at(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
     let at = text.iter().position(|byte| *byte == separator)?;
     let (name, value) = text.split_at_checked(at)?;
     Some((name.trim_ascii(), value.get(1..)?.trim_ascii()))
-}
-
-fn decode_hex(text: &[u8]) -> Option<Vec<u8>> {
-    let text = std::str::from_utf8(text).ok()?;
-    let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let pairs = (0..text.len()).step_by(2).map(|at| text.get(at..at + 2));
-    let byte = |pair: Option<&str>| u8::from_str_radix(pair?, 16).ok();
-    digits.then(|| pairs.map(byte).collect::<Option<Vec<_>>>())?
 }
 
 #[cfg(test)]

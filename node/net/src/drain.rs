@@ -75,7 +75,16 @@ impl Drain {
             return;
         }
         let (sender, begun) = oneshot::channel();
-        self.started.borrow_mut().push(sender);
+        {
+            let mut started = self.started.borrow_mut();
+            if started.len() == started.capacity() {
+                // An acceptor abandons its wait for each connection, so the list would grow without a limit.
+                started.retain(|waiter| !waiter.is_canceled());
+                let waiting = started.len();
+                started.reserve(waiting);
+            }
+            started.push(sender);
+        }
         let _ = begun.await;
     }
 
@@ -98,4 +107,23 @@ impl Drop for OpenConnection {
 fn notify(waiter: oneshot::Sender<()>) {
     // The receiver may have been dropped.
     let _ = waiter.send(());
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_abandoned_waits_are_removed() {
+        let drain = Drain::new();
+        let mut waiting = Box::pin(drain.begun());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        for _ in 0..1000 {
+            assert!(drain.begun().now_or_never().is_none());
+        }
+        assert!(drain.started.borrow().len() < 10);
+        assert!(waiting.as_mut().now_or_never().is_none());
+    }
 }

@@ -1,17 +1,16 @@
 //! TLS handshakes on sockets, with a timeout and a limit on concurrent ones.
 
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::cell::RefCell;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_base::metrics;
-use filegrid_base::network::network;
 use filegrid_base::uring::Socket;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ServerConfig;
 
+use super::connection_limit::NetworkCounts;
 use super::timeouts::{ConnectionTimer, Phase};
 use crate::tls::{FIRST_BYTE, Handshake, Session, TlsError, TlsRole};
 
@@ -22,11 +21,7 @@ const ADDRESS_SHARE: usize = 4;
 
 /// Limiter of concurrent handshakes of a shard.
 #[derive(Debug)]
-pub struct HandshakeLimiter {
-    open: Cell<usize>,
-    by_network: RefCell<HashMap<IpAddr, usize>>,
-    max: usize,
-}
+pub struct HandshakeLimiter(RefCell<NetworkCounts>);
 
 /// Failure of a TLS handshake.
 #[derive(Debug, thiserror::Error)]
@@ -66,23 +61,12 @@ impl HandshakeLimiter {
     /// Creates a limiter for `max` concurrent handshakes, a quarter of them from one network.
     #[must_use]
     pub fn new(max: usize) -> Rc<Self> {
-        Rc::new(Self {
-            open: Cell::new(0),
-            by_network: RefCell::default(),
-            max,
-        })
+        let counts = NetworkCounts::new(max, max.div_ceil(ADDRESS_SHARE));
+        Rc::new(Self(RefCell::new(counts)))
     }
 
     fn begin(&self, address: IpAddr) -> Option<HandshakePermit<'_>> {
-        let network = network(address);
-        let open = self.open.get();
-        let mut by_network = self.by_network.borrow_mut();
-        let from_here = by_network.get(&network).copied().unwrap_or(0);
-        if open >= self.max || from_here >= self.max.div_ceil(ADDRESS_SHARE) {
-            return None;
-        }
-        self.open.set(open + 1);
-        by_network.insert(network, from_here + 1);
+        let network = self.0.borrow_mut().add(address)?;
         Some(HandshakePermit {
             handshakes: self,
             network,
@@ -92,15 +76,7 @@ impl HandshakeLimiter {
 
 impl Drop for HandshakePermit<'_> {
     fn drop(&mut self) {
-        let HandshakeLimiter { open, by_network, .. } = self.handshakes;
-        open.set(open.get().saturating_sub(1));
-        let mut by_network = by_network.borrow_mut();
-        if let Some(count) = by_network.get_mut(&self.network) {
-            *count = count.saturating_sub(1);
-            if *count == 0 {
-                by_network.remove(&self.network);
-            }
-        }
+        self.handshakes.0.borrow_mut().remove(self.network);
     }
 }
 
@@ -117,7 +93,13 @@ pub async fn accept_tls(
     watch: &ConnectionTimer,
     early: &[u8],
 ) -> Result<TlsConnection, HandshakeError> {
-    let result = shake(handshakes, config, socket, watch, early).await;
+    let result = async {
+        let _permit = handshakes
+            .begin(socket.peer().ip())
+            .ok_or(HandshakeError::TooMany)?;
+        run_handshake(Handshake::new(config, early)?, socket, watch).await
+    };
+    let result = result.await;
     let counters = metrics::mine();
     let counter = if result.is_ok() {
         &counters.handshakes
@@ -128,38 +110,17 @@ pub async fn accept_tls(
     result
 }
 
-async fn shake(
-    handshakes: &HandshakeLimiter,
-    config: Arc<ServerConfig>,
-    socket: &Socket,
-    watch: &ConnectionTimer,
-    early: &[u8],
-) -> Result<TlsConnection, HandshakeError> {
-    let address = socket.peer().ip();
-    let _under_way = handshakes.begin(address).ok_or(HandshakeError::TooMany)?;
-    watch.enter(Phase::Handshake);
-    run_handshake(Handshake::new(config, early)?, socket, watch).await
-}
-
-/// Performs a handshake as the client.
+/// Performs a handshake in either role.
 ///
 /// # Errors
 ///
-/// See [`shake_hands`].
-pub async fn connect_tls<S: TlsRole>(
-    handshake: Handshake<S>,
-    socket: &Socket,
-    watch: &ConnectionTimer,
-) -> Result<TlsConnection, HandshakeError> {
-    watch.enter(Phase::Handshake);
-    run_handshake(handshake, socket, watch).await
-}
-
-async fn run_handshake<S: TlsRole>(
+/// See [`HandshakeError`]. The connection must be closed.
+pub async fn run_handshake<S: TlsRole>(
     mut handshake: Handshake<S>,
     socket: &Socket,
     watch: &ConnectionTimer,
 ) -> Result<TlsConnection, HandshakeError> {
+    watch.enter(Phase::Handshake);
     loop {
         if handshake
             .unread()

@@ -4,6 +4,7 @@
 
 mod accept;
 mod buffer_pool;
+mod connection;
 mod connection_limit;
 mod drain;
 mod handshake;
@@ -18,9 +19,10 @@ pub mod tls;
 mod writer;
 
 pub use accept::{Acceptor, Handoff, ShardSenders};
+pub use connection::Connection;
 pub use connection_limit::{ConnectionLimiter, ConnectionPermit};
 pub use drain::Drain;
-pub use handshake::{HandshakeError, HandshakeLimiter, accept_tls, connect_tls};
+pub use handshake::{HandshakeError, HandshakeLimiter, accept_tls, run_handshake};
 pub use proxies::{Parsed, parse as parse_proxy_header, parse_networks};
 pub use proxies::{Proxies, names_https};
 pub use reader::StreamReader;

@@ -108,7 +108,7 @@ impl StreamReader {
         }
     }
 
-    /// Works like [`StreamReader::more`], but returns `None` if the peer has paused.
+    /// Works like [`StreamReader::receive`], but returns `None` if the peer has paused.
     ///
     /// # Errors
     ///

@@ -25,12 +25,6 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Creates a plain connection.
-    #[must_use]
-    pub fn plain(socket: Rc<Socket>) -> Rc<Self> {
-        Self::new(socket, None)
-    }
-
     /// Creates a connection, which uses TLS if there is a session.
     #[must_use]
     pub fn new(socket: Rc<Socket>, session: Option<Box<Session>>) -> Rc<Self> {
@@ -80,14 +74,7 @@ impl Stream {
         let Some(session) = &self.session else {
             return self.socket.try_recv(out);
         };
-        let session = &mut **session.borrow_mut();
-        let read = receive(&self.socket, session, out);
-        if let Err(Failure::Protocol(error)) = &read {
-            session.fail(error);
-            // The connection closes even if the alert cannot be sent.
-            let _ = flush(&self.socket, session);
-        }
-        Ok(read?)
+        receive(&self.socket, &mut session.borrow_mut(), out)
     }
 
     /// Sends as much of several buffers as fits now, or returns `None` if nothing fits.
@@ -183,38 +170,17 @@ impl Stream {
     }
 }
 
-enum Failure {
-    Protocol(TlsError),
-    Connection(io::Error),
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Self::Connection(error)
-    }
-}
-
-impl From<TlsError> for Failure {
-    fn from(error: TlsError) -> Self {
-        Self::Protocol(error)
-    }
-}
-
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Protocol(error) => error.into(),
-            Failure::Connection(error) => error,
-        }
-    }
-}
-
-fn receive(socket: &Socket, session: &mut Session, out: &mut [u8]) -> Result<Option<usize>, Failure> {
+fn receive(socket: &Socket, session: &mut Session, out: &mut [u8]) -> io::Result<Option<usize>> {
     let mut at = 0;
     // The limit gives other connections a turn, even if the peer sends records with almost no payload.
     let mut budget = RECEIVE_EXTRA_BYTES + 2 * out.len();
     loop {
-        at += session.read(out.get_mut(at..).unwrap_or_default())?;
+        let read = session.read(out.get_mut(at..).unwrap_or_default());
+        at += read.inspect_err(|error| {
+            session.fail(error);
+            // The connection closes even if the alert cannot be sent.
+            let _ = flush(socket, session);
+        })?;
         if at == out.len() || session.is_closed() {
             return Ok(Some(at));
         }
@@ -229,7 +195,7 @@ fn receive(socket: &Socket, session: &mut Session, out: &mut [u8]) -> Result<Opt
                 } else {
                     io::ErrorKind::ConnectionAborted
                 };
-                return Err(io::Error::from(kind).into());
+                return Err(kind.into());
             }
             Some(n) => {
                 session.received(n);

@@ -222,7 +222,7 @@ fn a_connection_that_is_closed_by_us_has_not_ended() {
         let socket = Rc::new(accept(&listener).await);
         let watch = sweeper.watch(Rc::clone(&socket));
         watch.enter(Phase::Body);
-        let mut inbound = StreamReader::new(Stream::plain(socket), watch, Vec::new());
+        let mut inbound = StreamReader::new(Stream::new(socket, None), watch, Vec::new());
         sweeper.close_all();
         inbound.receive_into(&mut [0; 64], u64::MAX).await.unwrap_err();
     })

@@ -1,6 +1,6 @@
 //! File attributes (draft-ietf-secsh-filexfer-02 §5).
 
-use filegrid_tree::{FileRow, Row, RowRef};
+use filegrid_files::list_format::Attrs;
 
 use super::field_reader::{FieldReader, TruncatedPacket, put_u32, put_u64};
 
@@ -64,69 +64,23 @@ impl AttrChanges {
     }
 }
 
-/// Attributes of a file or directory as sent to clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Attrs {
-    /// True for a directory.
-    pub directory: bool,
-    /// Length in bytes.
-    pub size: u64,
-    /// Modification time in Unix milliseconds.
-    pub mtime: i64,
-}
-
-impl Attrs {
-    /// Returns the attributes of a row.
-    #[must_use]
-    pub fn of(row: &Row) -> Self {
-        match row {
-            Row::File(row) => Self::of_file(row),
-            Row::Dir(row) => Self {
-                directory: true,
-                size: 0,
-                mtime: row.mtime,
-            },
-        }
-    }
-
-    /// Returns the attributes of a file.
-    #[must_use]
-    pub fn of_file(row: &FileRow) -> Self {
-        Self {
-            directory: false,
-            size: row.size,
-            mtime: row.mtime,
-        }
-    }
-
-    /// Returns the attributes of a borrowed row.
-    #[must_use]
-    pub fn of_ref(row: &RowRef<'_>) -> Self {
-        Self {
-            directory: row.is_dir(),
-            size: row.size(),
-            mtime: row.mtime(),
-        }
-    }
-
-    /// Appends size, owner, permissions and times to a packet.
-    pub fn write(&self, writable: bool, out: &mut Vec<u8>) {
-        put_u32(out, SIZE | OWNER | PERMISSIONS | TIMES);
-        put_u64(out, self.size);
-        put_u32(out, OWNER_ID);
-        put_u32(out, OWNER_ID);
-        let mode = match (self.directory, writable) {
-            (true, true) => 0o040_755,
-            (true, false) => 0o040_555,
-            (false, true) => 0o100_644,
-            (false, false) => 0o100_444,
-        };
-        put_u32(out, mode);
-        let seconds = u32::try_from(self.mtime.div_euclid(1000).clamp(0, i64::from(u32::MAX)));
-        let seconds = seconds.unwrap_or(0);
-        put_u32(out, seconds);
-        put_u32(out, seconds);
-    }
+/// Appends size, owner, permissions and times to a packet.
+pub(super) fn put_attrs(out: &mut Vec<u8>, attrs: &Attrs, writable: bool) {
+    put_u32(out, SIZE | OWNER | PERMISSIONS | TIMES);
+    put_u64(out, attrs.size);
+    put_u32(out, OWNER_ID);
+    put_u32(out, OWNER_ID);
+    let mode = match (attrs.directory, writable) {
+        (true, true) => 0o040_755,
+        (true, false) => 0o040_555,
+        (false, true) => 0o100_644,
+        (false, false) => 0o100_444,
+    };
+    put_u32(out, mode);
+    let seconds = u32::try_from(attrs.modified.div_euclid(1000).clamp(0, i64::from(u32::MAX)));
+    let seconds = seconds.unwrap_or(0);
+    put_u32(out, seconds);
+    put_u32(out, seconds);
 }
 
 #[cfg(test)]
@@ -140,10 +94,11 @@ mod tests {
             let attrs = Attrs {
                 directory,
                 size: 1 << 40,
-                mtime: 1_700_000_000_999,
+                modified: 1_700_000_000_999,
+                created: 0,
             };
             let mut out = Vec::new();
-            attrs.write(true, &mut out);
+            put_attrs(&mut out, &attrs, true);
             let mut fields = FieldReader::new(&out);
             let read = AttrChanges::read(&mut fields).unwrap();
             assert_eq!(read.size, Some(1 << 40));

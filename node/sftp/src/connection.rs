@@ -24,7 +24,7 @@ use super::scp::command::Scp;
 use super::server::Shared;
 use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
-use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_REPLIES_JOINED_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES};
+use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_REQUESTS_CUT_OFF_BYTES};
 
 /// Text for clients that request a shell or an unsupported command.
 const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
@@ -86,16 +86,19 @@ impl Connection {
         }
     }
 
-    fn methods(&self) -> MethodSet {
-        MethodSet::from(super::server::METHODS.as_slice())
-    }
-
     /// Refuses a login attempt. The client may continue with any method.
     fn reject(&self) -> Auth {
         Auth::Reject {
-            proceed_with_methods: Some(self.methods()),
+            proceed_with_methods: Some(MethodSet::from(super::server::METHODS.as_slice())),
             partial_success: false,
         }
+    }
+
+    /// Accepts a login, and writes it to the access log.
+    fn accept(&self, account: AccountPrincipal, login: &Operation) -> Auth {
+        self.log.write(ClientProtocol::Sftp, &account, login, None, None);
+        self.live.logged_in(account);
+        Auth::Accept
     }
 
     async fn password(&mut self, user: &str, password: &str) -> Result<Auth, ConnectionError> {
@@ -106,12 +109,7 @@ impl Connection {
         self.refused_key = None;
         metrics::logged_in(ClientProtocol::Sftp, &result);
         match result {
-            Ok(account) => {
-                self.log
-                    .write(ClientProtocol::Sftp, &account, &operation, None, None);
-                self.live.logged_in(account);
-                Ok(Auth::Accept)
-            }
+            Ok(account) => Ok(self.accept(account, &operation)),
             Err(error) => {
                 let failure = error.to_string();
                 self.log
@@ -207,7 +205,8 @@ impl Connection {
 ///
 /// Returns the reason if the session was refused.
 async fn send(handle: &Handle, channel: ChannelId, mut replies: Replies, flow: &Flow) -> Option<String> {
-    while let Some((reply, bytes)) = replies.next(SFTP_REPLIES_JOINED_BYTES).await {
+    while let Some(reply) = replies.next().await {
+        let bytes = reply.len();
         // Waits while the client has no window.
         if handle.data(channel, reply).await.is_err() {
             return None;
@@ -320,11 +319,7 @@ impl Handler for Connection {
             Some(account) => {
                 metrics::logged_in(ClientProtocol::Sftp, &Ok(()));
                 self.refused_key = None;
-                let operation = Operation::new("login", &[]);
-                self.log
-                    .write(ClientProtocol::Sftp, &account, &operation, None, None);
-                self.live.logged_in(account);
-                Auth::Accept
+                self.accept(account, &Operation::new("login", &[]))
             }
             None => self.reject(),
         })

@@ -11,7 +11,9 @@ use std::rc::Rc;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::uring;
-use filegrid_files::{Ahead, NewContent, ReceivedFile, Source, StoredFile, UserFiles, copy, receive};
+use filegrid_files::{
+    Ahead, NewContent, ReceivedFile, Source, StoredFile, UserFiles, content_of_extents, copy, receive,
+};
 use filegrid_store::limits::FILE_EXTENTS_MAX_COUNT;
 use filegrid_store::{FileReader, InlineBlob, OpenFile};
 use filegrid_tree::{Extent, FileContent};
@@ -259,11 +261,7 @@ impl FileWriter {
         let content = self.content(extents);
         let used = |blob: &InlineBlob| content.extents.iter().any(|extent| extent.blob == blob.id);
         let all = self.streams.iter().flat_map(|stream| &stream.stored.inline_blobs);
-        let inline_blobs = all.filter(|blob| used(blob)).map(|blob| InlineBlob {
-            id: blob.id,
-            bytes: blob.bytes.clone(),
-        });
-        let inline_blobs = inline_blobs.collect();
+        let inline_blobs = all.filter(|blob| used(blob)).cloned().collect();
         Ok(NewContent {
             content,
             inline_blobs,
@@ -277,19 +275,7 @@ impl FileWriter {
         {
             return only.stored.content.clone();
         }
-        let mut sum = crc32fast::Hasher::new();
-        for extent in &extents {
-            sum.combine(&crc32fast::Hasher::new_with_initial_len(
-                extent.crc32,
-                extent.length,
-            ));
-        }
-        FileContent {
-            size: extents.iter().map(|extent| extent.length).sum(),
-            crc32: sum.finalize(),
-            sha256: None,
-            extents,
-        }
+        content_of_extents(extents)
     }
 
     /// Returns the extents of all ranges; `None` if some have none.
@@ -445,9 +431,9 @@ struct All<'a> {
 }
 
 impl Source for All<'_> {
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let Some(piece) = self.writing.pieces.piece(self.at, out.len() as u64) else {
-            return Ok(0);
+            return Ok(Some(0));
         };
         if self.ahead.0 != piece.origin {
             self.ahead = (piece.origin, Ahead::default());
@@ -457,6 +443,6 @@ impl Source for All<'_> {
             return Err(Error::Damaged("a file is shorter than its row says".to_owned()));
         }
         self.at += read as u64;
-        Ok(read)
+        Ok(Some(read))
     }
 }

@@ -17,7 +17,8 @@ use futures::channel::mpsc;
 use futures::task::AtomicWaker;
 
 use crate::limits::{
-    SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WINDOW_BYTES,
+    SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES,
+    SFTP_WINDOW_BYTES,
 };
 
 /// State of a connection that its threads share.
@@ -56,12 +57,28 @@ impl Default for Flow {
 }
 
 impl Flow {
-    /// Returns the time since the last request or reply.
-    pub(super) fn idle(&self) -> Duration {
-        let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
-        clock::monotonic()
-            .duration_since(self.since)
-            .saturating_sub(active)
+    /// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
+    pub(super) async fn idle(&self, timeout: Duration) {
+        loop {
+            let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
+            let idle = clock::monotonic()
+                .duration_since(self.since)
+                .saturating_sub(active);
+            let Some(rest) = timeout.checked_sub(idle) else {
+                return;
+            };
+            tokio::time::sleep(rest + Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Runs `work` to its end, and aborts the connection if `expired` resolves before that.
+    pub(super) async fn cut_when<T>(&self, expired: impl Future, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        tokio::select! {
+            done = &mut work => return done,
+            _ = expired => self.cut(),
+        }
+        work.await
     }
 
     /// Records a request or reply.
@@ -259,18 +276,15 @@ impl Drop for Blocked<'_> {
 }
 
 impl Replies {
-    /// Returns the next reply and its length, or `None` at the end of the session.
-    ///
-    /// Queued replies are joined up to about `joined` bytes.
-    pub(super) async fn next(&mut self, joined: usize) -> Option<(Vec<u8>, usize)> {
+    /// Returns the next reply, joined with queued ones while it is small; `None` at the end of the session.
+    pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         let mut reply = self.replies.next().await?;
-        while reply.len() < joined
+        while reply.len() < SFTP_REPLIES_JOINED_BYTES
             && let Ok(next) = self.replies.try_recv()
         {
             reply.extend_from_slice(&next);
         }
-        let bytes = reply.len();
-        Some((reply, bytes))
+        Some(reply)
     }
 
     /// Returns the exit status of the session: 0 if it did everything that the client requested.

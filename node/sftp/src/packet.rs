@@ -247,20 +247,15 @@ fn extended(fields: &mut FieldReader<'_>) -> Result<Request, Field> {
             users: ids(fields.string()?)?,
             groups: ids(fields.string()?)?,
         },
-        b"check-file-name" => check(fields, |fields| Ok(ChecksumTarget::Path(text(fields)?)))?,
-        b"check-file" | b"check-file-handle" => {
-            check(fields, |fields| Ok(ChecksumTarget::Handle(handle(fields)?)))?
-        }
+        b"check-file-name" => check(ChecksumTarget::Path(text(fields)?), fields)?,
+        b"check-file" | b"check-file-handle" => check(ChecksumTarget::Handle(handle(fields)?), fields)?,
         _ => Request::Unknown,
     })
 }
 
-fn check(
-    fields: &mut FieldReader<'_>,
-    what: impl FnOnce(&mut FieldReader<'_>) -> Result<ChecksumTarget, Field>,
-) -> Result<Request, Field> {
+fn check(what: ChecksumTarget, fields: &mut FieldReader<'_>) -> Result<Request, Field> {
     Ok(Request::Check {
-        what: what(fields)?,
+        what,
         algorithms: text(fields)?,
         offset: fields.u64()?,
         length: fields.u64()?,

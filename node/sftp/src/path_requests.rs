@@ -7,9 +7,10 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
 use filegrid_files::CurrentDir;
+use filegrid_files::list_format::Attrs;
 use filegrid_tree::{Command, RemoveKind, Row, TreeError, TreePath};
 
-use super::attributes::{AttrChanges, Attrs};
+use super::attributes::AttrChanges;
 use super::dir_handle::DirHandle;
 use super::field_reader::{put_string, put_u64};
 use super::handles::OpenHandle;
@@ -46,11 +47,7 @@ impl Session {
             }
             Request::MakeDir(path) => {
                 let path = self.path(&path)?;
-                let change = Command::MakeDir {
-                    path: path.clone(),
-                    parents: self.files.is_in_root(&path),
-                    existing_ok: false,
-                };
+                let change = self.files.mkdir_command(&path, false);
                 self.change(id, vec![path], change).await
             }
             Request::Rename { from, to, replace } => {
@@ -157,16 +154,12 @@ impl Session {
             return Ok(Attrs::of_file(&upload.row));
         }
         match self.files.row(&target.path) {
-            Ok(row) => Ok(row.as_ref().map_or_else(empty_root, Attrs::of)),
+            Ok(row) => Ok(Attrs::of(row.as_ref())),
             // A file in writing exists for its own session only.
-            Err(error) => self
-                .handles
-                .iter()
-                .find_map(|open| match open {
-                    OpenHandle::Writing(upload) if *upload.path() == target.path => attrs_of(upload).ok(),
-                    _ => None,
-                })
-                .ok_or(error),
+            Err(error) => {
+                let upload = self.open_upload(&target.path);
+                upload.and_then(|upload| attrs_of(upload).ok()).ok_or(error)
+            }
         }
     }
 
@@ -181,11 +174,13 @@ impl Session {
     async fn open_dir(&mut self, id: u32, text: &str) -> RequestResult {
         let path = self.path(text)?;
         self.later.wait_for(&path).await;
-        let (directory, attrs) = match self.files.row(&path)? {
+        let row = self.files.row(&path)?;
+        let directory = match &row {
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
-            Some(Row::Dir(row)) => (Some(row.id), Attrs::of(&Row::Dir(row))),
-            None => (None, empty_root()),
+            Some(Row::Dir(row)) => Some(row.id),
+            None => None,
         };
+        let attrs = Attrs::of(row.as_ref());
         let directory = DirHandle::new(self.files.store.clone(), self.files.walk(directory, None), attrs);
         self.opened(id, OpenHandle::Directory(Box::new(directory)))
     }
@@ -235,11 +230,15 @@ impl Session {
         }
         self.later.wait_for(&path).await;
         let row = self.files.row(&path)?;
-        if let Some(size) = changes.size {
-            return self.resize(id, path, size, changes).await;
+        if changes.size.is_some() {
+            return self.resize(id, path, changes).await;
         }
-        let (Some(_), Some(mtime)) = (row, changes.mtime_ms()) else {
-            // Modes and owners are ignored.
+        self.set_time(id, path, row.and(changes.mtime_ms())).await
+    }
+
+    /// Sets the modification time, if there is one. Modes and owners are ignored.
+    async fn set_time(&mut self, id: u32, path: TreePath, mtime: Option<i64>) -> RequestResult {
+        let Some(mtime) = mtime else {
             return Ok(Some(SftpReply::ok(id)));
         };
         let change = Command::SetTime {
@@ -250,7 +249,7 @@ impl Session {
     }
 
     /// Truncates or extends a file, which creates a new version of it.
-    async fn resize(&mut self, id: u32, path: TreePath, size: u64, changes: AttrChanges) -> RequestResult {
+    async fn resize(&mut self, id: u32, path: TreePath, changes: AttrChanges) -> RequestResult {
         let mode = WriteMode {
             version: self.files.check_target(&path)?,
             truncates: false,
@@ -259,10 +258,7 @@ impl Session {
             appends: false,
         };
         let mut upload = Upload::new(self.upload_target(path.clone()), mode);
-        upload.resize(size)?;
-        if let Some(mtime) = changes.mtime_ms() {
-            upload.set_time(mtime);
-        }
+        upload.set_attrs(changes)?;
         let flow = Arc::clone(&self.flow);
         let published = async move { upload.close(|| !flow.is_cut()).await };
         let operation = Operation::new("attributes", std::slice::from_ref(&path));
@@ -278,14 +274,7 @@ impl Session {
         if changes.size.is_some() {
             return Err(no_handle().into());
         }
-        let Some(mtime) = changes.mtime_ms() else {
-            return Ok(Some(SftpReply::ok(id)));
-        };
-        let change = Command::SetTime {
-            path: path.clone(),
-            mtime,
-        };
-        self.change(id, vec![path], change).await
+        self.set_time(id, path, changes.mtime_ms()).await
     }
 
     /// Returns the SHA-256 of a whole file. Waits some seconds for that of a new file.
@@ -328,28 +317,16 @@ impl Session {
 
 /// Sets attributes of a file in writing. They take effect when it is published.
 fn set_upload(id: u32, upload: &mut Upload, changes: AttrChanges) -> RequestResult {
-    if let Some(size) = changes.size {
-        upload.resize(size)?;
-    }
-    if let Some(mtime) = changes.mtime_ms() {
-        upload.set_time(mtime);
-    }
+    upload.set_attrs(changes)?;
     Ok(Some(SftpReply::ok(id)))
 }
 
-/// Returns the attributes of an account's root before its first file.
-fn empty_root() -> Attrs {
-    Attrs {
-        directory: true,
-        size: 0,
-        mtime: 0,
-    }
-}
-
 fn attrs_of(upload: &Upload) -> Result<Attrs, Error> {
+    let modified = upload.time().unwrap_or_else(clock::now_ms);
     Ok(Attrs {
         directory: false,
         size: upload.size()?,
-        mtime: upload.time().unwrap_or_else(clock::now_ms),
+        modified,
+        created: modified,
     })
 }

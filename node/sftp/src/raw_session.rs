@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::flow_control::{Flow, Replies};
 use super::open_connections::OpenConnection;
 use super::relay::TOO_MANY_SESSIONS_STATUS;
-use super::server::{Shared, idle};
+use super::server::Shared;
 use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
 use super::throttled_stream::ThrottledStream;
-use crate::limits::{SFTP_CHANNEL_PACKET_BYTES, SFTP_REPLIES_JOINED_BYTES};
+use crate::limits::SFTP_CHANNEL_PACKET_BYTES;
 
 /// Serves a session until its end and returns its exit status.
 pub(super) async fn serve<S>(shared: &Shared, client: Client, speaks: SessionProtocol, stream: S) -> u8
@@ -26,23 +26,14 @@ where
     };
     let (from, to) = tokio::io::split(ThrottledStream::new(stream, Arc::clone(&flow)));
     let receiving = tokio::spawn(receive(from, intake));
-    let mut sent = std::pin::pin!(send(to, replies, &flow));
-    let status = tokio::select! {
-        status = &mut sent => status,
-        () = idle(&flow, shared.idle_timeout) => {
-            flow.cut();
-            sent.await
-        }
-    };
+    let idle = flow.idle(shared.settings.idle_timeout);
+    let status = flow.cut_when(idle, send(to, replies, &flow)).await;
     receiving.abort();
     status
 }
 
 /// Passes received bytes to the session until the client closes its side.
-async fn receive<S>(mut from: ReadHalf<ThrottledStream<S>>, mut intake: SessionInput)
-where
-    ThrottledStream<S>: AsyncRead,
-{
+async fn receive(mut from: impl AsyncRead + Unpin, mut intake: SessionInput) {
     let mut bytes = vec![0; SFTP_CHANNEL_PACKET_BYTES as usize];
     while intake.is_open()
         && let Ok(received @ 1..) = from.read(&mut bytes).await
@@ -52,15 +43,12 @@ where
 }
 
 /// Sends all replies, joins small ones, and returns the exit status.
-async fn send<S>(mut to: WriteHalf<ThrottledStream<S>>, mut replies: Replies, flow: &Flow) -> u8
-where
-    ThrottledStream<S>: AsyncWrite,
-{
-    while let Some((reply, bytes)) = replies.next(SFTP_REPLIES_JOINED_BYTES).await {
+async fn send(mut to: impl AsyncWrite + Unpin, mut replies: Replies, flow: &Flow) -> u8 {
+    while let Some(reply) = replies.next().await {
         if to.write_all(&reply).await.is_err() {
             return 1;
         }
-        replies.taken(bytes);
+        replies.taken(reply.len());
         flow.touch();
     }
     // The client may be gone.

@@ -7,10 +7,9 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_files::Ahead;
+use filegrid_files::list_format::Attrs;
 use filegrid_store::OpenFile;
 use filegrid_tree::TreePath;
-
-use super::attributes::Attrs;
 
 /// An open file, with the content that it had when it was opened.
 pub(super) struct ReadHandle {

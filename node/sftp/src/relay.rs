@@ -37,12 +37,6 @@ use super::service::{Client, SessionProtocol, SessionStart};
 /// Others have 0 or 1.
 pub(super) const TOO_MANY_SESSIONS_STATUS: u8 = 2;
 
-/// A frame from the home node.
-enum ReplyFrame {
-    Bytes(Vec<u8>),
-    End(u8),
-}
-
 /// Relays a session to node `node` until its end.
 ///
 /// `timeout` is the timeout for each reply. It does not apply while the registry limits the bandwidth of the account,
@@ -178,35 +172,23 @@ async fn receive(
         if outlet.is_gone() {
             return Ok(());
         }
-        match read_frame(&mut from).await? {
-            ReplyFrame::Bytes(bytes) => {
+        match usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX) {
+            0 => break,
+            length @ 1..=RELAY_FRAME_MAX_BYTES => {
+                let mut bytes = vec![0; length];
+                from.read_exact(&mut bytes).await?;
                 asked.comes(packets.end_in(&bytes));
                 outlet.send(bytes);
             }
-            ReplyFrame::End(0) => return Ok(()),
-            ReplyFrame::End(TOO_MANY_SESSIONS_STATUS) => {
-                outlet.refuse(TOO_MANY_SESSIONS.to_owned());
-                return Ok(());
-            }
-            ReplyFrame::End(_) => {
-                outlet.fails();
-                return Ok(());
-            }
+            _ => return Err(std::io::ErrorKind::InvalidData.into()),
         }
     }
-}
-
-async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<ReplyFrame> {
-    let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
-    match length {
-        0 => Ok(ReplyFrame::End(from.read_u8().await?)),
-        1..=RELAY_FRAME_MAX_BYTES => {
-            let mut bytes = vec![0; length];
-            from.read_exact(&mut bytes).await?;
-            Ok(ReplyFrame::Bytes(bytes))
-        }
-        _ => Err(std::io::ErrorKind::InvalidData.into()),
+    match from.read_u8().await? {
+        0 => {}
+        TOO_MANY_SESSIONS_STATUS => outlet.refuse(TOO_MANY_SESSIONS.to_owned()),
+        _ => outlet.fails(),
     }
+    Ok(())
 }
 
 /// Serves sessions relayed by other nodes. Never returns.
@@ -218,18 +200,12 @@ pub(super) async fn accept(shared: Arc<Shared>, mut arriving: channel::Unbounded
 }
 
 async fn serve(shared: Arc<Shared>, arrived: RelayedSshSession) {
-    let RelayedSshSession {
-        account,
-        log,
-        scp,
-        stream,
-        ended,
-    } = arrived;
-    let status = match begin(&shared, account, log, scp.as_deref()) {
+    let log = arrived.log;
+    let status = match begin(&shared, arrived.account, log, arrived.scp.as_deref()) {
         Ok((account, speaks)) => match shared.admission.admit(log.client) {
             Some(permit) => {
                 let _permit = permit.counted(ClientProtocol::Sftp);
-                raw_session::serve(&shared, account, speaks, stream).await
+                raw_session::serve(&shared, account, speaks, arrived.stream).await
             }
             None => 1,
         },
@@ -239,7 +215,7 @@ async fn serve(shared: Arc<Shared>, arrived: RelayedSshSession) {
         }
     };
     // The receiver may be gone.
-    let _ = ended.send(status);
+    let _ = arrived.ended.send(status);
 }
 
 /// Returns the client by this node's own registry, and the protocol of its session.

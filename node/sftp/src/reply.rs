@@ -2,8 +2,9 @@
 
 use filegrid_base::error::Error;
 use filegrid_files::UserSpace;
+use filegrid_files::list_format::Attrs;
 
-use super::attributes::Attrs;
+use super::attributes::put_attrs;
 use super::field_reader::{put_string, put_u32, put_u64};
 use super::packet::HandleId;
 
@@ -174,7 +175,7 @@ impl SftpReply {
     #[must_use]
     pub fn attributes(id: u32, attrs: &Attrs, writable: bool) -> Vec<u8> {
         let mut reply = Self::new(105, id);
-        attrs.write(writable, &mut reply.0);
+        put_attrs(&mut reply.0, attrs, writable);
         reply.done()
     }
 
@@ -207,7 +208,7 @@ impl Names {
         let out = &mut self.reply.0;
         put_string(out, name.as_bytes());
         put_string(out, long.as_bytes());
-        attrs.write(writable, out);
+        put_attrs(out, attrs, writable);
         self.count += 1;
         out.len()
     }
@@ -255,7 +256,8 @@ mod tests {
         let attrs = Attrs {
             directory: false,
             size: 1,
-            mtime: 0,
+            modified: 0,
+            created: 0,
         };
         let mut names = Names::new(3);
         names.add("a", "-rw a", &attrs, true);

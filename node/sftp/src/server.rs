@@ -92,10 +92,7 @@ pub(super) struct Shared {
     /// Limits connections before login per network, since anybody can open them.
     starts: Arc<ConnectionLimiter>,
     config: Arc<russh::server::Config>,
-    login_timeout: Duration,
-    pub(super) idle_timeout: Duration,
-    relay_answer: Duration,
-    proxies: Arc<Proxies>,
+    pub(super) settings: SftpSettings,
     shards: Vec<Sender<SessionStart>>,
     logs: u8,
     peers: Option<Arc<NodeDialer>>,
@@ -128,7 +125,7 @@ impl Shared {
                     tokio::spawn(relay::relay_session(
                         Arc::clone(peers),
                         node,
-                        (self.relay_answer, Arc::clone(self.login.registry())),
+                        (self.settings.relay_answer, Arc::clone(self.login.registry())),
                         start,
                     ));
                     return true;
@@ -186,10 +183,7 @@ impl Server {
             admission: parts.admission,
             connections: Connections::default(),
             starts: ConnectionLimiter::new(usize::MAX, SFTP_STARTS_PER_NETWORK_MAX_COUNT),
-            login_timeout: parts.settings.login_timeout,
-            idle_timeout: parts.settings.idle_timeout,
-            relay_answer: parts.settings.relay_answer,
-            proxies: parts.settings.proxies,
+            settings: parts.settings,
             shards: parts.shards,
             logs: parts.logs,
             peers: parts.peers,
@@ -258,7 +252,7 @@ async fn accept_ssh(shared: &Arc<Shared>, listener: Option<TcpListener>) {
     };
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) if shared.proxies.contains(peer.ip()) => {
+            Ok((stream, peer)) if shared.settings.proxies.contains(peer.ip()) => {
                 let shared = Arc::clone(shared);
                 tokio::spawn(async move {
                     let mut stream = stream;
@@ -344,57 +338,32 @@ async fn serve(
     let ip = peer.ip().to_canonical();
     let handler = Connection::new(Arc::clone(&shared), ip, Arc::clone(&flow), Arc::clone(&live));
     let started = tokio::time::Instant::now();
-    let deadline = started + shared.login_timeout;
+    let deadline = started + shared.settings.login_timeout;
     let greeted = deadline.min(started + SSH_KEY_EXCHANGE_TIMEOUT);
     let wire = ThrottledStream::new(stream, Arc::clone(&flow));
     let running = run_stream(Arc::clone(&shared.config), wire, handler);
-    let mut running = match tokio::time::timeout_at(greeted, running).await {
+    let running = match tokio::time::timeout_at(greeted, running).await {
         Ok(Ok(running)) => running,
         Ok(Err(error)) => return tracing::debug!(%error, %peer, "SSH handshake failed"),
         Err(_) => return,
     };
-    let silent = async {
+    let expired = async {
         tokio::time::sleep_until(greeted).await;
         // After the key exchange a client may ask its user to confirm the host key.
         if live.is_logging_in() || flow.heard() > SSH_IDENTIFICATION_MAX_BYTES {
-            std::future::pending::<()>().await;
-        }
-    };
-    let ended = tokio::select! {
-        ended = &mut running => ended,
-        () = silent => {
-            flow.cut();
-            running.await
-        }
-        () = tokio::time::sleep_until(deadline) => {
-            let idle = async {
-                if live.account().is_some() {
-                    idle(&flow, shared.idle_timeout).await;
-                }
-            };
-            tokio::select! {
-                ended = &mut running => ended,
-                () = idle => {
-                    flow.cut();
-                    running.await
-                }
+            tokio::time::sleep_until(deadline).await;
+            if live.account().is_some() {
+                flow.idle(shared.settings.idle_timeout).await;
             }
         }
     };
-    match ended {
+    match flow.cut_when(expired, running).await {
         Err(ConnectionError::Ssh(russh::Error::NoCommonAlgo { kind, theirs, .. })) => {
             // The client reports only that the connection failed.
             tracing::info!(%peer, ?kind, offered = theirs.join(","), "refused an SSH client: no common algorithm");
         }
         Err(error) => tracing::debug!(%error, %peer, "SSH connection ended"),
         Ok(()) => {}
-    }
-}
-
-/// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
-pub(super) async fn idle(flow: &Flow, timeout: Duration) {
-    while let Some(rest) = timeout.checked_sub(flow.idle()) {
-        tokio::time::sleep(rest + Duration::from_millis(1)).await;
     }
 }
 

@@ -9,6 +9,7 @@ use filegrid_base::error::Error;
 use filegrid_files::{ContinuedUpload, NewContent, UploadRoom, UploadTarget, log_unless_kept};
 use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
 
+use super::attributes::AttrChanges;
 use super::file_writer::FileWriter;
 use super::queued_request::QueuedRequest;
 
@@ -128,11 +129,6 @@ impl Upload {
         &self.target.path
     }
 
-    /// Sets the modification time that the file gets when it is published.
-    pub(super) fn set_time(&mut self, mtime: i64) {
-        self.mtime = Some(mtime);
-    }
-
     /// Returns the modification time that the client has set.
     pub(super) fn time(&self) -> Option<i64> {
         self.mtime
@@ -183,10 +179,14 @@ impl Upload {
         }
     }
 
-    /// Truncates or extends the file to `size` bytes.
-    pub(super) fn resize(&mut self, size: u64) -> Result<(), Error> {
-        self.check_room(None)?.check(size)?;
-        self.writer(None)?.resize(size)
+    /// Truncates or extends the file and sets its modification time, as far as `changes` has them.
+    pub(super) fn set_attrs(&mut self, changes: AttrChanges) -> Result<(), Error> {
+        if let Some(size) = changes.size {
+            self.check_room(None)?.check(size)?;
+            self.writer(None)?.resize(size)?;
+        }
+        self.mtime = changes.mtime_ms().or(self.mtime);
+        Ok(())
     }
 
     /// Reads bytes from offset `at` and returns their number; 0 at the end.
@@ -334,11 +334,14 @@ impl Upload {
         if !writer.is_changed() {
             return Ok(());
         }
-        let mut synced = self.keep_content(writer).await;
+        let mut synced = self.keep(writer).await;
         if matches!(synced, Err(Error::PreconditionFailed)) && self.copy_if_archived(writer).await? {
-            synced = self.keep_content(writer).await;
+            synced = self.keep(writer).await;
         }
-        let content = synced?;
+        let Some(content) = synced? else {
+            let text = "there is no room to keep what was written before the file is closed";
+            return Err(Error::Conflict(text.to_owned()));
+        };
         let kept = self.target.interrupted()?;
         let kept = kept.ok_or_else(|| Error::Conflict("the file has changed meanwhile".to_owned()))?;
         self.continued = Some(ContinuedUpload {
@@ -349,16 +352,13 @@ impl Upload {
         Ok(())
     }
 
-    /// Keeps the written content and returns it.
-    async fn keep_content(&mut self, writer: &mut FileWriter) -> Result<FileContent, Error> {
+    /// Keeps the written content and returns it; `None` if there is no room for it.
+    async fn keep(&mut self, writer: &mut FileWriter) -> Result<Option<FileContent>, Error> {
         self.detach_if_ended(writer).await?;
         let new = writer.build_content().await?;
         let content = new.content.clone();
-        if self.target.keep(new, self.base(), self.continued).await? {
-            return Ok(content);
-        }
-        let text = "there is no room to keep what was written before the file is closed";
-        Err(Error::Conflict(text.to_owned()))
+        let is_kept = self.target.keep(new, self.base(), self.continued).await?;
+        Ok(is_kept.then_some(content))
     }
 
     /// Ends the upload without publishing it. Keeps the received bytes if the account can resume it.
@@ -370,14 +370,7 @@ impl Upload {
         let is_useful = writer.is_changed() && writer.size() > 0 && writer.is_beginning();
         if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) {
             let kept = self.keep(&mut writer).await;
-            log_unless_kept(&self.target.path, kept);
+            log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));
         }
-    }
-
-    /// Keeps the received bytes. Returns false if there is no room for them.
-    async fn keep(&mut self, writer: &mut FileWriter) -> Result<bool, Error> {
-        self.detach_if_ended(writer).await?;
-        let new = writer.build_content().await?;
-        Ok(self.target.keep(new, self.base(), self.continued).await?)
     }
 }

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::Source;
+use filegrid_files::{Source, copy};
 
 use super::queued_request::QueuedRequest;
 
@@ -100,11 +100,7 @@ impl State {
         let mut taken = 0;
         while let (Some(chunk), Some(spare)) = (self.chunks.front_mut(), out.get_mut(taken..)) {
             let bytes = chunk.packet.bytes().get(chunk.data.clone()).unwrap_or_default();
-            let n = bytes.len().min(spare.len());
-            let (Some(spare), Some(bytes)) = (spare.get_mut(..n), bytes.get(..n)) else {
-                break;
-            };
-            spare.copy_from_slice(bytes);
+            let n = copy(bytes, spare);
             taken += n;
             chunk.data.start += n;
             if !chunk.data.is_empty() {
@@ -136,7 +132,7 @@ impl Source for WriteQueueReader {
         Some(self.via)
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         std::future::poll_fn(|cx| {
             let mut state = self.feed.0.borrow_mut();
             match (state.take(out), state.end) {
@@ -145,7 +141,7 @@ impl Source for WriteQueueReader {
                     state.waker = Some(cx.waker().clone());
                     Poll::Pending
                 }
-                (taken, _) => Poll::Ready(Ok(taken)),
+                (taken, _) => Poll::Ready(Ok(Some(taken))),
             }
         })
         .await

@@ -15,7 +15,7 @@ use filegrid_base::error::Error;
 use filegrid_base::uring::{self, Socket};
 use filegrid_net::tls::NodeTls;
 use filegrid_net::{
-    ConnectionTimer, Phase, Stream, StreamReader, StreamWriter, TimeoutSweeper, Timeouts, connect_tls,
+    ConnectionTimer, Phase, Stream, StreamReader, StreamWriter, TimeoutSweeper, Timeouts, run_handshake,
 };
 use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
@@ -194,7 +194,7 @@ impl NodeConnectionPool {
             None => None,
             Some(tls) => {
                 let handshake = tls.begin_handshake(node).map_err(|error| error.to_string())?;
-                let connected = connect_tls(handshake, &socket, &receiving).await;
+                let connected = run_handshake(handshake, &socket, &receiving).await;
                 Some(connected.map_err(|error| error.to_string())?.session)
             }
         };

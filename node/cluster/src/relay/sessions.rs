@@ -1,9 +1,7 @@
 //! Sessions that another node has authenticated and relays to this one.
 
-use std::rc::Rc;
-
 use filegrid_auth::session_log::SessionLog;
-use filegrid_net::{AccountRef, ConnectionTimer, Stream, StreamReader};
+use filegrid_net::{AccountRef, Connection};
 use futures::future::LocalBoxFuture;
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
@@ -20,9 +18,7 @@ pub struct RelayedFtpSession {
 }
 
 /// Serves an FTP session to its end. The client is already admitted and counted.
-pub type RelayedFtpHandler = Box<
-    dyn Fn(RelayedFtpSession, (Rc<Stream>, Rc<ConnectionTimer>, StreamReader)) -> LocalBoxFuture<'static, ()>,
->;
+pub type RelayedFtpHandler = Box<dyn Fn(RelayedFtpSession, Connection) -> LocalBoxFuture<'static, ()>>;
 
 /// SFTP or SCP session that another node relays.
 pub struct RelayedSshSession {

@@ -11,10 +11,10 @@ use crate::Source;
 struct Bytes<'a>(&'a [u8]);
 
 impl Source for Bytes<'_> {
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
+    async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let n = self.0.len().min(out.len());
         out[..n].copy_from_slice(&self.0[..n]);
         self.0 = &self.0[n..];
-        Ok(n)
+        Ok(Some(n))
     }
 }

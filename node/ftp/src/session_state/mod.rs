@@ -175,17 +175,11 @@ impl SessionState {
         self.protected
     }
 
-    /// Returns true if a command transfers bytes over a data connection.
-    #[must_use]
-    pub fn has_data_connection(&self, command: &FtpCommand) -> bool {
-        has_data_connection(command)
-    }
-
     /// Returns the refusal of a transfer that would need TLS and does not use it.
     #[must_use]
     pub fn check_data_protection(&self, command: &FtpCommand) -> Option<FtpReply> {
         let in_the_clear = self.policy.tls == TlsPolicy::Required && !self.protected;
-        (in_the_clear && has_data_connection(command)).then(|| {
+        (in_the_clear && command.transfer_verb().is_some()).then(|| {
             FtpReply::new(
                 521,
                 "This server transfers nothing in the clear: send PROT P first",
@@ -399,17 +393,17 @@ impl SessionState {
             }
             "HASH" => match value.trim().to_ascii_uppercase().as_str() {
                 "" => FtpReply::new(200, self.hash_algorithm.name()),
-                "SHA-256" => self.sums(HashAlgorithm::Sha256),
-                "CRC32" => self.sums(HashAlgorithm::Crc32),
+                "SHA-256" => self.select_hash(HashAlgorithm::Sha256),
+                "CRC32" => self.select_hash(HashAlgorithm::Crc32),
                 _ => FtpReply::new(504, "HASH knows SHA-256 and CRC32"),
             },
             _ => FtpReply::new(501, "OPTS knows UTF8, MLST and HASH"),
         }
     }
 
-    fn sums(&mut self, sum: HashAlgorithm) -> FtpReply {
-        self.hash_algorithm = sum;
-        FtpReply::new(200, sum.name())
+    fn select_hash(&mut self, algorithm: HashAlgorithm) -> FtpReply {
+        self.hash_algorithm = algorithm;
+        FtpReply::new(200, algorithm.name())
     }
 }
 
@@ -482,20 +476,6 @@ fn writes(command: &FtpCommand) -> bool {
             | FtpCommand::Rnfr(_)
             | FtpCommand::Rnto(_)
             | FtpCommand::Mfmt(..)
-    )
-}
-
-/// Returns true if a command transfers bytes over a data connection.
-fn has_data_connection(command: &FtpCommand) -> bool {
-    matches!(
-        command,
-        FtpCommand::Retr(_)
-            | FtpCommand::Stor(_)
-            | FtpCommand::Stou(_)
-            | FtpCommand::Appe(_)
-            | FtpCommand::List(_)
-            | FtpCommand::Nlst(_)
-            | FtpCommand::Mlsd(_)
     )
 }
 

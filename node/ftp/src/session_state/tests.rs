@@ -1,7 +1,8 @@
 //! Tests of the rules that decide which commands a session accepts.
 
-use super::*;
 use proptest::prelude::*;
+
+use super::*;
 
 const OPTIONAL: Policy = Policy {
     tls: TlsPolicy::Optional,
@@ -199,7 +200,7 @@ proptest! {
                 FtpCommand::Pass(_) => state.set_logged_in(true),
                 command => {
                     prop_assert!(logged_in && state.is_secure());
-                    prop_assert!(protected || !has_data_connection(&command));
+                    prop_assert!(protected || command.transfer_verb().is_none());
                 }
             }
         }

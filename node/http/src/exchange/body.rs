@@ -1,12 +1,13 @@
-//! Reader for the body of a request: decodes its framing and counts the bytes that remain.
+//! Reader for the body of a request or relayed response: decodes its framing.
 
 use filegrid_base::error::Error;
+use filegrid_files::copy;
 use filegrid_net::StreamReader;
 
 use super::codec::{ChunkStep, Chunks, Framing};
 
-/// State of one request body.
-pub(super) struct Body {
+/// State of one body.
+pub(crate) struct Body {
     source: Source,
     touched: bool,
 }
@@ -22,7 +23,7 @@ enum Source {
 }
 
 impl Body {
-    pub(super) fn new(framing: Framing) -> Self {
+    pub(crate) fn new(framing: Framing) -> Self {
         let source = match framing {
             Framing::None => Source::Length(0),
             Framing::Length(len) => Source::Length(len),
@@ -54,7 +55,7 @@ impl Body {
     }
 
     /// Buffers body bytes if there are none, and returns their number; 0 at the end of the body.
-    pub(super) async fn fill(&mut self, inbound: &mut StreamReader) -> Result<usize, Error> {
+    pub(crate) async fn fill(&mut self, inbound: &mut StreamReader) -> Result<usize, Error> {
         loop {
             if let Some(n) = self.fill_soon(inbound).await? {
                 return Ok(n);
@@ -91,7 +92,7 @@ impl Body {
     }
 
     /// Removes `n` of the bytes that [`Body::fill`] reported.
-    pub(super) fn consume(&mut self, inbound: &mut StreamReader, n: usize) {
+    pub(crate) fn consume(&mut self, inbound: &mut StreamReader, n: usize) {
         let n = match &mut self.source {
             Source::Length(len) => {
                 let n = n
@@ -134,10 +135,7 @@ impl Body {
         let Some(n) = self.fill_soon(inbound).await? else {
             return Ok(None);
         };
-        let n = n.min(dst.len());
-        if let (Some(dst), Some(bytes)) = (dst.get_mut(..n), inbound.bytes().get(..n)) {
-            dst.copy_from_slice(bytes);
-        }
+        let n = copy(inbound.bytes().get(..n).unwrap_or_default(), dst);
         self.consume(inbound, n);
         Ok(Some(n))
     }

@@ -8,7 +8,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::calendar::http_date;
 
-use super::target;
+use super::{BodyLength, target};
 use crate::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT, TARGET_MAX_BYTES};
 
 /// Maximum length of a line with a chunk size or a trailer, in bytes.
@@ -95,6 +95,12 @@ impl RequestHead {
             .iter()
             .filter(move |(field, _)| self.slice(*field).eq_ignore_ascii_case(name.as_bytes()))
             .map(|(_, value)| self.slice(*value))
+    }
+
+    /// Returns the values of all fields with this name, joined by commas; `None` if there is none.
+    pub(crate) fn joined_headers(&self, name: &str) -> Option<String> {
+        let values: Vec<_> = self.headers(name).map(String::from_utf8_lossy).collect();
+        (!values.is_empty()).then(|| values.join(","))
     }
 
     /// Returns all fields, with their names as received.
@@ -441,8 +447,7 @@ impl ResponseHead {
     pub(super) fn write(
         &self,
         out: &mut Vec<u8>,
-        exact: Option<u64>,
-        chunked: bool,
+        length: BodyLength,
         keep: bool,
         http11: bool,
         request_id: RequestId,
@@ -454,12 +459,14 @@ impl ResponseHead {
         out.extend_from_slice(crate::problem::reason(self.status).as_bytes());
         out.extend_from_slice(b"\r\n");
         out.extend_from_slice(&self.fields);
-        if let Some(len) = exact.filter(|_| !matches!(self.status, 100..=199 | 204)) {
+        if let BodyLength::Exact(len) = length
+            && !matches!(self.status, 100..=199 | 204)
+        {
             out.extend_from_slice(b"Content-Length: ");
             out.extend_from_slice(number.format(len).as_bytes());
             out.extend_from_slice(b"\r\n");
         }
-        if chunked && !self.has_no_body() {
+        if length == BodyLength::Chunked && http11 && !self.has_no_body() {
             out.extend_from_slice(b"Transfer-Encoding: chunked\r\n");
         }
         let connection: &[u8] = match (keep, http11) {

@@ -14,16 +14,15 @@ use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
 use filegrid_net::tls::{self, Tls};
 use filegrid_net::{
-    ConnectionLimiter, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeError, HandshakeLimiter,
-    Phase, Proxies, RelayHeader, ShardSenders, Stream, StreamReader, StreamWriter, TimeoutSweeper,
-    accept_tls,
+    Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeError,
+    HandshakeLimiter, Phase, Proxies, RelayHeader, ShardSenders, Stream, TimeoutSweeper, accept_tls,
 };
 
 use super::body::Body;
 use super::codec::{self, RequestHead};
 use super::forwarded::{client_of, has_https_proxy};
 use super::log::RequestLog;
-use super::{Exchange, ResponseState};
+use super::{BodyLength, Exchange, ResponseState};
 use crate::limits::{HANDOFF_AFTER_COUNT, LINGER_MAX};
 use crate::problem;
 
@@ -72,16 +71,6 @@ pub struct Shard {
     pub proxies: Arc<Proxies>,
 }
 
-/// State of a connection between two requests.
-struct Connection {
-    stream: Rc<Stream>,
-    watch: Rc<ConnectionTimer>,
-    inbound: StreamReader,
-    outbound: StreamWriter,
-    /// Set if another node relays requests over this connection.
-    relay: Option<Relay>,
-}
-
 /// State of a connection from another node.
 struct Relay {
     /// Limits the connections of the clients that the other node relays for.
@@ -99,29 +88,12 @@ pub(super) struct Origin {
     permit: Option<ConnectionPermit>,
 }
 
-/// Returns the address of the client.
-pub(super) fn peer(stream: &Stream, origin: Option<&Origin>) -> SocketAddr {
-    origin.map_or_else(|| stream.peer(), |origin| origin.peer)
-}
-
 /// Returns the protocol that the client speaks.
 pub(super) fn via(stream: &Stream, origin: Option<&Origin>) -> ClientProtocol {
     match origin {
         Some(origin) => origin.via,
         None if stream.is_tls() => ClientProtocol::Https,
         None => ClientProtocol::Http,
-    }
-}
-
-impl Connection {
-    fn new(stream: Rc<Stream>, watch: Rc<ConnectionTimer>, unread: Vec<u8>) -> Self {
-        Self {
-            inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&watch), unread),
-            outbound: StreamWriter::new(Rc::clone(&stream), Rc::clone(&watch)),
-            stream,
-            watch,
-            relay: None,
-        }
     }
 }
 
@@ -134,8 +106,8 @@ pub async fn serve_plain<S: Service>(
 ) {
     let socket = Rc::new(socket);
     let watch = shard.sweeper.watch(Rc::clone(&socket));
-    let connection = Connection::new(Stream::plain(socket), watch, Vec::new());
-    serve(shard, service, connection, permit).await;
+    let connection = Connection::new(socket, None, watch, Vec::new());
+    serve(shard, service, connection, None, permit).await;
 }
 
 /// Serves a TLS connection from its handshake until it closes.
@@ -161,7 +133,7 @@ pub async fn serve_plain_or_tls<S: Service>(
 ) {
     let socket = Rc::new(socket);
     let watch = shard.sweeper.watch(Rc::clone(&socket));
-    let mut connection = Connection::new(Stream::plain(Rc::clone(&socket)), Rc::clone(&watch), Vec::new());
+    let mut connection = Connection::new(Rc::clone(&socket), None, Rc::clone(&watch), Vec::new());
     watch.enter(Phase::Idle);
     if !connection.inbound.wait_for_request().await.unwrap_or(false) {
         return close_idle(&connection);
@@ -172,7 +144,7 @@ pub async fn serve_plain_or_tls<S: Service>(
             drop(connection);
             serve_handshake(shard, service, &tls, (socket, watch, early), permit).await;
         }
-        None => serve(shard, service, connection, permit).await,
+        None => serve(shard, service, connection, None, permit).await,
     }
 }
 
@@ -188,17 +160,16 @@ async fn serve_handshake<S: Service>(
         Ok(accepted) => {
             // A connection without a request is idle, and the node closes idle connections when it stops.
             if !shard.drain.is_draining() {
-                let stream = Stream::new(socket, Some(accepted.session));
-                let connection = Connection::new(stream, watch, Vec::new());
+                let connection = Connection::new(socket, Some(accepted.session), watch, Vec::new());
                 if accepted.is_acme_challenge {
                     return close_idle(&connection);
                 }
-                serve(shard, service, connection, permit).await;
+                serve(shard, service, connection, None, permit).await;
             }
         }
         Err(HandshakeError::Plain(unread)) => {
             let error = Error::BadRequest("this port requires TLS; use https://".to_owned());
-            let connection = Connection::new(Stream::plain(socket), watch, unread);
+            let connection = Connection::new(socket, None, watch, unread);
             refuse_head::<S>(connection, None, &error).await;
         }
         Err(error) => tracing::debug!(%error, peer = %socket.peer(), "TLS handshake failed"),
@@ -211,57 +182,48 @@ async fn serve_handshake<S: Service>(
 pub async fn serve_relayed<S: Service>(
     shard: Rc<Shard>,
     service: Rc<S>,
-    (stream, watch, inbound): (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
+    connection: Connection,
     (first, clients): (RelayHeader, Arc<ConnectionLimiter>),
     permit: ConnectionPermit,
 ) {
-    let connection = Connection {
-        outbound: StreamWriter::new(Rc::clone(&stream), Rc::clone(&watch)),
-        stream,
-        watch,
-        inbound,
-        relay: Some(Relay {
-            clients,
-            next: Some(first),
-        }),
+    let relay = Relay {
+        clients,
+        next: Some(first),
     };
-    serve(shard, service, connection, permit).await;
+    serve(shard, service, connection, Some(relay), permit).await;
 }
 
 /// Continues a connection from another shard.
 pub async fn resume<S: Service>(shard: Rc<Shard>, service: Rc<S>, handoff: Handoff) {
-    let Handoff {
-        fd,
-        peer,
-        session,
-        unread,
-        permit,
-        clients,
-    } = handoff;
-    match Socket::from_fd(fd, peer) {
+    match Socket::from_fd(handoff.fd, handoff.peer) {
         Ok(socket) => {
             let socket = Rc::new(socket);
             let watch = shard.sweeper.watch(Rc::clone(&socket));
-            let mut connection = Connection::new(Stream::new(socket, session), watch, unread);
-            connection.relay = clients.map(|clients| Relay { clients, next: None });
-            serve(shard, service, connection, permit).await;
+            let connection = Connection::new(socket, handoff.session, watch, handoff.unread);
+            let relay = handoff.clients.map(|clients| Relay { clients, next: None });
+            serve(shard, service, connection, relay, handoff.permit).await;
         }
         Err(error) => tracing::debug!(%error, "cannot take over a connection from another shard"),
     }
 }
 
+/// Serves requests until the connection closes. `relay` is set if another node relays them.
 async fn serve<S: Service>(
     shard: Rc<Shard>,
     service: Rc<S>,
     mut connection: Connection,
+    mut relay: Option<Relay>,
     permit: ConnectionPermit,
 ) {
     let mut moves = Moves::default();
     loop {
-        let origin = match next_origin(&mut connection).await {
-            Ok(Some(origin)) => origin,
-            Ok(None) | Err(_) => return close_idle(&connection),
-        };
+        let mut origin = None;
+        if let Some(relay) = &mut relay {
+            origin = next_origin(&mut connection, relay).await;
+            if origin.is_none() {
+                return close_idle(&connection);
+            }
+        }
         let head = match next_head(&mut connection).await {
             Ok(Some(head)) => head,
             Ok(None) => return close_idle(&connection),
@@ -269,7 +231,7 @@ async fn serve<S: Service>(
         };
         let draining = shard.drain.is_draining();
         let crowded = origin.as_ref().is_some_and(|origin| origin.permit.is_none());
-        let (mut exchange, relay) = exchange(connection, &shard.proxies, head, origin, !draining);
+        let mut exchange = exchange(connection, &shard.proxies, head, origin, !draining);
         let result = if draining {
             Box::pin(service.refuse(&mut exchange, refusal("the node is stopping"))).await
         } else if crowded {
@@ -293,88 +255,52 @@ async fn serve<S: Service>(
         // The request has ended, so it must not keep others of its user waiting.
         exchange.throttle = None;
         let keep = exchange.keep && done && discard_body(&mut exchange).await.is_ok();
-        let preferred = exchange.preferred;
-        let Exchange {
-            stream,
-            watch,
-            inbound,
-            outbound,
-            state,
-            ..
-        } = exchange;
-        connection = Connection {
-            stream,
-            watch,
-            inbound,
-            outbound,
-            relay,
-        };
+        connection = exchange.connection;
         if !keep || shard.drain.is_draining() {
-            if state == ResponseState::Done {
+            if exchange.state == ResponseState::Done {
                 linger(connection).await;
             }
             return;
         }
-        if let Some(target) = moves.count(preferred, shard.number) {
-            return hand_over(connection, permit, &shard, target);
+        if let Some(target) = moves.count(exchange.preferred, shard.number) {
+            return hand_over(connection, relay, permit, &shard, target);
         }
     }
 }
 
-/// Reads the client of the next request from its relay header.
-///
-/// Returns `Some(None)` if the connection is not a relay, and `None` if the other node has closed it.
-async fn next_origin(connection: &mut Connection) -> Result<Option<Option<Origin>>, Error> {
-    let Connection {
-        watch,
-        inbound,
-        relay,
-        ..
-    } = connection;
-    let Some(Relay { clients, next }) = relay else {
-        return Ok(Some(None));
-    };
-    let header = match next.take() {
+/// Reads the client of the next request from its relay header; `None` if the connection has to end.
+async fn next_origin(connection: &mut Connection, relay: &mut Relay) -> Option<Origin> {
+    let header = match relay.next.take() {
         Some(first) => first,
-        None => match next_relay_header(inbound, watch).await? {
-            Some(header) => header,
-            None => return Ok(None),
-        },
+        None => next_relay_header(connection).await?,
     };
-    let via = header.http_via().ok_or(Error::Disconnected)?;
-    Ok(Some(Some(Origin {
+    Some(Origin {
         peer: header.peer,
-        via,
+        via: header.http_via()?,
         request_id: header.request_id,
-        permit: clients.admit(header.peer.ip()),
-    })))
+        permit: relay.clients.admit(header.peer.ip()),
+    })
 }
 
-/// Reads the next relay header, or returns `None` if the other node has closed the connection.
-///
-/// # Errors
-///
-/// Fails if the header is malformed, or if the other node has disconnected or is too slow.
-pub async fn next_relay_header(
-    inbound: &mut StreamReader,
-    watch: &ConnectionTimer,
-) -> Result<Option<RelayHeader>, Error> {
+/// Reads the next relay header; `None` if it is malformed, or if the other node is gone or too slow.
+pub(crate) async fn next_relay_header(connection: &mut Connection) -> Option<RelayHeader> {
+    let Connection { watch, inbound, .. } = connection;
     watch.enter(Phase::Idle);
-    if !inbound.wait_for_request().await? {
-        return Ok(None);
+    if !inbound.wait_for_request().await.ok()? {
+        return None;
     }
     watch.enter(Phase::Head);
     loop {
         match RelayHeader::read(inbound.bytes()) {
             Ok(Some((header, consumed))) => {
                 inbound.consume(consumed);
-                return Ok(Some(header));
+                return Some(header);
             }
-            Ok(None) if inbound.receive(0).await? > 0 => {}
-            Ok(None) => return Err(Error::Disconnected),
+            Ok(None) if inbound.receive(0).await.ok()? > 0 => {}
+            Ok(None) => return None,
             Err(error) => {
                 tracing::warn!(%error, "relay connection closed: bad header");
-                return Err(Error::Disconnected);
+                return None;
             }
         }
     }
@@ -441,14 +367,8 @@ fn exchange(
     head: RequestHead,
     origin: Option<Origin>,
     keep: bool,
-) -> (Exchange, Option<Relay>) {
-    let Connection {
-        stream,
-        watch,
-        inbound,
-        outbound,
-        relay,
-    } = connection;
+) -> Exchange {
+    let stream = &connection.stream;
     let (body, keep) = (Body::new(head.framing()), keep && head.keep_alive());
     let (client, is_encrypted) = match &origin {
         Some(origin) => (origin.peer, origin.via == ClientProtocol::Https),
@@ -457,11 +377,8 @@ fn exchange(
             stream.is_tls() || has_https_proxy(&head, stream.peer(), proxies),
         ),
     };
-    let exchange = Exchange {
-        stream,
-        watch,
-        inbound,
-        outbound,
+    Exchange {
+        connection,
         head,
         parameters: Vec::new(),
         body,
@@ -478,8 +395,7 @@ fn exchange(
         throttle: None,
         origin,
         session: None,
-    };
-    (exchange, relay)
+    }
 }
 
 /// Returns the request ID of a relayed request, or a new one.
@@ -502,52 +418,34 @@ async fn discard_body(exchange: &mut Exchange) -> Result<(), Error> {
     if exchange.body.remaining() == Some(0) {
         return Ok(());
     }
-    exchange.watch.enter(Phase::Body);
+    exchange.connection.watch.enter(Phase::Body);
     loop {
-        let n = exchange.body.fill(&mut exchange.inbound).await?;
+        let n = exchange.body.fill(&mut exchange.connection.inbound).await?;
         if n == 0 {
             return Ok(());
         }
-        exchange.body.consume(&mut exchange.inbound, n);
+        exchange.body.consume(&mut exchange.connection.inbound, n);
     }
 }
 
 /// Replies to a head that is malformed or incomplete, and closes the connection.
-async fn refuse_head<S: Service>(connection: Connection, origin: Option<&Origin>, error: &Error) {
+async fn refuse_head<S: Service>(mut connection: Connection, origin: Option<&Origin>, error: &Error) {
     let mut log = RequestLog::new(request_id(origin));
     if S::IS_LOGGED {
         let stream = &connection.stream;
         log.fail(error);
-        log.write(
-            via(stream, origin),
-            peer(stream, origin).ip(),
-            problem::status(error),
-        );
+        let peer = origin.map_or_else(|| stream.peer(), |origin| origin.peer);
+        log.write(via(stream, origin), peer.ip(), problem::status(error));
     }
-    let Connection {
-        watch,
-        mut outbound,
-        stream,
-        inbound,
-        relay,
-    } = connection;
-    watch.enter(Phase::Reply);
+    connection.watch.enter(Phase::Reply);
     let Some(reply) = problem::error_response(error, log.request_id) else {
         return;
     };
-    let length = Some(reply.body.len() as u64);
-    reply
-        .head
-        .write(outbound.held(), length, false, false, true, log.request_id);
-    if outbound.send(&reply.body, b"").await.is_ok() {
-        linger(Connection {
-            stream,
-            watch,
-            inbound,
-            outbound,
-            relay,
-        })
-        .await;
+    let length = BodyLength::Exact(reply.body.len() as u64);
+    let out = connection.outbound.held();
+    reply.head.write(out, length, false, true, log.request_id);
+    if connection.outbound.send(&reply.body, b"").await.is_ok() {
+        linger(connection).await;
     }
 }
 
@@ -574,16 +472,15 @@ async fn linger(mut connection: Connection) {
     }
 }
 
-fn hand_over(connection: Connection, permit: ConnectionPermit, shard: &Shard, target: usize) {
-    let Connection {
-        stream,
-        watch,
-        mut inbound,
-        outbound,
-        relay,
-    } = connection;
-    let unread = inbound.take_unread();
-    drop((watch, inbound, outbound));
+fn hand_over(
+    mut connection: Connection,
+    relay: Option<Relay>,
+    permit: ConnectionPermit,
+    shard: &Shard,
+    target: usize,
+) {
+    let (unread, stream) = (connection.inbound.take_unread(), Rc::clone(&connection.stream));
+    drop(connection);
     let Some((socket, session)) = Rc::into_inner(stream).map(Stream::into_parts) else {
         return;
     };

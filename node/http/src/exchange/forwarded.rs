@@ -11,7 +11,8 @@ pub(super) fn client_of(head: &RequestHead, peer: SocketAddr, proxies: &Proxies)
     if !proxies.contains(peer.ip()) {
         return peer;
     }
-    let (forwarded, x_forwarded_for) = (joined(head, "forwarded"), joined(head, "x-forwarded-for"));
+    let forwarded = head.joined_headers("forwarded");
+    let x_forwarded_for = head.joined_headers("x-forwarded-for");
     let client = proxies.client(peer.ip(), forwarded.as_deref(), x_forwarded_for.as_deref());
     SocketAddr::new(client, if client == peer.ip() { peer.port() } else { 0 })
 }
@@ -21,12 +22,7 @@ pub(super) fn has_https_proxy(head: &RequestHead, peer: SocketAddr, proxies: &Pr
     if !proxies.contains(peer.ip()) {
         return false;
     }
-    let (forwarded, x_forwarded_proto) = (joined(head, "forwarded"), joined(head, "x-forwarded-proto"));
+    let forwarded = head.joined_headers("forwarded");
+    let x_forwarded_proto = head.joined_headers("x-forwarded-proto");
     names_https(forwarded.as_deref(), x_forwarded_proto.as_deref())
-}
-
-/// Returns the values of all fields with a name, joined by commas.
-fn joined(head: &RequestHead, name: &str) -> Option<String> {
-    let values: Vec<_> = head.headers(name).map(String::from_utf8_lossy).collect();
-    (!values.is_empty()).then(|| values.join(","))
 }

@@ -20,14 +20,14 @@ use std::time::Duration;
 use futures::future::{Either, select};
 
 pub use codec::{ChunkStep, Chunks, Framing, RequestHead, ResponseHead, parse as parse_head};
+pub(crate) use connection::next_relay_header;
 pub use connection::{
-    Service, Shard, TOO_MANY_CONNECTIONS, next_relay_header, resume, serve_plain, serve_plain_or_tls,
-    serve_relayed, serve_tls,
+    Service, Shard, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_relayed, serve_tls,
 };
 pub use log::{Caller, RequestLog};
 pub use upstream_head::UpstreamHead;
 
-use body::Body;
+pub(crate) use body::Body;
 use connection::Origin;
 use filegrid_auth::client_limits::Throttle;
 use filegrid_base::budget::Share;
@@ -37,7 +37,7 @@ use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{Activity, OpenSession};
 use filegrid_files::Sink;
 use filegrid_files::limits::LISTING_PIECE_BYTES;
-use filegrid_net::{ConnectionTimer, Phase, Stream, StreamReader, StreamWriter};
+use filegrid_net::{Connection, Phase, StreamWriter};
 
 use crate::limits::{REQUEST_BODY_MIN_RATE, REQUEST_BODY_TIMEOUT, UNREAD_BODY_MAX_BYTES};
 
@@ -73,10 +73,7 @@ enum ResponseState {
 
 /// One request on a connection, and its response.
 pub struct Exchange {
-    stream: Rc<Stream>,
-    watch: Rc<ConnectionTimer>,
-    inbound: StreamReader,
-    outbound: StreamWriter,
+    connection: Connection,
     head: RequestHead,
     /// Values of the variable segments of the path, which the router of the service has found.
     parameters: Vec<String>,
@@ -131,7 +128,7 @@ impl Exchange {
     #[must_use]
     pub fn via(&self) -> ClientProtocol {
         self.protocol
-            .unwrap_or_else(|| connection::via(&self.stream, self.origin.as_ref()))
+            .unwrap_or_else(|| connection::via(&self.connection.stream, self.origin.as_ref()))
     }
 
     /// Sets the protocol that the client uses on top of HTTP, for the log and the metrics.
@@ -218,7 +215,8 @@ impl Exchange {
     #[must_use]
     pub fn interim_writer(&self) -> Option<StreamWriter> {
         let is_known = self.head.is_http11();
-        is_known.then(|| StreamWriter::new(Rc::clone(&self.stream), Rc::clone(&self.watch)))
+        let Connection { stream, watch, .. } = &self.connection;
+        is_known.then(|| StreamWriter::new(Rc::clone(stream), Rc::clone(watch)))
     }
 
     /// Reads the whole body into memory.
@@ -271,13 +269,13 @@ impl Exchange {
     /// Fails if the body is malformed or too slow, or if the client has disconnected.
     pub async fn fill(&mut self) -> Result<&[u8], Error> {
         self.touch().await?;
-        let n = self.body.fill(&mut self.inbound).await?;
-        Ok(self.inbound.bytes().get(..n).unwrap_or_default())
+        let n = self.body.fill(&mut self.connection.inbound).await?;
+        Ok(self.connection.inbound.bytes().get(..n).unwrap_or_default())
     }
 
     /// Removes the first `n` bytes that [`Exchange::fill`] returned.
     pub fn consume(&mut self, n: usize) {
-        self.body.consume(&mut self.inbound, n);
+        self.body.consume(&mut self.connection.inbound, n);
         self.count(n as u64);
     }
 
@@ -299,7 +297,7 @@ impl Exchange {
             Some(throttle) => throttle.admit_into(dst).await?,
             None => dst,
         };
-        let read = self.body.read_into(&mut self.inbound, dst).await?;
+        let read = self.body.read_into(&mut self.connection.inbound, dst).await?;
         let bytes = read.unwrap_or(0) as u64;
         if let Some(throttle) = &self.throttle {
             throttle.count(bytes);
@@ -313,7 +311,7 @@ impl Exchange {
     /// Between two parts of a response the client has nothing to send, so its connection can be watched for the end.
     pub async fn wait_for<T>(&mut self, event: impl Future<Output = T>) -> Option<T> {
         self.list();
-        let Self { inbound, watch, .. } = self;
+        let Connection { inbound, watch, .. } = &mut self.connection;
         watch.enter(Phase::Busy);
         let disconnected = async {
             if matches!(inbound.wait_for_request().await, Ok(true)) {
@@ -358,30 +356,18 @@ impl Exchange {
         };
         self.status = Some(head.status());
         self.settle_unread_body();
-        self.watch.enter(Phase::Reply);
+        self.connection.watch.enter(Phase::Reply);
         self.state = match length {
             BodyLength::Exact(len) => ResponseState::Exact(len),
             BodyLength::Chunked if self.head.is_http11() => ResponseState::Chunked,
             BodyLength::Chunked => ResponseState::UntilClose,
         };
         self.keep &= self.state != ResponseState::UntilClose;
-        let chunked = self.state == ResponseState::Chunked;
-        let exact = if let BodyLength::Exact(len) = length {
-            Some(len)
-        } else {
-            None
-        };
-        head.write(
-            self.outbound.held(),
-            exact,
-            chunked,
-            self.keep,
-            self.head.is_http11(),
-            self.log.request_id,
-        );
+        let (out, http11) = (self.connection.outbound.held(), self.head.is_http11());
+        head.write(out, length, self.keep, http11, self.log.request_id);
         if self.head.is_head() || head.has_no_body() {
             self.state = ResponseState::Done;
-        } else if exact.is_some_and(|length| length >= LISTED_MIN_BYTES) {
+        } else if matches!(length, BodyLength::Exact(LISTED_MIN_BYTES..)) {
             self.list();
         }
         Ok(())
@@ -400,10 +386,10 @@ impl Exchange {
             if bytes.len() >= LISTING_PIECE_BYTES {
                 self.list();
             }
-            codec::chunk_size(self.outbound.held(), bytes.len() as u64);
-            return self.outbound.send(bytes, b"\r\n").await;
+            codec::chunk_size(self.connection.outbound.held(), bytes.len() as u64);
+            return self.connection.outbound.send(bytes, b"\r\n").await;
         }
-        self.outbound.send(bytes, b"").await
+        self.connection.outbound.send(bytes, b"").await
     }
 
     /// Sends `len` bytes of a file from `offset` as the next part of the body, without copying them.
@@ -416,11 +402,11 @@ impl Exchange {
         }
         self.promise(len)?;
         if self.state == ResponseState::Chunked {
-            codec::chunk_size(self.outbound.held(), len);
+            codec::chunk_size(self.connection.outbound.held(), len);
         }
-        self.outbound.send_file(file, offset, len).await?;
+        self.connection.outbound.send_file(file, offset, len).await?;
         if self.state == ResponseState::Chunked {
-            self.outbound.held().extend_from_slice(b"\r\n");
+            self.connection.outbound.held().extend_from_slice(b"\r\n");
         }
         Ok(())
     }
@@ -444,7 +430,7 @@ impl Exchange {
             _ => b"",
         };
         self.state = ResponseState::Done;
-        self.outbound.send(last, b"").await
+        self.connection.outbound.send(last, b"").await
     }
 
     async fn touch(&mut self) -> Result<(), Error> {
@@ -452,7 +438,7 @@ impl Exchange {
             return Ok(());
         }
         self.body.touch();
-        self.watch.enter(Phase::Body);
+        self.connection.watch.enter(Phase::Body);
         if self
             .body
             .remaining()
@@ -460,9 +446,13 @@ impl Exchange {
         {
             self.list();
         }
-        let awaited = self.head.expects_continue() && self.inbound.bytes().is_empty() && !self.is_started();
+        let awaited =
+            self.head.expects_continue() && self.connection.inbound.bytes().is_empty() && !self.is_started();
         if awaited && self.body.remaining() != Some(0) {
-            self.outbound.send(b"HTTP/1.1 100 Continue\r\n\r\n", b"").await?;
+            self.connection
+                .outbound
+                .send(b"HTTP/1.1 100 Continue\r\n\r\n", b"")
+                .await?;
         }
         Ok(())
     }
@@ -476,7 +466,7 @@ impl Exchange {
             .is_some_and(|len| len <= UNREAD_BODY_MAX_BYTES);
         let done = self.body.remaining() == Some(0);
         self.keep &= done || (small && !not_requested);
-        self.keep &= self.watch.expired().is_none();
+        self.keep &= self.connection.watch.expired().is_none();
     }
 
     /// Lists the request for the operator, because it may run for long. The home node lists relayed ones.
@@ -489,7 +479,7 @@ impl Exchange {
             operation: self.log.operation,
             path: self.log.path.clone(),
         }));
-        self.watch.close_with(Some(Arc::clone(&session)));
+        self.connection.watch.close_with(Some(Arc::clone(&session)));
         self.session = Some(session);
     }
 
@@ -506,7 +496,7 @@ impl Exchange {
     /// Removes the request from the operator's list.
     fn unlist(&mut self) {
         if let Some(session) = self.session.take() {
-            self.watch.close_with(None);
+            self.connection.watch.close_with(None);
             if session.must_end() && self.state != ResponseState::Done {
                 self.log.end();
             }
@@ -542,7 +532,7 @@ impl Sink for Exchange {
     }
 
     fn takes_files(&self) -> bool {
-        self.outbound.takes_files()
+        self.connection.outbound.takes_files()
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {

@@ -125,12 +125,6 @@ impl MultipartParser {
         }
     }
 
-    /// Returns the maximum length of payload that [`MultipartParser::step`] leaves unconsumed.
-    #[must_use]
-    pub fn tail_max_bytes(&self) -> usize {
-        self.delimiter.needle().len()
-    }
-
     /// Counts bytes of the preamble and the epilogue against their limit.
     fn outside(&mut self, step: ParserEvent) -> Result<ParserEvent, MultipartError> {
         if let ParserEvent::Skip { consumed } | ParserEvent::End { consumed } = step {

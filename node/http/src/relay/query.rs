@@ -6,11 +6,11 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
-use filegrid_net::{Phase, RelayHeader, RelayPayload};
+use filegrid_net::Phase;
 use futures::future::{Either, select};
 
-use super::request::next_head;
-use crate::exchange::{Exchange, Framing};
+use super::request::{next_head, relay_header};
+use crate::exchange::{Body, Exchange, Framing};
 
 /// Maximum time for the response of one node. The client waits for all of them.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,14 +34,7 @@ impl NodeQuery {
     /// Creates a request on behalf of the client of `exchange`. `target` has a path and perhaps a query.
     #[must_use]
     pub fn new(exchange: &mut Exchange, method: &str, target: &str) -> Self {
-        let header = RelayHeader {
-            peer: exchange.client(),
-            request_id: exchange.log().request_id,
-            what: RelayPayload::Http {
-                secure: exchange.is_encrypted(),
-            },
-        };
-        let mut request = header.write().unwrap_or_default();
+        let mut request = relay_header(exchange);
         request.extend_from_slice(format!("{method} {target} HTTP/1.1\r\nHost: relay\r\n").as_bytes());
         for name in ["authorization", "cookie"] {
             if let Some(value) = exchange.head().header(name) {
@@ -96,19 +89,11 @@ impl NodeQuery {
             _ => return Err(Error::Disconnected),
         };
         connection.receiving.enter(Phase::Body);
-        let (mut body, mut left) = (Vec::new(), length);
-        while left > 0 {
-            if connection.inbound.bytes().is_empty() && connection.inbound.receive(left).await? == 0 {
-                return Err(Error::Disconnected);
-            }
-            let bytes = connection.inbound.bytes();
-            let bytes = bytes
-                .get(..usize::try_from(left).unwrap_or(usize::MAX))
-                .unwrap_or(bytes);
-            body.extend_from_slice(bytes);
-            let n = bytes.len();
-            connection.inbound.consume(n);
-            left -= n as u64;
+        let (mut body, mut rest) = (Vec::new(), Body::new(Framing::Length(length)));
+        let inbound = &mut connection.inbound;
+        while let n @ 1.. = rest.fill(inbound).await? {
+            body.extend_from_slice(inbound.bytes().get(..n).unwrap_or_default());
+            rest.consume(inbound, n);
         }
         let status = head.status();
         if head.is_keep_alive() && connection.inbound.bytes().is_empty() {

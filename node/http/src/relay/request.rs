@@ -15,9 +15,7 @@ use filegrid_net::{Phase, RelayHeader, RelayPayload, StreamReader, StreamWriter}
 use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
 
-use crate::exchange::{
-    BodyLength, Caller, ChunkStep, Chunks, Exchange, Framing, RequestHead, ResponseHead, UpstreamHead,
-};
+use crate::exchange::{Body, BodyLength, Caller, Exchange, Framing, RequestHead, ResponseHead, UpstreamHead};
 use crate::problem;
 
 /// Fields that are not passed on.
@@ -89,33 +87,17 @@ pub async fn relay_request(
 async fn relay(pool: &NodeConnectionPool, node: u64, exchange: &mut Exchange) -> Result<(), Error> {
     let (mut connection, was_idle) = pool.get(node).await?;
     metrics::mine().via(exchange.via()).relayed.add(1);
-    let header = RelayHeader {
-        peer: exchange.client(),
-        request_id: exchange.log().request_id,
-        what: RelayPayload::Http {
-            secure: exchange.is_encrypted(),
-        },
-    };
-    let header = header.write().unwrap_or_default();
-    let expects_continue = exchange.awaits_continue();
-    write_head(
-        connection.outbound.held(),
-        &header,
-        exchange.head(),
-        expects_continue,
-    );
+    let (header, expects_continue) = (relay_header(exchange), exchange.awaits_continue());
+    let out = connection.outbound.held();
+    write_head(out, &header, exchange.head(), expects_continue);
     if connection.outbound.send(b"", b"").await.is_err() {
         if !was_idle {
             return Err(no_response(node));
         }
         // The node has closed the idle connection, so it has not read the request.
         connection = pool.connect(node).await?;
-        write_head(
-            connection.outbound.held(),
-            &header,
-            exchange.head(),
-            expects_continue,
-        );
+        let out = connection.outbound.held();
+        write_head(out, &header, exchange.head(), expects_continue);
         let sent = connection.outbound.send(b"", b"").await;
         sent.map_err(|_| no_response(node))?;
     }
@@ -144,8 +126,16 @@ fn no_response(node: u64) -> Error {
     ))
 }
 
-fn incomplete_response(node: u64) -> Error {
-    Error::Gateway(format!("node {node:016x} broke off its reply"))
+/// Returns the encoded relay header for a request on behalf of the client of `exchange`.
+pub(super) fn relay_header(exchange: &mut Exchange) -> Vec<u8> {
+    let header = RelayHeader {
+        peer: exchange.client(),
+        request_id: exchange.log().request_id,
+        what: RelayPayload::Http {
+            secure: exchange.is_encrypted(),
+        },
+    };
+    header.write().unwrap_or_default()
 }
 
 /// Writes the relay header and the head of the request.
@@ -316,62 +306,15 @@ async fn send_response(
     let has_body = !is_head && !matches!(response.status(), 204 | 304);
     exchange.start(head, length).await?;
     connection.receiving.enter(Phase::Body);
-    if has_body {
-        match framing {
-            Framing::None => {}
-            Framing::Length(length) => copy_length(&mut connection.inbound, exchange, length, node).await?,
-            Framing::Chunked => copy_chunks(&mut connection.inbound, exchange, node).await?,
-        }
+    let inbound = &mut connection.inbound;
+    let mut body = Body::new(if has_body { framing } else { Framing::None });
+    let incomplete = |_| Error::Gateway(format!("node {node:016x} broke off its reply"));
+    while let n @ 1.. = body.fill(inbound).await.map_err(incomplete)? {
+        exchange
+            .write(inbound.bytes().get(..n).unwrap_or_default())
+            .await?;
+        body.consume(inbound, n);
     }
     exchange.finish().await?;
     Ok(response.is_keep_alive() && connection.inbound.bytes().is_empty())
-}
-
-async fn copy_length(
-    inbound: &mut StreamReader,
-    exchange: &mut Exchange,
-    length: u64,
-    node: u64,
-) -> Result<(), Error> {
-    let mut left = length;
-    while left > 0 {
-        if inbound.bytes().is_empty() && !matches!(inbound.receive(left).await, Ok(1..)) {
-            return Err(incomplete_response(node));
-        }
-        let most = usize::try_from(left).unwrap_or(usize::MAX);
-        let bytes = inbound.bytes();
-        let bytes = bytes.get(..most).unwrap_or(bytes);
-        exchange.write(bytes).await?;
-        let n = bytes.len();
-        inbound.consume(n);
-        left -= n as u64;
-    }
-    Ok(())
-}
-
-async fn copy_chunks(inbound: &mut StreamReader, exchange: &mut Exchange, node: u64) -> Result<(), Error> {
-    let mut chunks = Chunks::default();
-    loop {
-        match chunks
-            .step(inbound.bytes())
-            .map_err(|_| incomplete_response(node))?
-        {
-            ChunkStep::Skip(n) => inbound.consume(n),
-            ChunkStep::Data(n) => {
-                exchange
-                    .write(inbound.bytes().get(..n).unwrap_or_default())
-                    .await?;
-                inbound.consume(n);
-            }
-            ChunkStep::End(n) => {
-                inbound.consume(n);
-                return Ok(());
-            }
-            ChunkStep::Need => {
-                if !matches!(inbound.receive(u64::MAX).await, Ok(1..)) {
-                    return Err(incomplete_response(node));
-                }
-            }
-        }
-    }
 }

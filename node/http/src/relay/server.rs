@@ -9,8 +9,7 @@ use filegrid_base::uring::Socket;
 use filegrid_cluster::relay::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 use filegrid_net::tls::{NodeTls, Session, is_node};
 use filegrid_net::{
-    AccountRef, ConnectionLimiter, ConnectionPermit, ConnectionTimer, RelayPayload, Stream, StreamReader,
-    accept_tls,
+    AccountRef, Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, RelayPayload, accept_tls,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,12 +46,10 @@ impl<S: Service> RelayServer<S> {
                 None => return,
             },
         };
-        let stream = Stream::new(socket, session);
-        let mut reader = StreamReader::new(Rc::clone(&stream), Rc::clone(&timer), Vec::new());
-        let Ok(Some(header)) = next_relay_header(&mut reader, &timer).await else {
+        let mut connection = Connection::new(socket, session, timer, Vec::new());
+        let Some(header) = next_relay_header(&mut connection).await else {
             return;
         };
-        let connection = (stream, timer, reader);
         let log = SessionLog {
             id: header.request_id,
             client: header.peer.ip().to_canonical(),
@@ -90,7 +87,7 @@ impl<S: Service> RelayServer<S> {
         account: AccountRef,
         scp: Option<String>,
         log: SessionLog,
-        connection: (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
+        connection: Connection,
     ) {
         let (pipe, stream) = tokio::io::duplex(RELAY_PIPE_BYTES);
         let (ended, status) = oneshot::channel();

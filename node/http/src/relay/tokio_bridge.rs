@@ -1,11 +1,10 @@
 //! Bridge from a shard's connection to another node to an SFTP or SCP session, which runs on tokio.
 
 use std::pin::pin;
-use std::rc::Rc;
 
 use filegrid_base::error::Error;
 use filegrid_files::limits::RELAY_FRAME_MAX_BYTES;
-use filegrid_net::{ConnectionTimer, Phase, Stream, StreamReader, StreamWriter};
+use filegrid_net::{Connection, Phase, StreamReader, StreamWriter};
 use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::oneshot;
@@ -13,17 +12,12 @@ use tokio::sync::oneshot;
 use crate::limits::RELAY_PIPE_BYTES;
 
 /// Copies bytes in both directions until the session ends.
-pub(super) async fn copy_both_ways(
-    (stream, timer, reader): (Rc<Stream>, Rc<ConnectionTimer>, StreamReader),
-    pipe: DuplexStream,
-    ended: oneshot::Receiver<u8>,
-) {
+pub(super) async fn copy_both_ways(connection: Connection, pipe: DuplexStream, ended: oneshot::Receiver<u8>) {
     // The other node has the client's connection, and with it the idle timeout.
-    timer.enter(Phase::Busy);
-    let writer = StreamWriter::new(stream, timer);
+    connection.watch.enter(Phase::Busy);
     let (from_session, to_session) = tokio::io::split(pipe);
-    let sending = pin!(send_replies(from_session, writer, ended));
-    let receiving = pin!(receive_requests(reader, to_session));
+    let sending = pin!(send_replies(from_session, connection.outbound, ended));
+    let receiving = pin!(receive_requests(connection.inbound, to_session));
     match select(sending, receiving).await {
         Either::Left(_) => {}
         Either::Right((Ok(()), sending)) => sending.await,
@@ -59,11 +53,7 @@ async fn send_replies(
     ended: oneshot::Receiver<u8>,
 ) {
     let mut buffer = vec![0; RELAY_PIPE_BYTES.min(RELAY_FRAME_MAX_BYTES)];
-    loop {
-        let n = match from.read(&mut buffer).await {
-            Ok(0) | Err(_) => break,
-            Ok(n) => n,
-        };
+    while let Ok(n @ 1..) = from.read(&mut buffer).await {
         let length = u32::try_from(n).unwrap_or_default().to_le_bytes();
         writer.held().extend_from_slice(&length);
         let bytes = buffer.get(..n).unwrap_or_default();

@@ -29,63 +29,45 @@ fn short(value: u64) -> u32 {
 
 /// Returns the length of [`local`].
 pub(super) fn local_length(entry: &ArchiveEntry) -> u64 {
-    let zip64 = if is_long(entry.size) { 20 } else { 0 };
-    LOCAL_BYTES + entry.name.len() as u64 + TIME_BYTES + zip64
+    LOCAL_BYTES + entry.name.len() as u64 + extra_length(entry, 0)
 }
 
 /// Returns the length of [`central`].
 pub(super) fn central_length(entry: &ArchiveEntry, offset: u64) -> u64 {
-    let zip64 = match 16 * u64::from(is_long(entry.size)) + 8 * u64::from(is_long(offset)) {
-        0 => 0,
-        values => 4 + values,
-    };
-    CENTRAL_BYTES + entry.name.len() as u64 + TIME_BYTES + zip64
+    CENTRAL_BYTES + entry.name.len() as u64 + extra_length(entry, offset)
+}
+
+/// Returns the values that need the ZIP64 field. A local header has no offset, which counts as 0.
+fn zip64_values(entry: &ArchiveEntry, offset: u64) -> impl Iterator<Item = u64> {
+    [entry.size, entry.size, offset]
+        .into_iter()
+        .filter(|value| is_long(*value))
+}
+
+/// Returns the length of the extra fields of a header.
+fn extra_length(entry: &ArchiveEntry, offset: u64) -> u64 {
+    match zip64_values(entry, offset).count() as u64 {
+        0 => TIME_BYTES,
+        values => TIME_BYTES + 4 + 8 * values,
+    }
 }
 
 /// Returns the local header, which precedes the content of a file.
 pub(super) fn local(entry: &ArchiveEntry) -> Vec<u8> {
     let mut out = Vec::with_capacity(64 + entry.name.len());
     out.extend_from_slice(b"PK\x03\x04");
-    let long = is_long(entry.size);
-    common(&mut out, entry, long);
-    put16(&mut out, entry.name.len() as u64);
-    put16(&mut out, TIME_BYTES + if long { 20 } else { 0 });
-    out.extend_from_slice(entry.name.as_bytes());
-    time_field(&mut out, entry);
-    if long {
-        put16(&mut out, 1);
-        put16(&mut out, 16);
-        out.extend_from_slice(&entry.size.to_le_bytes());
-        out.extend_from_slice(&entry.size.to_le_bytes());
-    }
+    common(&mut out, entry, 0);
+    name_and_extra(&mut out, entry, 0);
     out
 }
 
 /// Returns the header of a file in the central directory.
 pub(super) fn central(entry: &ArchiveEntry, offset: u64) -> Vec<u8> {
-    let mut zip64 = Vec::new();
-    if is_long(entry.size) {
-        zip64.extend_from_slice(&entry.size.to_le_bytes());
-        zip64.extend_from_slice(&entry.size.to_le_bytes());
-    }
-    if is_long(offset) {
-        zip64.extend_from_slice(&offset.to_le_bytes());
-    }
     let mut out = Vec::with_capacity(96 + entry.name.len());
     out.extend_from_slice(b"PK\x01\x02");
     // Made by Unix, so that extractors apply the permissions below.
     put16(&mut out, 3 << 8 | 45);
-    common(&mut out, entry, !zip64.is_empty());
-    put16(&mut out, entry.name.len() as u64);
-    put16(
-        &mut out,
-        TIME_BYTES
-            + if zip64.is_empty() {
-                0
-            } else {
-                4 + zip64.len() as u64
-            },
-    );
+    common(&mut out, entry, offset);
     // Comment, disk, internal attributes: none.
     out.extend_from_slice(&[0; 6]);
     let attributes = if entry.name.ends_with('/') {
@@ -95,13 +77,7 @@ pub(super) fn central(entry: &ArchiveEntry, offset: u64) -> Vec<u8> {
     };
     out.extend_from_slice(&attributes.to_le_bytes());
     out.extend_from_slice(&short(offset).to_le_bytes());
-    out.extend_from_slice(entry.name.as_bytes());
-    time_field(&mut out, entry);
-    if !zip64.is_empty() {
-        put16(&mut out, 1);
-        put16(&mut out, zip64.len() as u64);
-        out.extend_from_slice(&zip64);
-    }
+    name_and_extra(&mut out, entry, offset);
     out
 }
 
@@ -132,9 +108,10 @@ pub(super) fn end(entries: u64, start: u64, end: u64) -> Vec<u8> {
     out
 }
 
-/// Appends the fields that both headers share: version, flags, method, time, CRC32 and sizes.
-fn common(out: &mut Vec<u8>, entry: &ArchiveEntry, zip64: bool) {
-    put16(out, if zip64 { 45 } else { 20 });
+/// Appends the fields that both headers share: version, flags, method, time, CRC32, sizes and lengths.
+fn common(out: &mut Vec<u8>, entry: &ArchiveEntry, offset: u64) {
+    let extra_bytes = extra_length(entry, offset);
+    put16(out, if extra_bytes > TIME_BYTES { 45 } else { 20 });
     out.extend_from_slice(&UTF8.to_le_bytes());
     put16(out, 0);
     let (time, date) = dos_time(entry.mtime_ms);
@@ -143,10 +120,14 @@ fn common(out: &mut Vec<u8>, entry: &ArchiveEntry, zip64: bool) {
     out.extend_from_slice(&entry.crc32.to_le_bytes());
     out.extend_from_slice(&short(entry.size).to_le_bytes());
     out.extend_from_slice(&short(entry.size).to_le_bytes());
+    put16(out, entry.name.len() as u64);
+    put16(out, extra_bytes);
 }
 
-/// Appends the extended timestamp (`UT`) in UTC: the DOS time has no time zone.
-fn time_field(out: &mut Vec<u8>, entry: &ArchiveEntry) {
+/// Appends the name and the extra fields: the extended timestamp, and the ZIP64 field if a value needs it.
+fn name_and_extra(out: &mut Vec<u8>, entry: &ArchiveEntry, offset: u64) {
+    out.extend_from_slice(entry.name.as_bytes());
+    // The timestamp is in UTC: the DOS time has no time zone.
     out.extend_from_slice(b"UT");
     put16(out, 5);
     out.push(1);
@@ -155,6 +136,12 @@ fn time_field(out: &mut Vec<u8>, entry: &ArchiveEntry) {
         .div_euclid(1000)
         .clamp(i64::from(i32::MIN), i64::from(i32::MAX));
     out.extend_from_slice(&i32::try_from(seconds).unwrap_or(0).to_le_bytes());
+    let values = zip64_values(entry, offset).count() as u64;
+    if values > 0 {
+        put16(out, 1);
+        put16(out, 8 * values);
+        out.extend(zip64_values(entry, offset).flat_map(u64::to_le_bytes));
+    }
 }
 
 /// Appends a 16-bit value; a larger one is in the ZIP64 record.

@@ -96,13 +96,13 @@ impl<S: TlsRole> Handshake<S> {
     /// Returns true if the peer has resumed an earlier session.
     #[must_use]
     pub fn is_resumed(&self) -> bool {
-        self.tls.state().handshake_kind() == Some(HandshakeKind::Resumed)
+        self.tls.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 
     /// Returns the certificate of the peer, if one was requested and sent.
     #[must_use]
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
-        self.tls.state().peer_certificates()?.first().cloned()
+        self.tls.peer_certificates()?.first().cloned()
     }
 
     /// Returns true if an ACME authority has only checked a name.
@@ -110,7 +110,7 @@ impl<S: TlsRole> Handshake<S> {
     /// The connection must then end (RFC 8737, section 3).
     #[must_use]
     pub fn is_acme_challenge(&self) -> bool {
-        self.tls.state().alpn_protocol() == Some(ACME_PROTOCOL)
+        self.tls.alpn_protocol() == Some(ACME_PROTOCOL)
     }
 
     /// Processes the received bytes. Returns true if the handshake is complete, false if it needs more.
@@ -144,7 +144,7 @@ impl<S: TlsRole> Handshake<S> {
             if !blocked {
                 continue;
             }
-            if !self.tls.state().is_handshaking() {
+            if !self.tls.is_handshaking() {
                 return Ok(true);
             }
             if !self.show_next()? {
@@ -177,18 +177,12 @@ impl<S: TlsRole> Handshake<S> {
             let bytes = self.incoming.bytes_mut();
             let shown = bytes.get_mut(..self.shown).unwrap_or_default();
             let UnbufferedStatus { discard, state } = self.tls.process(shown);
-            let done = match state {
-                Ok(ConnectionState::EncodeTlsData(data)) => {
-                    encode(data, &mut self.outgoing);
-                    false
-                }
-                _ => true,
+            let Ok(ConnectionState::EncodeTlsData(data)) = state else {
+                return;
             };
+            encode(data, &mut self.outgoing);
             self.incoming.consume(discard);
             self.shown = self.shown.saturating_sub(discard);
-            if done {
-                return;
-            }
         }
     }
 

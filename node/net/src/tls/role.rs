@@ -1,23 +1,20 @@
 //! Common interface of the server and client types of rustls.
 
+use std::ops::Deref;
+
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::kernel::KernelConnection;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
-use rustls::unbuffered::UnbufferedStatus;
-use rustls::{
-    CommonState, ConnectionTrafficSecrets, Error, ExtractedSecrets, ProtocolVersion, SupportedCipherSuite,
-};
+use rustls::unbuffered::{UnbufferedConnectionCommon, UnbufferedStatus};
+use rustls::{ConnectionTrafficSecrets, Error, ExtractedSecrets, ProtocolVersion, SupportedCipherSuite};
 
 /// Server or client role in a handshake.
-pub trait TlsRole: Sized {
+pub trait TlsRole: Sized + Deref<Target = UnbufferedConnectionCommon<<Self as TlsRole>::Data>> {
     /// Data that rustls keeps for the role.
     type Data;
 
     /// Processes received records.
     fn process<'c, 'i>(&'c mut self, records: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
-
-    /// Returns the state that both roles have.
-    fn state(&self) -> &CommonState;
 
     /// Returns the keys of a complete handshake, and the state that derives further ones.
     ///
@@ -34,10 +31,6 @@ impl TlsRole for UnbufferedServerConnection {
         self.process_tls_records(records)
     }
 
-    fn state(&self) -> &CommonState {
-        self
-    }
-
     fn into_kernel(self) -> Result<(ExtractedSecrets, Kernel), Error> {
         let (secrets, kernel) = self.dangerous_into_kernel_connection()?;
         Ok((secrets, Kernel::Server(kernel)))
@@ -49,10 +42,6 @@ impl TlsRole for UnbufferedClientConnection {
 
     fn process<'c, 'i>(&'c mut self, records: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
         self.process_tls_records(records)
-    }
-
-    fn state(&self) -> &CommonState {
-        self
     }
 
     fn into_kernel(self) -> Result<(ExtractedSecrets, Kernel), Error> {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use filegrid_base::error::Error;
-use filegrid_tree::{Command, Row, TreePath};
+use filegrid_tree::{Row, TreePath};
 
+use super::super::attributes::AttrChanges;
 use super::super::session::Session;
 use super::super::write_handle::{Upload, WriteMode};
 use super::channel_io::{Pipe, Stop};
@@ -51,7 +52,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
         let line = Line::parse(&line).ok_or_else(|| Stop::Say("the line cannot be read".to_owned()))?;
         match line {
             Line::Time(seconds) => {
-                time = Some(i64::from(seconds) * 1000);
+                time = Some(seconds);
                 pipe.well();
             }
             Line::File { size, name } => {
@@ -68,11 +69,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
                     return Err(Stop::Say("no directory was expected here".to_owned()));
                 }
                 let path = places.last().ok_or(Stop::Silently)?.of(&name)?;
-                let command = Command::MakeDir {
-                    path: path.clone(),
-                    parents: session.files.is_in_root(&path),
-                    existing_ok: true,
-                };
+                let command = session.files.mkdir_command(&path, true);
                 session.files.change(command).await?;
                 time = None;
                 places.push(Place::In(path));
@@ -100,7 +97,7 @@ async fn take(
     pipe: &mut Pipe,
     path: TreePath,
     size: u64,
-    time: Option<i64>,
+    mtime: Option<u32>,
 ) -> Result<(), Stop> {
     let version = match session.files.check_target(&path) {
         Ok(version) => version,
@@ -120,9 +117,7 @@ async fn take(
         return pipe.refuse(error);
     }
     session.show(Some(&upload.operation()));
-    if let Some(time) = time {
-        upload.set_time(time);
-    }
+    upload.set_attrs(AttrChanges { size: None, mtime })?;
     pipe.well();
     let mut written = 0;
     let mut failed = None;

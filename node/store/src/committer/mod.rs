@@ -59,7 +59,7 @@ pub use self::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage
 pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
 
 /// A small blob that is written in the same batch as the change that refers to it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct InlineBlob {
     /// ID of the blob, as in the extents of the change.
     pub id: BlobId,

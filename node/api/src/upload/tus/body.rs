@@ -100,14 +100,6 @@ impl Source for TusBody<'_> {
         Some(self.exchange.via())
     }
 
-    async fn read_into(&mut self, out: &mut [u8]) -> Result<usize, Error> {
-        loop {
-            if let Some(read) = self.read_unless_paused(out).await? {
-                return Ok(read);
-            }
-        }
-    }
-
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let read = self.read_until_wanted(out).await?;
         let bytes = out.get(..read.unwrap_or(0)).unwrap_or_default();

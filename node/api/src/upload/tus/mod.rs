@@ -22,7 +22,7 @@ use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
-use filegrid_files::{ActiveUpload, AppendedContent, end_upload, with_limits};
+use filegrid_files::{ActiveUpload, StoredFile, end_upload, with_limits};
 use filegrid_http::exchange::{Caller, Exchange, RequestHead, ResponseHead};
 use filegrid_http::relay;
 use filegrid_http::upload_body::{check_file_length, check_space};
@@ -228,7 +228,7 @@ impl Api {
         exchange: &mut Exchange,
         association: AssociationId,
         upload: &mut ActiveUpload,
-        content: AppendedContent,
+        content: StoredFile,
     ) -> Result<ChangeId, Error> {
         let info = &upload.info;
         let (creator, path) = (
