@@ -6,23 +6,24 @@
 //! |---|---|
 //! | `user` | authentication by token or password, and rights |
 //! | `url`, `headers`, `if_header`, `xml` | parts of requests and responses |
-//! | `propfind`, `proppatch`, `entry` | listings and properties |
+//! | `propfind`, `proppatch`, `properties` | listings and properties |
 //! | `put` | uploads |
-//! | `transfer` | copies and moves |
-//! | `lock`, `lock_table` | locks |
+//! | `copy_move` | copies and moves |
+//! | `lock`, `lock_table`, `path_locks` | locks |
 //!
 //! The methods without a file of their own are here. `files/` and the tree decide what a request may change.
 
-mod entry;
+mod copy_move;
 mod headers;
 mod if_header;
 pub mod limits;
 mod lock;
 mod lock_table;
+mod path_locks;
+mod properties;
 mod propfind;
 mod proppatch;
 mod put;
-mod transfer;
 mod url;
 mod user;
 mod xml;
@@ -45,8 +46,7 @@ use filegrid_files::{UserFiles, hide_root};
 use filegrid_http::conditional::file_etag;
 use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
 use filegrid_http::exchange::{Exchange, Framing, RequestHead, Response, ResponseHead};
-use filegrid_http::problem;
-use filegrid_http::relay;
+use filegrid_http::{problem, relay};
 use filegrid_store::{ChangeId, Store};
 use filegrid_tree::{
     Command, Origin, PathError, Precondition, Protocol, RemoveKind, Row, TreeError, TreePath, lookup,
@@ -55,7 +55,8 @@ use uuid::Uuid;
 
 use self::headers::Depth;
 use self::if_header::{EntryState, IfHeader};
-use self::lock_table::{AssociationLocks, Lock, LockHolder, LockedChange, lock_id};
+use self::lock_table::AssociationLocks;
+use self::path_locks::{Lock, LockHolder, LockedChange, lock_id};
 use self::user::DavUser;
 
 pub use self::lock_table::{LockTable, forget_locks};

@@ -9,9 +9,10 @@ use filegrid_http::exchange::{Exchange, Response, ResponseHead};
 use filegrid_tree::Row;
 use uuid::Uuid;
 
-use super::entry::{ShownLocks, XML_TYPE, document};
 use super::headers::{Depth, lock_seconds, text};
-use super::lock_table::{AssociationLocks, Lock, lock_id};
+use super::lock_table::AssociationLocks;
+use super::path_locks::{Lock, lock_id};
+use super::properties::{ShownLocks, XML_TYPE, document};
 use super::xml::Element;
 use super::{DavRequest, reply};
 use crate::limits::{DAV_LOCK_OWNER_MAX_BYTES, REQUEST_BODY_MAX_BYTES};

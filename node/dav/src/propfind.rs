@@ -12,10 +12,10 @@ use filegrid_http::exchange::{BodyLength, Exchange, Response, ResponseHead};
 use filegrid_tree::{DirId, Row, RowRef, TreePath, View, walk};
 
 use super::DavRequest;
-use super::entry::{
+use super::headers::Depth;
+use super::properties::{
     Entry, RequestedProperties, ShownLocks, XML_TYPE, document, push_parts, push_status, status_line,
 };
-use super::headers::Depth;
 use super::url::href;
 use crate::limits::{DAV_DEEP_LIST_MAX_COUNT, REQUEST_BODY_MAX_BYTES};
 

@@ -7,7 +7,7 @@ use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Command, PropertyChange, Row};
 
 use super::DavRequest;
-use super::entry::{is_protected, push_parts, push_status};
+use super::properties::{is_protected, push_parts, push_status};
 use super::propfind::Multistatus;
 use super::url::href;
 use super::xml::{DAV, Element};

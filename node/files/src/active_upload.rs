@@ -7,7 +7,7 @@ use filegrid_store::{
 };
 use filegrid_tree::{AssociationId, FileContent, Id, Protocol, Row, TreeError, TreePath, lookup};
 
-use super::error::hide_root;
+use super::error_paths::hide_root;
 use super::quota::{LimitedSource, UploadRoom, check_room};
 use super::receive_file::{Source, StoredFile};
 use super::upload_appender::{Received, UploadAppender};

@@ -8,7 +8,7 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_tree::{AssociationId, DirId, RowRef, View, list_dir, list_dir_back};
 
-use super::pattern::Pattern;
+use super::name_pattern::Pattern;
 
 /// A walk over the entries of one directory, in the order of their names.
 #[derive(Debug)]

@@ -3,14 +3,14 @@
 //! Protocols parse and format, and this crate decides. It must not know a connection or a status code.
 
 mod active_upload;
+mod current_dir;
 mod dir_walk;
-mod error;
+mod error_paths;
 pub mod events;
 mod kept_paths;
 pub mod limits;
 pub mod list_format;
-mod path;
-mod pattern;
+mod name_pattern;
 mod quota;
 mod read_ahead;
 mod receive_file;
@@ -20,11 +20,11 @@ mod upload_target;
 mod user_files;
 
 pub use self::active_upload::{ActiveUpload, end_upload};
+pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::DirWalk;
-pub use self::error::{hide_root, hide_root_in_text};
+pub use self::error_paths::{hide_root, hide_root_in_text};
 pub use self::kept_paths::KeptPath;
-pub use self::path::CurrentDir;
-pub use self::pattern::Pattern;
+pub use self::name_pattern::Pattern;
 pub use self::quota::{LimitedSource, UploadRoom, UserSpace, with_limits};
 pub use self::read_ahead::{Ahead, copy};
 pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents, receive};

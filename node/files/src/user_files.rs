@@ -16,7 +16,7 @@ use filegrid_tree::{
 
 use super::dir_walk::DirWalk;
 use super::kept_paths::check_movable;
-use super::pattern::Pattern;
+use super::name_pattern::Pattern;
 use super::quota::with_limits;
 use crate::limits::{CHECKSUM_POLL_MS, CHECKSUM_TIMEOUT_MS};
 

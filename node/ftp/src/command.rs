@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use encoding_rs::WINDOWS_1252;
 use filegrid_common::calendar;
 
-use super::address::{EprtError, parse_digits, parse_eprt, parse_port};
+use super::data_address::{EprtError, parse_digits, parse_eprt, parse_port};
 use super::reply::FtpReply;
 
 /// Argument of EPSV (RFC 2428 §3).

@@ -22,7 +22,7 @@ use rustls::server::ServerConfig;
 
 use super::abort::Abort;
 use super::reply::FtpReply;
-use super::server::{FtpService, FtpSettings};
+use super::service::{FtpService, FtpSettings};
 use crate::limits::FTP_CLIENT_DEATH_MAX;
 
 /// Way in which the next data connection will be opened.

@@ -5,9 +5,10 @@
 //! | modules | contents |
 //! |---|---|
 //! | `line_reader`, `command`, `session_state` | pure: bytes to lines to commands to decisions |
-//! | `address`, `reply` | pure: formats of arguments and replies |
-//! | `server`, `session`, `control_connection`, `data_connection`, `abort`, `public_address` | connections |
-//! | `transfer_commands`, `upload`, `resume`, `list_commands`, `file_commands` | execution of commands |
+//! | `data_address`, `reply` | pure: formats of arguments and replies |
+//! | `service`, `session`, `control_connection`, `data_connection`, `abort`, `public_address` | connections |
+//! | `connection_commands`, `file_commands`, `list_commands`, `transfer_commands` | execution of commands |
+//! | `upload`, `upload_prefix` | uploads, and the bytes that they continue |
 //! | `relay_client` | sessions whose files are on another node |
 //! | `relay_server` | sessions whose client is connected to another node |
 //!
@@ -15,9 +16,10 @@
 //! cancelled: to abort one, its socket is shut down, and the transfer fails by itself.
 
 mod abort;
-pub mod address;
 pub mod command;
+mod connection_commands;
 mod control_connection;
+pub mod data_address;
 mod data_connection;
 mod file_commands;
 pub mod limits;
@@ -27,13 +29,13 @@ pub mod public_address;
 mod relay_client;
 mod relay_server;
 pub mod reply;
-mod resume;
-mod server;
+mod service;
 mod session;
 pub mod session_state;
 mod transfer_commands;
 mod upload;
+mod upload_prefix;
 
 pub use self::public_address::{PublicAddresses, Rule};
 pub use self::relay_server::relayed_sessions;
-pub use self::server::{FtpService, FtpSettings, Sessions};
+pub use self::service::{FtpService, FtpSettings, Sessions};

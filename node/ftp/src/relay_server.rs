@@ -23,7 +23,7 @@ use futures::future::{join, select};
 
 use super::data_connection::{ControlAddresses, DataSocketSender, RelayedDataSocket};
 use super::reply::FtpReply;
-use super::server::FtpService;
+use super::service::FtpService;
 use super::session::Session;
 use super::session_state::{Policy, SessionState, TlsPolicy};
 

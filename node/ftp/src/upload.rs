@@ -16,8 +16,8 @@ use filegrid_tree::{Precondition, TreeError, TreePath};
 use super::abort::Abort;
 use super::data_connection::DataConnection;
 use super::reply::FtpReply;
-use super::resume::{Chained, concat, prefix_of};
 use super::session::CommandResult;
+use super::upload_prefix::{Chained, concat, prefix_of};
 use crate::limits::{FTP_APPEND_TRIES_MAX_COUNT, FTP_UNIQUE_TRIES_MAX_COUNT};
 
 /// Upload of one file.

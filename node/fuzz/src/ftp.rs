@@ -2,8 +2,8 @@ use std::net::SocketAddr;
 
 use filegrid_common::calendar;
 use filegrid_files::{CurrentDir, Pattern};
-use filegrid_ftp::address::{parse_eprt, parse_port, six_numbers};
 use filegrid_ftp::command::FtpCommand;
+use filegrid_ftp::data_address::{parse_eprt, parse_port, six_numbers};
 use filegrid_ftp::limits::FTP_LINE_MAX_BYTES;
 use filegrid_ftp::line_reader::{LineEvent, LineParser};
 use filegrid_ftp::session_state::{CommandOutcome, Policy, SessionState, TlsPolicy};

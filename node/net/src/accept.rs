@@ -15,7 +15,7 @@ use futures::future::{Either, select};
 
 use super::connection_limit::{ConnectionLimiter, ConnectionPermit};
 use super::drain::Drain;
-use super::proxies::Proxies;
+use super::trusted_proxies::Proxies;
 use crate::limits::ACCEPT_RETRY_MS;
 use crate::tls::Session;
 

@@ -7,29 +7,29 @@ mod buffer_pool;
 mod connection;
 mod connection_limit;
 mod drain;
-mod handshake;
 pub mod limits;
-mod proxies;
-mod reader;
 pub mod relay_frames;
 mod relay_header;
 mod stream;
+mod stream_reader;
+mod stream_writer;
 mod timeouts;
 pub mod tls;
-mod writer;
+mod tls_connection;
+mod trusted_proxies;
 
 pub use accept::{Acceptor, Handoff, ShardSenders};
 pub use connection::Connection;
 pub use connection_limit::{ConnectionLimiter, ConnectionPermit};
 pub use drain::Drain;
-pub use handshake::{HandshakeError, HandshakeLimiter, accept_tls, run_handshake};
-pub use proxies::{Parsed, parse as parse_proxy_header, parse_networks};
-pub use proxies::{Proxies, names_https};
-pub use reader::StreamReader;
 pub use relay_header::{AccountRef, BadRelayHeader, RelayHeader, RelayPayload};
 pub use stream::Stream;
+pub use stream_reader::StreamReader;
+pub use stream_writer::StreamWriter;
 pub use timeouts::{ConnectionTimer, Phase, TimeoutError, TimeoutSweeper, Timeouts};
-pub use writer::StreamWriter;
+pub use tls_connection::{HandshakeError, HandshakeLimiter, accept_tls, run_handshake};
+pub use trusted_proxies::{Parsed, parse as parse_proxy_header, parse_networks};
+pub use trusted_proxies::{Proxies, names_https};
 
 #[cfg(test)]
 mod tests;

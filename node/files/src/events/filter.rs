@@ -6,7 +6,7 @@ use filegrid_base::error::Error;
 use filegrid_store::{Notice, StoredEvent};
 use filegrid_tree::{EventKind, TreePath};
 
-use super::patterns::PathPatterns;
+use super::path_patterns::PathPatterns;
 
 /// Names of unfinished files, and of files that belong to the system of the client.
 const TEMPORARY_NAMES: [&str; 9] = [

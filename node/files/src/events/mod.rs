@@ -7,7 +7,7 @@ mod client_event;
 mod cursor;
 mod feed;
 mod filter;
-mod patterns;
+mod path_patterns;
 mod server_event;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::calendar::http_date;
 
-use super::{BodyLength, target};
+use super::{BodyLength, request_target};
 use crate::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT, TARGET_MAX_BYTES};
 
 /// Maximum length of a line with a chunk size or a trailer, in bytes.
@@ -161,7 +161,7 @@ impl RequestHead {
     fn check_host(&self) -> Result<(), Error> {
         let mut hosts = self.headers("host");
         match (hosts.next(), hosts.next()) {
-            (Some(host), None) if target::is_authority(host) => Ok(()),
+            (Some(host), None) if request_target::is_authority(host) => Ok(()),
             (Some(_), None) => Err(bad_request("the Host field is malformed")),
             (None, _) if !self.http11 => Ok(()),
             _ => Err(bad_request("exactly one Host field is required")),
@@ -242,7 +242,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Error> {
     let mut head = RequestHead {
         method: span(method.as_bytes()),
         target: span(target.as_bytes()),
-        rewritten: target::normalize(method, target)?,
+        rewritten: request_target::normalize(method, target)?,
         fields: request
             .headers
             .iter()

@@ -21,7 +21,7 @@ use filegrid_net::{
 use super::body::Body;
 use super::codec::{self, RequestHead};
 use super::forwarded::{client_of, has_https_proxy};
-use super::log::RequestLog;
+use super::request_log::RequestLog;
 use super::{BodyLength, Exchange, ResponseState};
 use crate::limits::{HANDOFF_AFTER_COUNT, LINGER_MAX};
 use crate::problem;

@@ -5,8 +5,8 @@ mod body;
 mod codec;
 mod connection;
 mod forwarded;
-mod log;
-mod target;
+mod request_log;
+mod request_target;
 mod upstream_head;
 
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ pub(crate) use connection::next_relay_header;
 pub use connection::{
     Service, Shard, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_relayed, serve_tls,
 };
-pub use log::{Caller, RequestLog};
+pub use request_log::{Caller, RequestLog};
 pub use upstream_head::UpstreamHead;
 
 pub(crate) use body::Body;

@@ -8,7 +8,8 @@ use filegrid_http::content_headers::media_type;
 use filegrid_http::problem::reason;
 use filegrid_tree::{Properties, RowRef, TreePath};
 
-use super::lock_table::{AssociationLocks, Lock};
+use super::lock_table::AssociationLocks;
+use super::path_locks::Lock;
 use super::url::href;
 use super::xml::{DAV, Element, push_empty, push_escaped};
 use crate::limits::{DAV_ENTRY_LOCKS_MAX_COUNT, DAV_PROPERTIES_MAX_COUNT};
