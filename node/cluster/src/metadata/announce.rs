@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use filegrid_common::registry::{Registry, RegistryCommand};
 
+use super::MetadataClient;
 use super::session::Session;
-use super::{MetadataClient, Request};
 use crate::limits::{ANNOUNCE_CHECK_INTERVAL_MS, ANNOUNCE_RETRY_MS};
 
 /// Addresses at which others reach this node.
@@ -31,8 +31,7 @@ impl Announcement {
 impl MetadataClient {
     /// Announces addresses of this node, and keeps them in the registry.
     pub fn announce(&self, announcement: Announcement) {
-        // The request fails only if the node is stopping.
-        let _ = self.requests.send(Request::Announce(announcement));
+        drop(self.call(|session| session.announce(announcement)));
     }
 }
 
@@ -40,7 +39,7 @@ impl Session {
     /// Keeps the addresses of this node in the registry.
     ///
     /// Never returns, because a cluster that is restored later may lack them.
-    pub(super) async fn announce(self: Arc<Self>, announcement: Announcement) {
+    async fn announce(self: Arc<Self>, announcement: Announcement) {
         let us = self.context();
         let _ = self.entered().await;
         let mut reported = String::new();

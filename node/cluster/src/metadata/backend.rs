@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use filegrid_common::rpc::{CallError, RpcError};
+use bytes::Bytes;
+use filegrid_common::rpc::{CallError, Method, RpcError};
 use filegrid_meta::node_api::{
     COMPARE, ChangeId, CompareRequest, Digest, LIST, LOST, ListRequest, NODE_LIST, NodeService, NodeStatus,
     ROWS, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_digests, read_node_list,
@@ -62,9 +63,7 @@ impl MetadataBackend {
             },
         }
     }
-}
 
-impl MetadataBackend {
     /// Returns the digests of row ranges.
     pub(super) async fn digests(&self, request: CompareRequest) -> Result<Vec<Digest>, String> {
         match self {
@@ -74,11 +73,7 @@ impl MetadataBackend {
                 .digests(request)
                 .await
                 .map_err(|refusal| refusal.to_string()),
-            Self::External(client) => {
-                let answer = client.call(COMPARE, request.write()).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                read_digests(&answer).ok_or_else(unreadable)
-            }
+            Self::External(client) => fetch(client, COMPARE, request.write(), read_digests).await,
         }
     }
 
@@ -88,11 +83,7 @@ impl MetadataBackend {
             #[cfg(feature = "simulation")]
             Self::Simulated(member) => member.rows(&request),
             Self::Embedded(nodes) => nodes.rows(request).await.map_err(|refusal| refusal.to_string()),
-            Self::External(client) => {
-                let answer = client.call(ROWS, request.write()).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                RowsPage::read(&answer).ok_or_else(unreadable)
-            }
+            Self::External(client) => fetch(client, ROWS, request.write(), RowsPage::read).await,
         }
     }
 
@@ -102,11 +93,7 @@ impl MetadataBackend {
             #[cfg(feature = "simulation")]
             Self::Simulated(member) => Ok(member.lost(&after)),
             Self::Embedded(nodes) => nodes.lost(after).await.map_err(|refusal| refusal.to_string()),
-            Self::External(client) => {
-                let answer = client.call(LOST, after.into()).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                LostPage::read(&answer).ok_or_else(unreadable)
-            }
+            Self::External(client) => fetch(client, LOST, after, LostPage::read).await,
         }
     }
 
@@ -119,11 +106,7 @@ impl MetadataBackend {
                 .tree_rows(request)
                 .await
                 .map_err(|refusal| refusal.to_string()),
-            Self::External(client) => {
-                let answer = client.call(TREE_ROWS, request.write()).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                RowsPage::read(&answer).ok_or_else(unreadable)
-            }
+            Self::External(client) => fetch(client, TREE_ROWS, request.write(), RowsPage::read).await,
         }
     }
 
@@ -133,13 +116,20 @@ impl MetadataBackend {
             #[cfg(feature = "simulation")]
             Self::Simulated(_) => Ok(Vec::new()),
             Self::Embedded(nodes) => nodes.node_list().await.map_err(|refusal| refusal.to_string()),
-            Self::External(client) => {
-                let answer = client.call(NODE_LIST, Vec::<u8>::new().into()).await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                read_node_list(&answer).ok_or_else(unreadable)
-            }
+            Self::External(client) => fetch(client, NODE_LIST, Bytes::new(), read_node_list).await,
         }
     }
+}
+
+/// Sends a request to an external member, and decodes the reply.
+async fn fetch<T>(
+    client: &Client,
+    method: Method,
+    body: impl Into<Bytes>,
+    decode: fn(&[u8]) -> Option<T>,
+) -> Result<T, String> {
+    let reply = client.call(method, body.into()).await;
+    decode(&reply.map_err(|error| error.to_string())?).ok_or_else(unreadable)
 }
 
 pub(super) fn unreadable() -> String {

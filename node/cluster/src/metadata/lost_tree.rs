@@ -10,9 +10,8 @@ use filegrid_tree::{AssociationId, TreePath};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::row_diff_client::RowRequest;
+use super::MetadataClient;
 use super::session::{NodeAdmission, Session, unexpected};
-use super::{MetadataClient, Request, unavailable};
 use crate::limits::LOST_CHANGES_GAP;
 
 /// Associations with entries that were marked lost, until the recovery takes them.
@@ -51,11 +50,8 @@ impl MetadataClient {
     /// # Errors
     ///
     /// Returns [`Error::Unavailable`] if no member can be reached.
-    pub async fn tree_rows(&self, request: TreeRowsRequest) -> Result<RowsPage, Error> {
-        let asked = self.request(|reply| Request::Rows(RowRequest::Tree { request, reply }));
-        asked
-            .await
-            .unwrap_or_else(|| Err(unavailable("this node is stopping")))
+    pub fn tree_rows(&self, request: TreeRowsRequest) -> impl Future<Output = Result<RowsPage, Error>> {
+        self.query(|session| async move { session.backend().tree_rows(request).await })
     }
 
     /// Returns the last state of an association's tree that the cluster has received, if it has one.
@@ -90,10 +86,7 @@ impl MetadataClient {
             entries: 1,
             with_last_event: true,
         };
-        let asked = self.request(|reply| Request::List { request, reply });
-        asked
-            .await
-            .unwrap_or_else(|| Err(unavailable("this node is stopping")))
+        self.list(request).await
     }
 
     /// Waits until entries are marked lost, and returns their associations.

@@ -30,23 +30,22 @@ use filegrid_base::error::Error;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::atomic_file;
-use filegrid_common::registry::{Outcome, RegistryCommand};
 use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
-use filegrid_meta::node_api::{ChangeId, ListRequest, NodeStatus, TreePage};
 use filegrid_meta::raft::Client;
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::store::{MetadataStore, Start};
+use filegrid_meta::store::{self, MetadataStore, Start, StoreCommand};
 use filegrid_store::ShipProgress;
 use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::backend::MetadataBackend;
 use self::lost_tree::Losses;
-use self::row_diff_client::RowRequest;
-use self::session::Session;
+use self::session::{NodeAdmission, Session};
 use crate::limits::LIST_RETRY_S;
 
 pub use self::announce::Announcement;
@@ -157,58 +156,11 @@ pub enum ShipOutcome {
     Stopped,
 }
 
-/// Request of a shard to the metadata thread.
-enum Request {
-    Entered {
-        log: u8,
-        reply: oneshot::Sender<EpochGrant>,
-    },
-    Agreed {
-        log: u8,
-    },
-    Number {
-        patience: Duration,
-        reply: oneshot::Sender<Option<u32>>,
-    },
-    Ship {
-        batch: Batch,
-        reply: oneshot::Sender<ShipOutcome>,
-    },
-    Copy {
-        log: u8,
-        at: u64,
-        change: Vec<u8>,
-        reply: oneshot::Sender<ShipOutcome>,
-    },
-    Jump {
-        log: u8,
-        from: u64,
-        to: u64,
-        reply: oneshot::Sender<ShipOutcome>,
-    },
-    Wait {
-        events: Vec<ChangeId>,
-        patience: Duration,
-        reply: oneshot::Sender<Result<(), Error>>,
-    },
-    List {
-        request: ListRequest,
-        reply: oneshot::Sender<Result<TreePage, Error>>,
-    },
-    Nodes {
-        reply: oneshot::Sender<Result<Vec<NodeStatus>, Error>>,
-    },
-    Rows(RowRequest),
-    Resolve {
-        name: String,
-        reply: oneshot::Sender<Result<SocketAddr, String>>,
-    },
-    Announce(Announcement),
-    Register {
-        command: RegistryCommand,
-        reply: oneshot::Sender<Result<Outcome, Error>>,
-    },
-}
+/// Work for the metadata thread, which runs it as a task with its session.
+type Request = Box<dyn FnOnce(Arc<Session>) -> BoxFuture<'static, ()> + Send>;
+
+/// Cause of the failure of requests that the metadata thread has not finished.
+const STOPPING: &str = "this node is stopping";
 
 /// Client of the metadata cluster.
 pub struct MetadataClient {
@@ -324,46 +276,67 @@ impl MetadataClient {
     /// Waits until the cluster has admitted this start, and returns its state of a log.
     ///
     /// Returns `None` if the node stops first.
-    pub async fn wait_until_admitted(&self, log: u8) -> Option<EpochGrant> {
-        self.request(|reply| Request::Entered { log, reply }).await
+    pub fn wait_until_admitted(&self, log: u8) -> impl Future<Output = Option<EpochGrant>> {
+        let grant = self.call(move |session| async move { Some(session.entered().await?.of_log(log)) });
+        grant.map(Result::unwrap_or_default)
     }
 
     /// Returns the start number for new IDs, if the cluster admits this start in time.
     ///
     /// It is this start's own number, unless `DATA` is an older copy. This node then also has the current registry.
-    pub async fn number(&self, patience: Duration) -> Option<u32> {
-        self.request(|reply| Request::Number { patience, reply })
-            .await
-            .flatten()
+    pub fn number(&self, patience: Duration) -> impl Future<Output = Option<u32>> {
+        let number = self.call(move |session| async move {
+            let entered = tokio::time::timeout(patience, session.entered()).await;
+            Some(entered.ok()??.number)
+        });
+        number.map(Result::unwrap_or_default)
     }
 
     /// Reports that the cluster has the same rows as this node for a log, up to the shipped sequence.
     pub fn agree(&self, log: u8) {
         // If the session has stopped, the next start compares the rows again.
-        let _ = self.requests.send(Request::Agreed { log });
+        drop(self.call(move |session| async move { session.agreed(log).await }));
     }
 
     /// Ships a batch of changes.
-    pub async fn ship(&self, batch: Batch) -> ShipOutcome {
-        let asked = self.request(|reply| Request::Ship { batch, reply });
-        asked.await.unwrap_or(ShipOutcome::Stopped)
+    pub fn ship(&self, batch: Batch) -> impl Future<Output = ShipOutcome> {
+        self.propose(move |session, node, epoch| {
+            let changes = batch.changes.iter().map(|change| session.at_home(change.clone()));
+            StoreCommand::Ship(store::Batch {
+                node,
+                log: batch.log,
+                epoch,
+                first: batch.first,
+                // The minimum leaves the recorded time unchanged.
+                as_of_ms: batch.as_of_ms.unwrap_or(i64::MIN),
+                changes: changes.collect(),
+            })
+        })
     }
 
     /// Sends current rows, to be applied after sequence `at` without advancing it.
-    pub async fn copy(&self, log: u8, at: u64, change: Vec<u8>) -> ShipOutcome {
-        let asked = self.request(|reply| Request::Copy {
-            log,
-            at,
-            change,
-            reply,
-        });
-        asked.await.unwrap_or(ShipOutcome::Stopped)
+    pub fn copy(&self, log: u8, at: u64, change: Vec<u8>) -> impl Future<Output = ShipOutcome> {
+        self.propose(move |session, node, epoch| {
+            StoreCommand::PutRows(store::Batch {
+                node,
+                log,
+                epoch,
+                first: at.saturating_add(1),
+                as_of_ms: i64::MIN,
+                changes: vec![session.at_home(change)],
+            })
+        })
     }
 
     /// Sets the sequence that the cluster has applied of a log from `from` to `to`.
-    pub async fn jump(&self, log: u8, from: u64, to: u64) -> ShipOutcome {
-        let asked = self.request(|reply| Request::Jump { log, from, to, reply });
-        asked.await.unwrap_or(ShipOutcome::Stopped)
+    pub fn jump(&self, log: u8, from: u64, to: u64) -> impl Future<Output = ShipOutcome> {
+        self.propose(move |_, node, epoch| StoreCommand::SetSequence {
+            node,
+            log,
+            epoch,
+            from,
+            to,
+        })
     }
 
     /// Resolves the address of another node, given as host and port.
@@ -371,11 +344,13 @@ impl MetadataClient {
     /// # Errors
     ///
     /// Returns a message with the cause.
-    pub async fn resolve(&self, name: String) -> Result<SocketAddr, String> {
-        let asked = self.request(|reply| Request::Resolve { name, reply });
-        asked
-            .await
-            .unwrap_or_else(|| Err("this node is stopping".to_owned()))
+    pub fn resolve(&self, name: String) -> impl Future<Output = Result<SocketAddr, String>> {
+        let address = self.call(|_| async move {
+            let found = tokio::net::lookup_host(name).await;
+            let first = found.map_err(|error| error.to_string())?.next();
+            first.ok_or_else(|| "it has no address".to_owned())
+        });
+        address.unwrap_or_else(|_| Err(STOPPING.to_owned()))
     }
 
     /// Returns true if a shard recently failed to reach the node, and none has reached it since.
@@ -394,10 +369,49 @@ impl MetadataClient {
         };
     }
 
-    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
-        self.requests.send(request(reply)).ok()?;
-        answer.await.ok()
+    /// Starts work on the metadata thread. It runs to its end even if the receiver is dropped.
+    ///
+    /// The receiver is cancelled if the thread stops first. Call this from plain functions: the work of an
+    /// `async fn` would be compiled again in each crate that awaits it.
+    fn call<F>(&self, work: impl FnOnce(Arc<Session>) -> F + Send + 'static) -> oneshot::Receiver<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (reply, result) = oneshot::channel();
+        let request: Request =
+            Box::new(|session| work(session).map(|output| drop(reply.send(output))).boxed());
+        // A request that cannot be sent is dropped with its sender.
+        let _ = self.requests.send(request);
+        result
+    }
+
+    /// Starts a read from the cluster. Every failure is [`Error::Unavailable`].
+    fn query<T: Send + 'static, F>(
+        &self,
+        read: impl FnOnce(Arc<Session>) -> F + Send + 'static,
+    ) -> impl Future<Output = Result<T, Error>>
+    where
+        F: Future<Output = Result<T, String>> + Send + 'static,
+    {
+        let result = self.call(read).unwrap_or_else(|_| Err(STOPPING.to_owned()));
+        result.map_err(unavailable)
+    }
+
+    /// Proposes a command once this start is admitted. `command` gets the ID of the node and its epoch.
+    fn propose(
+        &self,
+        command: impl FnOnce(&Session, u64, u64) -> StoreCommand + Send + 'static,
+    ) -> impl Future<Output = ShipOutcome> {
+        let outcome = self.call(|session| async move {
+            match session.entered().await {
+                Some(NodeAdmission { epoch, .. }) => {
+                    let command = command(&session, session.context().node, epoch);
+                    session.propose(epoch, &command).await
+                }
+                None => ShipOutcome::Stopped,
+            }
+        });
+        outcome.unwrap_or_else(|_| ShipOutcome::Stopped)
     }
 
     fn progress(&self, log: u8) -> Option<Arc<ShipProgress>> {
@@ -506,7 +520,7 @@ async fn live(
                 error = &mut failed => break Err(error),
                 () = stop.stopped() => break Ok(()),
                 Some(request) = requests.recv() => {
-                    tasks.spawn(Arc::clone(&session).answer(request));
+                    tasks.spawn(request(Arc::clone(&session)));
                 }
                 Some(_) = tasks.join_next() => {}
             }

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::backend::{MetadataBackend, unreadable};
 use super::session::{Session, unexpected};
-use super::{MetadataClient, Request, unavailable};
+use super::{MetadataClient, STOPPING, unavailable};
 use crate::limits::{
     REGISTRY_CHANGE_TIMEOUT_MS, REGISTRY_INBOX_INTERVAL_MS, REGISTRY_SIGN_MS, REGISTRY_WATCH_TIMEOUT_MS,
     SHIP_BACKOFF,
@@ -26,12 +26,8 @@ use crate::limits::{
 
 impl RegistryBackend for MetadataClient {
     fn register(&self, command: RegistryCommand) -> futures::future::BoxFuture<'_, Result<Outcome, Error>> {
-        Box::pin(async move {
-            let asked = self.request(|reply| Request::Register { command, reply });
-            asked
-                .await
-                .unwrap_or_else(|| Err(unavailable("this node is stopping")))
-        })
+        let outcome = self.call(|session| async move { session.register(command).await });
+        Box::pin(async move { outcome.await.map_err(|_| unavailable(STOPPING))? })
     }
 }
 

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use filegrid_meta::store::{self, Reply, Start, StoreCommand};
 use filegrid_tree::{AssociationId, Change};
 use tokio::sync::{Mutex, watch};
 
 use super::backend::MetadataBackend;
-use super::{Batch, EpochGrant, Request, SessionContext, ShipOutcome, synced_epoch, unavailable};
+use super::{EpochGrant, SessionContext, ShipOutcome, synced_epoch};
 use crate::limits::SHIP_BACKOFF;
 
 /// Session with the cluster.
@@ -36,7 +35,7 @@ pub(super) struct NodeAdmission {
     compared: Vec<u64>,
     /// True if this is the start after the one that `DATA/epoch` records.
     is_next: bool,
-    number: u32,
+    pub(super) number: u32,
 }
 
 impl NodeAdmission {
@@ -59,7 +58,7 @@ impl NodeAdmission {
         }
     }
 
-    fn of_log(&self, log: u8) -> EpochGrant {
+    pub(super) fn of_log(&self, log: u8) -> EpochGrant {
         let log = usize::from(log);
         EpochGrant {
             applied: self.applied.get(log).copied().unwrap_or(0),
@@ -109,83 +108,16 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn answer(self: Arc<Self>, request: Request) {
-        // The receiver may have been dropped, which needs no action.
-        match request {
-            Request::Entered { log, reply } => {
-                if let Some(entered) = self.entered().await {
-                    let _ = reply.send(entered.of_log(log));
-                }
-            }
-            Request::Agreed { log } => self.agreed(log).await,
-            Request::Number { patience, reply } => {
-                let _ = reply.send(self.number(patience).await);
-            }
-            Request::Ship { batch, reply } => {
-                let _ = reply.send(self.ship(batch).await);
-            }
-            Request::Copy {
-                log,
-                at,
-                change,
-                reply,
-            } => {
-                let _ = reply.send(self.copy(log, at, change).await);
-            }
-            Request::Jump { log, from, to, reply } => {
-                let told = self.propose_as_node(|node, epoch| StoreCommand::SetSequence {
-                    node,
-                    log,
-                    epoch,
-                    from,
-                    to,
-                });
-                let _ = reply.send(told.await);
-            }
-            Request::Wait {
-                events,
-                patience,
-                reply,
-            } => {
-                let waited = self.way.wait_for(&events, patience).await;
-                let _ = reply.send(waited.map_err(unavailable));
-            }
-            Request::List { request, reply } => {
-                let _ = reply.send(self.way.list(request).await.map_err(unavailable));
-            }
-            Request::Nodes { reply } => {
-                let _ = reply.send(self.way.nodes().await.map_err(unavailable));
-            }
-            Request::Resolve { name, reply } => {
-                let found = tokio::net::lookup_host(name).await;
-                let found = found.map_err(|error| error.to_string());
-                let first =
-                    found.and_then(|mut all| all.next().ok_or_else(|| "it has no address".to_owned()));
-                let _ = reply.send(first);
-            }
-            Request::Announce(announcement) => self.announce(announcement).await,
-            Request::Rows(ask) => self.answer_rows(ask).await,
-            Request::Register { command, reply } => {
-                let _ = reply.send(self.register(command).await);
-            }
-        }
-    }
-
     pub(super) async fn entered(&self) -> Option<NodeAdmission> {
         let mut entered = self.entered.subscribe();
         let entered = entered.wait_for(Option::is_some).await.ok()?;
         entered.clone()
     }
 
-    async fn number(&self, patience: Duration) -> Option<u32> {
-        let entered = tokio::time::timeout(patience, self.entered()).await.ok()?;
-        entered.map(|entered| entered.number)
-    }
-
     /// Records that the cluster has the same rows for a log.
     ///
     /// Stores the epoch once that is true for all logs.
-    async fn agreed(&self, log: u8) {
+    pub(super) async fn agreed(&self, log: u8) {
         let granted = self.granted.lock().await;
         let mut agreed = self.agreed.lock().await;
         if agreed.insert(log)
@@ -196,61 +128,19 @@ impl Session {
         }
     }
 
-    async fn ship(&self, batch: Batch) -> ShipOutcome {
-        let Some(NodeAdmission { epoch, .. }) = self.entered().await else {
-            return ShipOutcome::Stopped;
-        };
-        let changes = batch.changes.iter().map(|change| self.at_home(change.clone()));
-        let command = StoreCommand::Ship(store::Batch {
-            node: self.us.node,
-            log: batch.log,
-            epoch,
-            first: batch.first,
-            // The minimum leaves the recorded time unchanged.
-            as_of_ms: batch.as_of_ms.unwrap_or(i64::MIN),
-            changes: changes.collect(),
-        });
-        self.propose(epoch, &command).await
-    }
-
-    async fn copy(&self, log: u8, at: u64, change: Vec<u8>) -> ShipOutcome {
-        let command = |node, epoch| {
-            StoreCommand::PutRows(store::Batch {
-                node,
-                log,
-                epoch,
-                first: at.saturating_add(1),
-                as_of_ms: i64::MIN,
-                changes: vec![self.at_home(change)],
-            })
-        };
-        self.propose_as_node(command).await
-    }
-
     /// Adds the generation of the home node to a change.
-    fn at_home(&self, change: Vec<u8>) -> store::ShippedChange {
+    pub(super) fn at_home(&self, change: Vec<u8>) -> store::ShippedChange {
         store::ShippedChange {
             generation: Change::association_of(&change).map_or(0, |key| self.generation_of(key)),
             change,
         }
     }
 
-    /// Proposes a command with the ID and epoch of this start.
-    pub(super) async fn propose_as_node(
-        &self,
-        command: impl FnOnce(u64, u64) -> StoreCommand,
-    ) -> ShipOutcome {
-        let Some(NodeAdmission { epoch, .. }) = self.entered().await else {
-            return ShipOutcome::Stopped;
-        };
-        self.propose(epoch, &command(self.us.node, epoch)).await
-    }
-
     pub(super) fn backend(&self) -> &MetadataBackend {
         &self.way
     }
 
-    async fn propose(&self, epoch: u64, command: &StoreCommand) -> ShipOutcome {
+    pub(super) async fn propose(&self, epoch: u64, command: &StoreCommand) -> ShipOutcome {
         let reply = match self.way.propose(command).await {
             Ok(reply) => reply,
             Err(why) => return self.note_unreachable(&why),

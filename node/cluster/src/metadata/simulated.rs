@@ -49,7 +49,7 @@ impl SimulatedMember {
         tokio::spawn(Arc::clone(&session).run());
         tokio::spawn(async move {
             while let Some(request) = received.recv().await {
-                tokio::spawn(Arc::clone(&session).answer(request));
+                tokio::spawn(request(Arc::clone(&session)));
             }
         });
         Arc::new(client)

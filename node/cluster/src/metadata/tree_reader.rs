@@ -10,7 +10,7 @@ use filegrid_meta::store::{MetadataStore, TreeView};
 use filegrid_tree::{AssociationId, TreePath};
 use futures::future::select;
 
-use super::{MetadataClient, Request, unavailable};
+use super::{MetadataClient, STOPPING, unavailable};
 use crate::limits::{LIST_AFTER_TIMEOUT_MS, LIST_SHIPPED_TIMEOUT_MS};
 
 /// Tree of one association as the cluster knows it.
@@ -108,13 +108,17 @@ impl MetadataClient {
         {
             return Ok(store);
         }
-        let waited = self.request(|reply| Request::Wait {
-            events: shows.to_vec(),
-            patience: Duration::from_millis(LIST_AFTER_TIMEOUT_MS),
-            reply,
-        });
-        waited.await.ok_or_else(stopping)??;
-        self.store.get().ok_or_else(stopping)
+        self.wait_for(shows.to_vec()).await?;
+        self.store.get().ok_or_else(|| unavailable(STOPPING))
+    }
+
+    fn wait_for(&self, changes: Vec<ChangeId>) -> impl Future<Output = Result<(), Error>> {
+        let patience = Duration::from_millis(LIST_AFTER_TIMEOUT_MS);
+        self.query(move |session| async move { session.backend().wait_for(&changes, patience).await })
+    }
+
+    pub(super) fn list(&self, request: ListRequest) -> impl Future<Output = Result<TreePage, Error>> {
+        self.query(|session| async move { session.backend().list(request).await })
     }
 }
 
@@ -145,8 +149,7 @@ impl TreeReader {
                     entries: most,
                     with_last_event: true,
                 };
-                let asked = cluster.request(|reply| Request::List { request, reply });
-                asked.await.ok_or_else(stopping)?
+                cluster.list(request).await
             }
         }
     }
@@ -164,8 +167,4 @@ impl TreeReader {
             TreeSource::Embedded(_) | TreeSource::External(..) => self.own_lag_ms,
         }
     }
-}
-
-fn stopping() -> Error {
-    unavailable("this node is stopping")
 }
