@@ -140,11 +140,7 @@ async fn with_log(
 }
 
 fn put(log: &Log, payload: &[u8]) -> u64 {
-    let record = NewRecord {
-        kind: RecordKind::Blob,
-        sequence: 0,
-        parts: &[payload],
-    };
+    let record = NewRecord::new(RecordKind::Blob, payload);
     log.append(&[record], WritePriority::Upload).unwrap().batch
 }
 

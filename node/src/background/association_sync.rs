@@ -10,7 +10,7 @@ use filegrid_auth::RegistryWriter;
 use filegrid_base::error::Error;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_common::registry::{Registry, RegistryCommand, RegistryPosition};
-use filegrid_store::{Committer, PinSet};
+use filegrid_store::{Committer, Submission};
 use filegrid_tree::{AssociationId, Command, Protocol, TreePath};
 
 use super::{Committers, Job};
@@ -69,16 +69,8 @@ impl AssociationSync {
     async fn delete(&self, key: AssociationId, log: u8, committer: &Committer) -> Result<(), Error> {
         let (paths, root) = (vec![TreePath::root()], TreePath::root());
         let delete = Command::Delete { paths, root };
-        committer
-            .commit(
-                key,
-                Protocol::Api.into(),
-                delete,
-                Vec::new(),
-                Vec::new(),
-                PinSet::default(),
-            )
-            .await?;
+        let submission = Submission::new(key, Protocol::Api, delete);
+        committer.commit(submission, Vec::new()).await?;
         // The cluster rejects changes of an association that it does not know.
         self.cluster.catch_up(log).await?;
         committer.remove_all_events(key).await?;

@@ -13,7 +13,7 @@ use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
 
 use super::StoreError;
 use super::pins::PinSet;
-use crate::disk::{Access, Disk, DiskFile, OpenHow};
+use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
 
 /// Writes of a blob that may run while its next buffer is filled.
@@ -112,28 +112,9 @@ impl BlobWriter {
     ) -> Result<Self, StoreError> {
         files.make_parents(log, blobs, blob).await?;
         let path = blob_path(blobs, blob);
-        let how = OpenHow {
-            access: Access::ReadWrite,
-            create_new: true,
-            direct: true,
-            dsync: false,
-        };
-        let opened = files.disk.open(&path, how).await;
+        let opened = files.disk.open(&path, OpenHow::CREATE).await;
         let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
-        Ok(Self {
-            files,
-            path,
-            file,
-            blob,
-            start: 0,
-            end: 0,
-            allocated: 0,
-            announced: 0,
-            has_durable_name: false,
-            sum: crc32fast::Hasher::new(),
-            writes: VecDeque::new(),
-            pin,
-        })
+        Ok(Self::new(files, path, file, blob, pin))
     }
 
     /// Continues a blob at the end of the bytes that rows refer to, a multiple of [`BLOCK_BYTES`].
@@ -150,14 +131,8 @@ impl BlobWriter {
         pin: PinSet,
     ) -> Result<Self, StoreError> {
         let path = blob_path(blobs, blob);
-        let how = OpenHow {
-            access: Access::ReadWrite,
-            create_new: false,
-            direct: true,
-            dsync: false,
-        };
         let failed = |error: io::Error| StoreError::disk("continue", &path, &error);
-        let file = files.disk.open(&path, how).await.map_err(failed)?;
+        let file = files.disk.open(&path, OpenHow::WRITE).await.map_err(failed)?;
         if file.size().map_err(failed)? < end {
             return Err(StoreError::Damaged(format!(
                 "cannot continue {}: the file is too short",
@@ -168,19 +143,29 @@ impl BlobWriter {
         // for these and removes both.
         file.truncate(end).await.map_err(failed)?;
         Ok(Self {
+            start: end,
+            end,
+            allocated: end,
+            has_durable_name: true,
+            ..Self::new(files, path, file, blob, pin)
+        })
+    }
+
+    fn new(files: Rc<BlobFiles>, path: PathBuf, file: Rc<dyn DiskFile>, blob: BlobId, pin: PinSet) -> Self {
+        Self {
             files,
             path,
             file,
             blob,
-            start: end,
-            end,
-            allocated: end,
+            start: 0,
+            end: 0,
+            allocated: 0,
             announced: 0,
-            has_durable_name: true,
+            has_durable_name: false,
             sum: crc32fast::Hasher::new(),
             writes: VecDeque::new(),
             pin,
-        })
+        }
     }
 
     /// Announces the number of bytes that will follow, so that their space can be allocated at once.

@@ -90,10 +90,7 @@ impl BlobRow {
         match self.place {
             BlobLocation::Inline(place) => {
                 out.push(1 + more);
-                out.extend_from_slice(&place.generation.to_le_bytes());
-                out.extend_from_slice(&place.segment.to_le_bytes());
-                out.extend_from_slice(&place.offset.to_le_bytes());
-                out.extend_from_slice(&place.length.to_le_bytes());
+                put_location(&mut out, &place);
             }
             BlobLocation::File => out.push(2 + more),
         }
@@ -114,12 +111,7 @@ impl BlobRow {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (tag, mut rest) = bytes.split_first()?;
         let place = match tag {
-            1 | 3 => BlobLocation::Inline(RecordLocation {
-                generation: u64::from_le_bytes(take(&mut rest)?),
-                segment: u32::from_le_bytes(take(&mut rest)?),
-                offset: u32::from_le_bytes(take(&mut rest)?),
-                length: u32::from_le_bytes(take(&mut rest)?),
-            }),
+            1 | 3 => BlobLocation::Inline(take_location(&mut rest)?),
             2 | 4 => BlobLocation::File,
             _ => return None,
         };
@@ -142,6 +134,24 @@ impl BlobRow {
             others,
         })
     }
+}
+
+/// Appends the location of a record: generation (8), segment, offset and length (4 each), little endian.
+pub(super) fn put_location(out: &mut Vec<u8>, place: &RecordLocation) {
+    out.extend_from_slice(&place.generation.to_le_bytes());
+    out.extend_from_slice(&place.segment.to_le_bytes());
+    out.extend_from_slice(&place.offset.to_le_bytes());
+    out.extend_from_slice(&place.length.to_le_bytes());
+}
+
+/// Reverses [`put_location`].
+pub(super) fn take_location(bytes: &mut &[u8]) -> Option<RecordLocation> {
+    Some(RecordLocation {
+        generation: u64::from_le_bytes(take(bytes)?),
+        segment: u32::from_le_bytes(take(bytes)?),
+        offset: u32::from_le_bytes(take(bytes)?),
+        length: u32::from_le_bytes(take(bytes)?),
+    })
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

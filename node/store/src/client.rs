@@ -6,15 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use filegrid_tree::{AssociationId, Command, TreePath, View};
-use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, Stream, StreamExt as _};
 
-use super::committer_client::request_shard;
+use super::committer_client::{Reply, request_shard};
 use super::kv::KvStore;
 use super::{
     ChangeId, ChangeSource, CommitterRequest, CommitterSender, DamagedContent, FileSender, FileStream,
-    InlineBlob, PinSet, RemoteFile, StagedContent, StoreError, VersionRange, WantedFile, log_of,
+    RemoteFile, StagedContent, StoreError, Submission, VersionRange, WantedFile, log_of,
 };
 
 /// Reads and changes files from any thread. The shards do the work.
@@ -43,8 +42,7 @@ impl StoreClient {
         source: ChangeSource,
         command: Command,
     ) -> Result<ChangeId, StoreError> {
-        self.commit_blobs(association, source, command, (Vec::new(), PinSet::default()))
-            .await
+        self.submit(Submission::new(association, source, command)).await
     }
 
     /// Commits a command that refers to staged content.
@@ -59,27 +57,20 @@ impl StoreClient {
         command: Command,
         content: StagedContent,
     ) -> Result<ChangeId, StoreError> {
-        let blobs = (content.inline_blobs, content.pins);
-        self.commit_blobs(association, source, command, blobs).await
-    }
-
-    async fn commit_blobs(
-        &self,
-        association: AssociationId,
-        source: ChangeSource,
-        command: Command,
-        (inline_blobs, pins): (Vec<InlineBlob>, PinSet),
-    ) -> Result<ChangeId, StoreError> {
-        self.request(association, |reply| CommitterRequest::Commit {
+        let submission = Submission {
             association,
             source,
             command,
-            inline_blobs,
-            staged: Vec::new(),
-            pins,
-            reply,
-        })
-        .await
+            inline_blobs: content.inline_blobs,
+            pins: content.pins,
+        };
+        self.submit(submission).await
+    }
+
+    async fn submit(&self, submission: Submission<Command>) -> Result<ChangeId, StoreError> {
+        let association = submission.association;
+        let request = |reply| CommitterRequest::Commit(submission, Vec::new(), reply);
+        self.request(association, request).await
     }
 
     /// Reads a range of a file. Returns `None` if the path has another version, or no file.
@@ -101,7 +92,7 @@ impl StoreClient {
             file: WantedFile::Version(path.clone(), version),
             range,
         };
-        self.request(association, |reply| CommitterRequest::Read { wanted, reply })
+        self.request(association, |reply| CommitterRequest::Read(wanted, reply))
             .await
     }
 
@@ -116,7 +107,7 @@ impl StoreClient {
             file: WantedFile::Remote(Box::new(file.row.clone())),
             range: 0..file.row.size,
         };
-        self.request(file.association, |reply| CommitterRequest::Read { wanted, reply })
+        self.request(file.association, |reply| CommitterRequest::Read(wanted, reply))
             .await
     }
 
@@ -135,10 +126,8 @@ impl StoreClient {
         bytes: impl Stream<Item = Result<Bytes, StoreError>> + Send + 'static,
     ) -> Result<StagedContent, StoreError> {
         let (chunks, stream) = FileStream::channel(size);
-        let stored = self.request(association, |reply| CommitterRequest::StoreContent {
-            association,
-            bytes: stream,
-            reply,
+        let stored = self.request(association, |reply| {
+            CommitterRequest::StoreContent(association, stream, reply)
         });
         // The shard may reply before all bytes are sent, for example if the disk is full.
         match select(pin!(stored), pin!(forward(bytes, chunks))).await {
@@ -147,10 +136,10 @@ impl StoreClient {
         }
     }
 
-    async fn request<T>(
+    pub(super) async fn request<T>(
         &self,
         association: AssociationId,
-        request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
+        request: impl FnOnce(Reply<T>) -> CommitterRequest,
     ) -> Result<T, StoreError> {
         let logs = u8::try_from(self.committers.len()).unwrap_or(u8::MAX);
         request_shard(&self.committers, log_of(association, logs), request).await

@@ -9,100 +9,32 @@ use futures::future::LocalBoxFuture;
 
 use super::{
     ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, ResumableCommand, ResumableOp,
-    StagedBlob, StagedContent, Store, StoreError, UploadCommand, UploadOp, UploadReply, VersionRange,
+    StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand, UploadOp, UploadReply,
+    VersionRange,
 };
 
 /// A request of another thread to the shard of a log.
 pub enum CommitterRequest {
     /// See [`Committer::commit`].
-    Commit {
-        /// The association.
-        association: AssociationId,
-        /// Client that causes the change.
-        source: ChangeSource,
-        /// Command to run.
-        command: Command,
-        /// Small blobs to write in the same batch.
-        inline_blobs: Vec<InlineBlob>,
-        /// Small blobs that are already in the log.
-        staged: Vec<StagedBlob>,
-        /// Pins of its large blobs.
-        pins: PinSet,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<ChangeId, StoreError>>,
-    },
+    Commit(Submission<Command>, Vec<StagedBlob>, Reply<ChangeId>),
     /// See [`Committer::commit_resumable`].
-    Resumable {
-        /// The association.
-        association: AssociationId,
-        /// Client that causes the change.
-        source: ChangeSource,
-        /// Command to run.
-        command: ResumableCommand,
-        /// Small blobs to write in the same batch.
-        inline_blobs: Vec<InlineBlob>,
-        /// Pins of its large blobs.
-        pins: PinSet,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<bool, StoreError>>,
-    },
+    Resumable(Submission<ResumableCommand>, Reply<bool>),
     /// See [`Committer::commit_upload`].
-    Upload {
-        /// The association.
-        association: AssociationId,
-        /// Client that causes the change.
-        source: ChangeSource,
-        /// Command to run.
-        command: UploadCommand,
-        /// Small blobs to write in the same batch.
-        inline_blobs: Vec<InlineBlob>,
-        /// Pins of its large blobs.
-        pins: PinSet,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<UploadReply, StoreError>>,
-    },
+    Upload(Submission<UploadCommand>, Reply<UploadReply>),
     /// See [`Committer::write_consumer_rows`].
-    ConsumerRows {
-        /// Keys with their new values, or `None` to remove them.
-        rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<(), StoreError>>,
-    },
+    ConsumerRows(Vec<(Vec<u8>, Option<Vec<u8>>)>, Reply<()>),
     /// See [`Store::count_download`].
-    ShareDownload {
-        /// The association.
-        association: AssociationId,
-        /// ID of the share link.
-        id: String,
-        /// Operation.
-        count: DownloadCount,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<(), StoreError>>,
-    },
+    ShareDownload(AssociationId, String, DownloadCount, Reply<()>),
     /// See [`Committer::stage`].
-    Stage {
-        /// The blob.
-        blob: InlineBlob,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<StagedBlob, StoreError>>,
-    },
+    Stage(InlineBlob, Reply<StagedBlob>),
     /// See [`StoreClient::read`](super::StoreClient::read).
-    Read {
-        /// File and range.
-        wanted: VersionRange,
-        /// Receives the bytes; `None` if the path has another version.
-        reply: oneshot::Sender<Result<Option<FileStream>, StoreError>>,
-    },
+    Read(VersionRange, Reply<Option<FileStream>>),
     /// See [`StoreClient::store_content`](super::StoreClient::store_content).
-    StoreContent {
-        /// The association.
-        association: AssociationId,
-        /// Bytes to store.
-        bytes: FileStream,
-        /// Receives the result.
-        reply: oneshot::Sender<Result<StagedContent, StoreError>>,
-    },
+    StoreContent(AssociationId, FileStream, Reply<StagedContent>),
 }
+
+/// Sends the result of a request back.
+pub(super) type Reply<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// Change of the number of downloads by a share link.
 #[derive(Debug, Clone, Copy)]
@@ -128,62 +60,22 @@ impl CommitterRequest {
     /// The client may have disconnected. Its change is committed all the same.
     async fn run(self, committer: Rc<Committer>, store: Store) {
         match self {
-            Self::Commit {
-                association,
-                source,
-                command,
-                inline_blobs,
-                staged,
-                pins,
-                reply,
-            } => {
-                let committed = committer.commit(association, source, command, inline_blobs, staged, pins);
-                let _ = reply.send(committed.await);
+            Self::Commit(submission, staged, reply) => {
+                drop(reply.send(committer.commit(submission, staged).await))
             }
-            Self::Resumable {
-                association,
-                source,
-                command,
-                inline_blobs,
-                pins,
-                reply,
-            } => {
-                let committed = committer.commit_resumable(association, source, command, inline_blobs, pins);
-                let _ = reply.send(committed.await);
+            Self::Resumable(submission, reply) => {
+                drop(reply.send(committer.commit_resumable(submission).await))
             }
-            Self::Upload {
-                association,
-                source,
-                command,
-                inline_blobs,
-                pins,
-                reply,
-            } => {
-                let committed = committer.commit_upload(association, source, command, inline_blobs, pins);
-                let _ = reply.send(committed.await);
+            Self::Upload(submission, reply) => drop(reply.send(committer.commit_upload(submission).await)),
+            Self::ConsumerRows(rows, reply) => drop(reply.send(committer.write_consumer_rows(rows).await)),
+            Self::ShareDownload(association, id, count, reply) => {
+                drop(reply.send(committer.count_download(association, id, count).await))
             }
-            Self::ConsumerRows { rows, reply } => {
-                let _ = reply.send(committer.write_consumer_rows(rows).await);
-            }
-            Self::ShareDownload {
-                association,
-                id,
-                count,
-                reply,
-            } => {
-                let _ = reply.send(committer.count_download(association, id, count).await);
-            }
-            Self::Stage { blob, reply } => {
-                let _ = reply.send(committer.stage(&blob).await);
-            }
-            Self::Read { wanted, reply } => store.stream_file(wanted, reply).await,
-            Self::StoreContent {
-                association,
-                bytes,
-                reply,
-            } => {
+            Self::Stage(blob, reply) => drop(reply.send(committer.stage(&blob).await)),
+            Self::Read(wanted, reply) => store.stream_file(wanted, reply).await,
+            Self::StoreContent(association, bytes, reply) => {
                 let stored = store.store_stream(association, bytes, committer.is_relaxed());
-                let _ = reply.send(stored.await);
+                drop(reply.send(stored.await));
             }
         }
     }
@@ -193,7 +85,7 @@ impl CommitterRequest {
 pub(super) async fn request_shard<T>(
     committers: &[CommitterSender],
     log: u8,
-    request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
+    request: impl FnOnce(Reply<T>) -> CommitterRequest,
 ) -> Result<T, StoreError> {
     let (reply, receiver) = oneshot::channel();
     committers
@@ -242,21 +134,19 @@ impl Store {
         let extents = files.iter().flat_map(|file| &file.content.extents);
         let small = staged.iter().map(|blob| blob.id);
         let pins = self.pin_large(extents, small.chain(inline_blobs.iter().map(|blob| blob.id)));
-        let (log, source) = (self.log_of(association), source.into());
-        if let Some(committer) = self.committer(log) {
-            let committed = committer.commit(association, source, command, inline_blobs, staged, pins);
-            return committed.await;
-        }
-        self.request_committer(log, |reply| CommitterRequest::Commit {
+        let submission = Submission {
             association,
-            source,
+            source: source.into(),
             command,
             inline_blobs,
-            staged,
             pins,
-            reply,
-        })
-        .await
+        };
+        let log = self.log_of(association);
+        if let Some(committer) = self.committer(log) {
+            return committer.commit(submission, staged).await;
+        }
+        self.request_committer(log, |reply| CommitterRequest::Commit(submission, staged, reply))
+            .await
     }
 
     /// Commits a command for a resumable upload. Returns false if there is no room to keep the upload.
@@ -278,20 +168,19 @@ impl Store {
             ResumableOp::End => &[],
         };
         let pins = self.pin_large(extents.iter(), inline_blobs.iter().map(|blob| blob.id));
-        let (log, source) = (self.log_of(association), source.into());
-        if let Some(committer) = self.committer(log) {
-            let committed = committer.commit_resumable(association, source, command, inline_blobs, pins);
-            return committed.await;
-        }
-        self.request_committer(log, |reply| CommitterRequest::Resumable {
+        let submission = Submission {
             association,
-            source,
+            source: source.into(),
             command,
             inline_blobs,
             pins,
-            reply,
-        })
-        .await
+        };
+        let log = self.log_of(association);
+        if let Some(committer) = self.committer(log) {
+            return committer.commit_resumable(submission).await;
+        }
+        self.request_committer(log, |reply| CommitterRequest::Resumable(submission, reply))
+            .await
     }
 
     /// Commits a command for an upload resource, whose lock the caller holds.
@@ -311,20 +200,19 @@ impl Store {
             UploadOp::End => &[],
         };
         let pins = self.pin_large(extents.iter(), inline_blobs.iter().map(|blob| blob.id));
-        let log = self.log_of(association);
-        if let Some(committer) = self.committer(log) {
-            let committed = committer.commit_upload(association, source, command, inline_blobs, pins);
-            return committed.await;
-        }
-        self.request_committer(log, |reply| CommitterRequest::Upload {
+        let submission = Submission {
             association,
             source,
             command,
             inline_blobs,
             pins,
-            reply,
-        })
-        .await
+        };
+        let log = self.log_of(association);
+        if let Some(committer) = self.committer(log) {
+            return committer.commit_upload(submission).await;
+        }
+        self.request_committer(log, |reply| CommitterRequest::Upload(submission, reply))
+            .await
     }
 
     /// Counts a download by a share link, or takes one back. Returns when that is durable.
@@ -343,11 +231,8 @@ impl Store {
         if let Some(committer) = self.committer(log) {
             return committer.count_download(association, id, count).await;
         }
-        self.request_committer(log, |reply| CommitterRequest::ShareDownload {
-            association,
-            id,
-            count,
-            reply,
+        self.request_committer(log, |reply| {
+            CommitterRequest::ShareDownload(association, id, count, reply)
         })
         .await
     }
@@ -366,7 +251,7 @@ impl Store {
         if let Some(committer) = self.committer(log) {
             return committer.stage(&blob).await;
         }
-        self.request_committer(log, |reply| CommitterRequest::Stage { blob, reply })
+        self.request_committer(log, |reply| CommitterRequest::Stage(blob, reply))
             .await
     }
 
@@ -397,7 +282,7 @@ impl Store {
     async fn request_committer<T>(
         &self,
         log: u8,
-        request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
+        request: impl FnOnce(Reply<T>) -> CommitterRequest,
     ) -> Result<T, StoreError> {
         request_shard(&self.0.shared.committers, log, request).await
     }

@@ -15,22 +15,19 @@
 
 use std::collections::HashSet;
 use std::net::IpAddr;
-use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use filegrid_tree::{AssociationId, Command, EventKind, Protocol, View, keys};
 use futures::Stream;
-use futures::channel::oneshot;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::committer_client::request_shard;
 use super::consumer::CONSUMER;
-use super::kv::KvStore;
 use super::notices::NoticeLog;
-use super::{CommitterRequest, CommitterSender, PinSet, StoreError, log_of};
+use super::{CommitterRequest, StoreClient, StoreError};
+use crate::kv::continue_if;
 
 /// Bytes in front of the JSON of an event.
 const HEADER_BYTES: usize = 16;
@@ -186,10 +183,7 @@ fn kind_from_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventK
 /// Returns the key of an event.
 #[must_use]
 pub(super) fn event_key(association: AssociationId, sequence: u64) -> Vec<u8> {
-    let mut key = vec![b'h'];
-    key.extend_from_slice(association.as_bytes());
-    key.extend_from_slice(&sequence.to_be_bytes());
-    key
+    [b"h".as_slice(), association.as_bytes(), &sequence.to_be_bytes()].concat()
 }
 
 /// Returns the key of a checksum that was computed after the events of its file.
@@ -201,9 +195,7 @@ pub(super) fn checksum_key(association: AssociationId, version: u64) -> Vec<u8> 
 /// Returns the key of the sequence of an association's oldest event.
 #[must_use]
 pub(super) fn oldest_event_key(association: AssociationId) -> Vec<u8> {
-    let mut key = vec![b'h'];
-    key.extend_from_slice(association.as_bytes());
-    key
+    [b"h".as_slice(), association.as_bytes()].concat()
 }
 
 /// Events of an association, in order.
@@ -331,9 +323,8 @@ impl EventSignal {
 /// Reads stored events, and keeps the state of their consumers. Works on any thread.
 #[derive(Clone)]
 pub struct EventLog {
-    pub(super) rows: Arc<dyn KvStore>,
+    pub(super) client: StoreClient,
     pub(super) signal: Arc<EventSignal>,
-    pub(super) committers: Vec<CommitterSender>,
 }
 
 impl EventLog {
@@ -343,7 +334,7 @@ impl EventLog {
     ///
     /// The tree cannot be read.
     pub fn last(&self, association: AssociationId) -> Result<u64, StoreError> {
-        last_event(self.rows.snapshot().as_ref(), association)
+        last_event(self.client.view().as_ref(), association)
     }
 
     /// Stores the events of an association from now on.
@@ -355,17 +346,10 @@ impl EventLog {
     /// Those of [`Committer::commit`](super::Committer::commit).
     pub async fn enable(&self, association: AssociationId) -> Result<u64, StoreError> {
         let key = keys::stores_events(association);
-        if !self.rows.snapshot().get(&key, &mut |_| {})? {
-            let committed = self.request(association, |reply| CommitterRequest::Commit {
-                association,
-                source: Protocol::Api.into(),
-                command: Command::StoreEvents,
-                inline_blobs: Vec::new(),
-                staged: Vec::new(),
-                pins: PinSet::default(),
-                reply,
-            });
-            committed.await?;
+        if !self.client.view().get(&key, &mut |_| {})? {
+            self.client
+                .commit(association, Protocol::Api.into(), Command::StoreEvents)
+                .await?;
         }
         self.last(association)
     }
@@ -381,7 +365,7 @@ impl EventLog {
         position: u64,
         max: usize,
     ) -> Result<EventPage, StoreError> {
-        let view = self.rows.snapshot();
+        let view = self.client.view();
         let last = last_event(view.as_ref(), association)?;
         let mut page = EventPage {
             last,
@@ -399,11 +383,7 @@ impl EventLog {
                 Some(event) => page.events.push(event),
                 None => damaged = true,
             }
-            if page.events.len() < max && !damaged {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(page.events.len() < max && !damaged)
         })?;
         if damaged {
             return Err(StoreError::Damaged(
@@ -431,7 +411,7 @@ impl EventLog {
     /// Returns a snapshot of the tree and of the rows of consumers.
     #[must_use]
     pub fn view(&self) -> Box<dyn View + Send> {
-        self.rows.snapshot()
+        self.client.view()
     }
 
     /// Sets rows of a consumer durably, or removes them. Their keys are those of a [`Consumer`](super::Consumer).
@@ -444,11 +424,8 @@ impl EventLog {
         association: AssociationId,
         rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) -> Result<(), StoreError> {
-        self.request(association, |reply| CommitterRequest::ConsumerRows {
-            rows,
-            reply,
-        })
-        .await
+        let request = |reply| CommitterRequest::ConsumerRows(rows, reply);
+        self.client.request(association, request).await
     }
 
     /// Waits until earlier writes to the log of an association are applied, also those whose callers are gone.
@@ -464,21 +441,16 @@ impl EventLog {
     /// Returns the events in some rows, without a log: all writes fail.
     #[cfg(feature = "simulation")]
     #[must_use]
-    pub fn without_log(rows: impl KvStore + 'static) -> Self {
-        Self {
+    pub fn without_log(rows: impl crate::kv::KvStore + 'static) -> Self {
+        let client = StoreClient {
             rows: Arc::new(rows),
-            signal: Arc::default(),
             committers: Vec::new(),
+            damaged: Arc::default(),
+        };
+        Self {
+            client,
+            signal: Arc::default(),
         }
-    }
-
-    async fn request<T>(
-        &self,
-        association: AssociationId,
-        request: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> CommitterRequest,
-    ) -> Result<T, StoreError> {
-        let logs = u8::try_from(self.committers.len()).unwrap_or(u8::MAX);
-        request_shard(&self.committers, log_of(association, logs), request).await
     }
 }
 

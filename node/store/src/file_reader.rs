@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::record_payload::BLOB_ID_BYTES;
 use super::remote_content::RemoteReader;
 use super::verifier::{StoredBytes, Verifier};
 use super::{DamagedContent, StoreError};
-use crate::disk::{Access, Disk, DiskFile, OpenHow};
+use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::OPEN_SEGMENTS_MAX_COUNT;
 
 /// An extent, with the location of its blob.
@@ -401,13 +401,6 @@ pub(super) struct Reader {
 /// Log, segment number, and true if reads bypass the page cache.
 type SegmentKey = (u8, u32, bool);
 
-const READ: OpenHow = OpenHow {
-    access: Access::Read,
-    create_new: false,
-    direct: false,
-    dsync: false,
-};
-
 impl Reader {
     pub(super) fn new(disk: Rc<dyn Disk>, data: PathBuf, damaged: Arc<DamagedContent>) -> Self {
         Self {
@@ -418,10 +411,17 @@ impl Reader {
         }
     }
 
+    async fn open(&self, path: &Path, direct: bool) -> std::io::Result<Rc<dyn DiskFile>> {
+        let how = OpenHow {
+            direct,
+            ..OpenHow::READ
+        };
+        self.disk.open(path, how).await
+    }
+
     async fn blob(&self, log: u8, blob: BlobId, direct: bool) -> Result<Rc<dyn DiskFile>, StoreError> {
         let path = blob_path(&super::log_directory(&self.data, log).join("blobs"), blob);
-        self.disk
-            .open(&path, OpenHow { direct, ..READ })
+        self.open(&path, direct)
             .await
             .map_err(|error| match error.kind() {
                 // Nobody removes a pinned blob, but the scrub may have moved a damaged one.
@@ -443,8 +443,7 @@ impl Reader {
             .join("log")
             .join(segment_name(segment));
         let file = self
-            .disk
-            .open(&path, OpenHow { direct, ..READ })
+            .open(&path, direct)
             .await
             .map_err(|error| StoreError::disk("open", &path, &error))?;
         let mut segments = self.segments.borrow_mut();

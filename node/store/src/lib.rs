@@ -72,9 +72,9 @@ pub use self::checksums::{ChecksumCursor, sha256_of};
 pub use self::client::StoreClient;
 pub use self::committer::{
     BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry, ExpiredEvents, InlineBlob,
-    ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, TailCursor, TailRead, UploadCommand,
-    UploadLink, UploadOp, UploadReply, check_link, ended_link_row, forgotten_share_row, forgotten_uses_row,
-    share_usage, uses_forgotten_at,
+    ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead,
+    UploadCommand, UploadLink, UploadOp, UploadReply, check_link, ended_link_row, forgotten_share_row,
+    forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_client::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
@@ -168,9 +168,8 @@ impl Shared {
     #[must_use]
     pub fn event_log(&self) -> EventLog {
         EventLog {
-            rows: Arc::clone(&self.rows),
+            client: self.client(),
             signal: Arc::clone(&self.events),
-            committers: self.committers.clone(),
         }
     }
 

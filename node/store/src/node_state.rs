@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StoreError;
 use super::log::Position;
-use crate::disk::{Access, Disk, OpenHow};
+use crate::disk::{Disk, OpenHow};
 use crate::limits::STATE_MAX_BYTES;
 
 /// Version of the format of `DATA`. Other versions are refused.
@@ -124,13 +124,7 @@ impl NodeState {
     /// If the state is damaged or of another version.
     pub async fn load(disk: &Rc<dyn Disk>, data: &Path) -> Result<Option<Self>, StoreError> {
         let path = path(data);
-        let how = OpenHow {
-            access: Access::Read,
-            create_new: false,
-            direct: false,
-            dsync: false,
-        };
-        let file = match disk.open(&path, how).await {
+        let file = match disk.open(&path, OpenHow::READ).await {
             Ok(file) => file,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(StoreError::disk("open", &path, &error)),
@@ -174,10 +168,8 @@ impl NodeState {
             _ => {}
         }
         let how = OpenHow {
-            access: Access::ReadWrite,
-            create_new: true,
             direct: false,
-            dsync: false,
+            ..OpenHow::CREATE
         };
         let file = disk.open(&fresh, how).await.map_err(failed("create"))?;
         let text = self.encode()?;

@@ -140,14 +140,8 @@ fn quarantined(name: &str) -> Option<(BlobId, u64)> {
 }
 
 fn blob_named(name: &str) -> Option<BlobId> {
-    let mut id = [0; 16];
-    if name.len() != 32 || !name.is_ascii() {
-        return None;
-    }
-    for (byte, digits) in id.iter_mut().zip(name.as_bytes().chunks_exact(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-    }
-    Some(Id(id))
+    let id = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
+    Some(Id(id.to_be_bytes()))
 }
 
 async fn list(disk: &Rc<dyn Disk>, path: &Path) -> Result<Vec<DirEntry>, StoreError> {

@@ -10,6 +10,7 @@
 
 use filegrid_tree::{BlobId, Change, Id};
 
+use super::blob_index::{put_location, take_location};
 use super::log::RecordLocation;
 
 /// Length of the blob ID in front of the bytes.
@@ -34,10 +35,7 @@ pub(super) fn encode(change: &Change, staged: &[(BlobId, RecordLocation)]) -> Ve
     out.extend_from_slice(&change);
     for (blob, place) in staged {
         out.extend_from_slice(&blob.0);
-        out.extend_from_slice(&place.generation.to_le_bytes());
-        out.extend_from_slice(&place.segment.to_le_bytes());
-        out.extend_from_slice(&place.offset.to_le_bytes());
-        out.extend_from_slice(&place.length.to_le_bytes());
+        put_location(&mut out, place);
     }
     out
 }
@@ -65,18 +63,6 @@ pub(super) fn decode(payload: &[u8]) -> Option<ChangeRecord> {
 }
 
 fn staged(entry: &[u8; STAGED_BYTES]) -> Option<(BlobId, RecordLocation)> {
-    let (blob, rest) = entry.split_first_chunk::<16>()?;
-    let (generation, rest) = rest.split_first_chunk::<8>()?;
-    let (segment, rest) = rest.split_first_chunk::<4>()?;
-    let (offset, rest) = rest.split_first_chunk::<4>()?;
-    let (length, _) = rest.split_first_chunk::<4>()?;
-    Some((
-        Id(*blob),
-        RecordLocation {
-            generation: u64::from_le_bytes(*generation),
-            segment: u32::from_le_bytes(*segment),
-            offset: u32::from_le_bytes(*offset),
-            length: u32::from_le_bytes(*length),
-        },
-    ))
+    let (blob, mut place) = entry.split_first_chunk()?;
+    Some((Id(*blob), take_location(&mut place)?))
 }

@@ -15,6 +15,7 @@ use filegrid_tree::{
 };
 
 use super::StoreError;
+use crate::kv::continue_if;
 
 /// First byte of the keys.
 pub(super) const REFERENCE: u8 = b'r';
@@ -250,11 +251,7 @@ impl RemoteFileScan {
         let mut entries = Vec::new();
         view.scan(&from, &end_of(prefix), &mut |entry, _| {
             entries.push(entry.to_vec());
-            if entries.len() < STEP_MAX_COUNT {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(entries.len() < STEP_MAX_COUNT)
         })?;
         if entries.len() < STEP_MAX_COUNT {
             self.prefixes.pop();

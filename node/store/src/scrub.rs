@@ -14,6 +14,7 @@ use filegrid_tree::{AssociationId, BlobId, ROOTS, Row, TreeError, TreePath, list
 use super::committer::read_row;
 use super::kv::KvBatch;
 use super::{FileChunk, FileReader, OpenFile, Store, StoreError, blob, log_directory};
+use crate::kv::continue_if;
 use crate::limits::{CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES};
 
 /// Result of one step of the scrub.
@@ -223,11 +224,7 @@ impl Store {
         let mut next = None;
         list_dir(self.view().as_ref(), ROOTS, after.as_deref(), &mut |name, _| {
             next = name.parse().ok().filter(|association| self.owns(*association));
-            if next.is_some() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            continue_if(next.is_none())
         })?;
         Ok(next)
     }

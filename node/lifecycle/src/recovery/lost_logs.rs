@@ -19,7 +19,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
-use filegrid_store::{Committer, Consumer, PinSet, StoreError, forgotten_uses_row};
+use filegrid_store::{Committer, Consumer, StoreError, Submission, forgotten_uses_row};
 use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View};
 use serde::{Deserialize, Serialize};
 
@@ -249,16 +249,8 @@ async fn commit(
     association: AssociationId,
     command: Command,
 ) -> Result<(), StoreError> {
-    let source = Protocol::Api.into();
-    let committed = committer.commit(
-        association,
-        source,
-        command,
-        Vec::new(),
-        Vec::new(),
-        PinSet::default(),
-    );
-    committed.await.map(drop)
+    let submission = Submission::new(association, Protocol::Api, command);
+    committer.commit(submission, Vec::new()).await.map(drop)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::EventRows;
 use crate::blob_index::{self, BlobLocation, BlobRow};
-use crate::kv::KvBatch;
+use crate::kv::{KvBatch, read_decoded};
 use crate::log::{Position, RecordLocation, record_bytes};
 use crate::resumable::{
     self, ResumableChange, ResumableIndex, ResumableUpload, UploadResource, published_key,
@@ -287,26 +287,15 @@ impl<'a> Applier<'a> {
     }
 
     fn link(&mut self, blob: BlobId, directory: DirId, name: &str) -> Result<(), StoreError> {
+        let place = (self.places)(blob);
         // A new blob has no row, so skip the lookup.
-        if let Some(place) = (self.places)(blob)
-            && !self.blobs.contains_key(&blob)
-        {
-            self.count(&place, true);
-            let mut row = BlobRow::new(BlobLocation::Inline(place));
-            row.link(directory, name);
-            self.blobs.insert(blob, Some(row));
-            return Ok(());
+        let is_new = place.is_some() && !self.blobs.contains_key(&blob);
+        let known = if is_new { None } else { self.row(blob)? };
+        if let (None, Some(place)) = (&known, &place) {
+            self.count(place, true);
         }
-        let mut row = match self.row(blob)? {
-            Some(row) => row,
-            None => {
-                let place = (self.places)(blob).map_or(BlobLocation::File, BlobLocation::Inline);
-                if let BlobLocation::Inline(place) = place {
-                    self.count(&place, true);
-                }
-                BlobRow::new(place)
-            }
-        };
+        let place = place.map_or(BlobLocation::File, BlobLocation::Inline);
+        let mut row = known.unwrap_or_else(|| BlobRow::new(place));
         row.link(directory, name);
         self.blobs.insert(blob, Some(row));
         Ok(())
@@ -398,12 +387,6 @@ pub(super) fn note(log: u8, noted: &AppliedState, rows: &mut KvBatch) -> Result<
 
 /// Reads the index entry of a blob.
 pub(crate) fn read_row(view: &dyn View, blob: BlobId) -> Result<Option<BlobRow>, StoreError> {
-    let mut row = None;
-    let found = view.get(&blob_index::key(blob), &mut |bytes| row = BlobRow::decode(bytes))?;
-    if found && row.is_none() {
-        return Err(StoreError::Damaged(format!(
-            "cannot read the row of blob {blob}: it is invalid"
-        )));
-    }
-    Ok(row)
+    let what = format_args!("blob {blob}");
+    read_decoded(view, &blob_index::key(blob), what, BlobRow::decode)
 }

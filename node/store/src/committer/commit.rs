@@ -13,7 +13,7 @@ use super::copy::CopyPin;
 use super::events::{ConsumerRow, encode_row};
 use super::queue::Queued;
 use super::recovery::latest_version;
-use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob};
+use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob, Submission};
 use crate::log::{NewRecord, RecordKind, RecordLocation, WritePriority};
 use crate::pins::{PinSet, Pinned};
 use crate::resumable::ResumableChange;
@@ -64,13 +64,7 @@ impl Committer {
         if self.shipping.is_full() {
             return Err(StoreError::Behind);
         }
-        let parts: [&[u8]; 2] = [&blob.id.0, &blob.bytes];
-        let record = NewRecord {
-            kind: RecordKind::Blob,
-            sequence: 0,
-            parts: &parts,
-        };
-        let appended = self.log.append(&[record], WritePriority::Upload)?;
+        let appended = self.log.append(&[blob.record()], WritePriority::Upload)?;
         let place = appended.places.first().copied().ok_or_else(no_location)?;
         let pin = self.pins.pin(Pinned::Inline {
             blob: blob.id,
@@ -89,21 +83,13 @@ impl Committer {
         if lookup(self.rows.snapshot().as_ref(), association, &TreePath::root())?.is_some() {
             return Ok(());
         }
-        self.commit(
-            association,
-            Protocol::Api.into(),
-            Command::CreateRoot,
-            Vec::new(),
-            Vec::new(),
-            PinSet::default(),
-        )
-        .await
-        .map(drop)
+        let submission = Submission::new(association, Protocol::Api, Command::CreateRoot);
+        self.commit(submission, Vec::new()).await.map(drop)
     }
 
     /// Commits a command. Returns when its change is durable and applied.
     ///
-    /// `pins` keep the large blobs that it refers to until then.
+    /// `staged` are its small blobs that are already in the log.
     ///
     /// # Errors
     ///
@@ -111,13 +97,16 @@ impl Committer {
     /// after [`StoreError::Fenced`] the outcome is unknown.
     pub async fn commit(
         &self,
-        association: AssociationId,
-        source: ChangeSource,
-        command: Command,
-        inline_blobs: Vec<InlineBlob>,
+        submission: Submission<Command>,
         staged: Vec<StagedBlob>,
-        pins: PinSet,
     ) -> Result<ChangeId, StoreError> {
+        let Submission {
+            association,
+            source,
+            command,
+            inline_blobs,
+            pins,
+        } = submission;
         let mut pins = ChangePins {
             staged,
             _large: pins,
@@ -264,38 +253,23 @@ impl Committer {
         });
         let mut places = staged.collect::<Result<Vec<(BlobId, RecordLocation)>, StoreError>>()?;
         let payload = record_payload::encode(&change, &places);
-        let blobs: Vec<[&[u8]; 2]> = inline_blobs
-            .iter()
-            .map(|blob| [blob.id.0.as_slice(), blob.bytes.as_slice()])
-            .collect();
-        let mut records: Vec<_> = blobs
-            .iter()
-            .map(|parts| NewRecord {
-                kind: RecordKind::Blob,
-                sequence: 0,
-                parts,
-            })
-            .collect();
-        let parts: [&[u8]; 1] = [&payload];
-        records.push(NewRecord {
-            kind: RecordKind::Change,
-            sequence,
-            parts: &parts,
-        });
         let published = pins.published.as_ref().map(ResumableChange::encode);
-        let published = published.as_ref().map(|payload| [payload.as_slice()]);
-        records.extend(published.as_ref().map(|parts| NewRecord {
-            kind: RecordKind::Resumable,
-            sequence: 0,
-            parts,
-        }));
         let link_row = pins.link_row.as_ref().map(encode_row);
-        let link_row = link_row.as_ref().map(|payload| [payload.as_slice()]);
-        records.extend(link_row.as_ref().map(|parts| NewRecord {
-            kind: RecordKind::Consumer,
-            sequence: 0,
-            parts,
-        }));
+        let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
+        records.push(NewRecord {
+            sequence,
+            ..NewRecord::new(RecordKind::Change, &payload)
+        });
+        records.extend(
+            published
+                .iter()
+                .map(|end| NewRecord::new(RecordKind::Resumable, end)),
+        );
+        records.extend(
+            link_row
+                .iter()
+                .map(|row| NewRecord::new(RecordKind::Consumer, row)),
+        );
         let appended = self.log.append(&records, priority)?;
         self.resumable_uploads
             .borrow_mut()

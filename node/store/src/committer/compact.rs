@@ -95,15 +95,10 @@ impl Committer {
         if blobs.is_empty() {
             return Ok(0);
         }
-        let parts: Vec<[&[u8]; 1]> = blobs.iter().map(|(_, payload)| [payload.as_slice()]).collect();
-        let records: Vec<_> = parts
+        let records = blobs
             .iter()
-            .map(|parts| NewRecord {
-                kind: RecordKind::MovedBlob,
-                sequence: 0,
-                parts,
-            })
-            .collect();
+            .map(|(_, payload)| NewRecord::new(RecordKind::MovedBlob, payload));
+        let records: Vec<_> = records.collect();
         let append = || {
             self.check_writable(WritePriority::Reclaim)?;
             Ok(self.log.append(&records, WritePriority::Reclaim)?)

@@ -449,15 +449,10 @@ impl Committer {
     ) -> Result<oneshot::Receiver<()>, StoreError> {
         self.check_writable(WritePriority::Change)?;
         let payloads: Vec<_> = rows.iter().map(encode_row).collect();
-        let parts: Vec<[&[u8]; 1]> = payloads.iter().map(|payload| [payload.as_slice()]).collect();
-        let records: Vec<_> = parts
+        let records = payloads
             .iter()
-            .map(|parts| NewRecord {
-                kind: RecordKind::Consumer,
-                sequence: 0,
-                parts,
-            })
-            .collect();
+            .map(|row| NewRecord::new(RecordKind::Consumer, row));
+        let records: Vec<_> = records.collect();
         let appended = self.log.append(&records, WritePriority::Change)?;
         let (done, applied) = oneshot::channel();
         let queued = Queued::ConsumerRows {

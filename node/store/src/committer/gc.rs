@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 
 use super::Committer;
-use super::apply::{AppliedState, note, read_row};
+use super::apply::{note, read_row};
 use crate::StoreError;
 use crate::blob::blob_path;
 use crate::kv::{KvBatch, KvError};
@@ -198,13 +198,7 @@ impl Committer {
 
     /// Stores the applied position of the log.
     fn note_position(&self) -> Result<(), StoreError> {
-        let noted = AppliedState {
-            position: self.applied.get(),
-            version: self.version.get(),
-            shipped: self.shipping.shipped(),
-            has_usage: true,
-            has_references: true,
-        };
+        let noted = self.applied_state(self.applied.get());
         let mut rows = KvBatch::default();
         note(self.number, &noted, &mut rows)?;
         self.rows.write(rows).map_err(|error| self.fenced_by(error))?;

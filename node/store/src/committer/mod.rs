@@ -47,6 +47,7 @@ use super::resumable::ResumableIndex;
 use super::usage::{QuotaCheck, UsageTable};
 use super::{Spawn, StoreError};
 use crate::disk::Disk;
+use crate::log::{NewRecord, RecordKind};
 
 pub(crate) use self::apply::read_row;
 pub use self::bin::DeletedEntry;
@@ -65,6 +66,16 @@ pub struct InlineBlob {
     pub id: BlobId,
     /// Content, at most [`crate::limits::INLINE_MAX_BYTES`].
     pub bytes: Vec<u8>,
+}
+
+impl InlineBlob {
+    fn record(&self) -> NewRecord<'_> {
+        NewRecord {
+            kind: RecordKind::Blob,
+            sequence: 0,
+            parts: [&self.id.0, &self.bytes],
+        }
+    }
 }
 
 /// An inline blob that was written to the log before the change that will refer to it.
@@ -117,6 +128,30 @@ impl From<Protocol> for ChangeSource {
             link: None,
             quota: None,
             bin: BinPolicy::default(),
+        }
+    }
+}
+
+/// Command for a committer, with the new blobs that it refers to.
+pub struct Submission<C> {
+    pub(crate) association: AssociationId,
+    pub(crate) source: ChangeSource,
+    pub(crate) command: C,
+    /// Small blobs to write in the same batch.
+    pub(crate) inline_blobs: Vec<InlineBlob>,
+    /// Keeps the large blobs until the tree refers to them.
+    pub(crate) pins: PinSet,
+}
+
+impl<C> Submission<C> {
+    /// Creates a submission without new blobs.
+    pub fn new(association: AssociationId, source: impl Into<ChangeSource>, command: C) -> Self {
+        Self {
+            association,
+            source: source.into(),
+            command,
+            inline_blobs: Vec::new(),
+            pins: PinSet::default(),
         }
     }
 }

@@ -142,8 +142,8 @@ impl Committer {
         let mut ready = Vec::new();
         {
             let mut queue = self.queue.borrow_mut();
-            while queue.front().is_some_and(|(batch, _)| *batch <= last) {
-                ready.extend(queue.pop_front().map(|(_, queued)| queued));
+            while let Some((_, queued)) = queue.pop_front_if(|(batch, _)| *batch <= last) {
+                ready.push(queued);
             }
         }
         let position = self.log.position_after(last);
@@ -215,13 +215,7 @@ impl Committer {
 
     /// Writes the rows that an applier has collected, and the applied position.
     pub(super) fn write_rows(&self, applier: Applier<'_>, position: &Position) -> Result<(), StoreError> {
-        let applied = applier.finish(&AppliedState {
-            position: *position,
-            version: self.version.get(),
-            shipped: self.shipping.shipped(),
-            has_usage: true,
-            has_references: true,
-        })?;
+        let applied = applier.finish(&self.applied_state(*position))?;
         self.note_background_work(&applied.rows);
         self.rows.write(applied.rows)?;
         for association in &applied.events {
@@ -232,6 +226,17 @@ impl Committer {
             self.recheck_segments.set(true);
         }
         Ok(())
+    }
+
+    /// Returns the state that the tree stores with an applied position.
+    pub(super) fn applied_state(&self, position: Position) -> AppliedState {
+        AppliedState {
+            position,
+            version: self.version.get(),
+            shipped: self.shipping.shipped(),
+            has_usage: true,
+            has_references: true,
+        }
     }
 
     /// Records the background work that a batch creates.

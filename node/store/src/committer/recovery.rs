@@ -16,7 +16,7 @@ use super::offload::OffloadedBlobs;
 use super::references::index_existing;
 use crate::disk::Disk;
 use crate::event_log::EventSignal;
-use crate::kv::KvStore;
+use crate::kv::{KvStore, read_decoded};
 use crate::log::{
     Durability, LogError, LogOptions, Position, RecordKind, RecordLocation, Recovered, Replayed,
 };
@@ -174,15 +174,9 @@ struct Start {
 
 impl Start {
     fn read(log: u8, view: &dyn View) -> Result<Self, StoreError> {
-        let mut noted = None;
-        let found = view.get(&position_key(log), &mut |bytes| {
-            noted = serde_json::from_slice(bytes).ok();
-        })?;
-        if found && noted.is_none() {
-            return Err(StoreError::Damaged(format!(
-                "cannot read the applied position of log {log}: its row is invalid"
-            )));
-        }
+        let what = format_args!("the applied position of log {log}");
+        let decode = |bytes: &[u8]| serde_json::from_slice(bytes).ok();
+        let noted = read_decoded(view, &position_key(log), what, decode)?;
         let mut live = Live::new();
         let (from, to) = (live_key(log, 0), live_key(log, u32::MAX));
         view.scan(&from, &to, &mut |key, value| {

@@ -1,12 +1,10 @@
 //! Upkeep of the [index of files at storage targets](crate::references).
 
-use std::ops::ControlFlow;
-
 use filegrid_tree::{AssociationId, RowRef, keys};
 
 use super::Committer;
 use crate::StoreError;
-use crate::kv::{KvBatch, KvStore};
+use crate::kv::{KvBatch, KvStore, continue_if};
 use crate::references::{DirectoryPlace, REFERENCE, association_of, entry_of, place_of, row_of};
 
 /// Entries that are written at a time when the index is built.
@@ -42,11 +40,7 @@ pub(super) fn index_existing(
             if RowRef::remote_of(row).is_some() {
                 files.push((key.to_vec(), row.to_vec()));
             }
-            if files.len() < BUILT_MAX_COUNT {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            continue_if(files.len() < BUILT_MAX_COUNT)
         })?;
         let mut batch = KvBatch::default();
         for (key, row) in &files {

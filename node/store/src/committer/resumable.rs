@@ -11,7 +11,7 @@ use futures::channel::oneshot;
 
 use super::commit::ChangePins;
 use super::queue::Queued;
-use super::{ChangeSource, Committer, InlineBlob};
+use super::{Committer, InlineBlob, Submission};
 use crate::StoreError;
 use crate::log::{NewRecord, RecordKind, WritePriority};
 use crate::pins::PinSet;
@@ -65,13 +65,15 @@ impl Committer {
     /// As for [`Committer::commit`]; [`TreeError::Stale`] if the file or the continued upload has changed.
     pub async fn commit_resumable(
         &self,
-        association: AssociationId,
-        source: ChangeSource,
-        command: ResumableCommand,
-        inline_blobs: Vec<InlineBlob>,
-        mut pins: PinSet,
+        submission: Submission<ResumableCommand>,
     ) -> Result<bool, StoreError> {
-        let ResumableCommand { account, path, op } = command;
+        let Submission {
+            association,
+            source,
+            command: ResumableCommand { account, path, op },
+            inline_blobs,
+            mut pins,
+        } = submission;
         match op {
             ResumableOp::Keep { content, base, from } => {
                 let upload = self.new_upload(association, source.protocol, base, content)?;
@@ -234,24 +236,13 @@ impl Committer {
         pins: &mut PinSet,
         priority: WritePriority,
     ) -> Result<oneshot::Receiver<()>, StoreError> {
-        let blobs: Vec<[&[u8]; 2]> = inline_blobs
-            .iter()
-            .map(|blob| [blob.id.0.as_slice(), blob.bytes.as_slice()])
-            .collect();
         let payloads: Vec<_> = changes.iter().map(ResumableChange::encode).collect();
-        let payloads: Vec<[&[u8]; 1]> = payloads.iter().map(|payload| [payload.as_slice()]).collect();
-        let blobs = blobs.iter().map(|parts| (RecordKind::Blob, parts.as_slice()));
-        let payloads = payloads
-            .iter()
-            .map(|parts| (RecordKind::Resumable, parts.as_slice()));
-        let records: Vec<_> = blobs
-            .chain(payloads)
-            .map(|(kind, parts)| NewRecord {
-                kind,
-                sequence: 0,
-                parts,
-            })
-            .collect();
+        let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
+        records.extend(
+            payloads
+                .iter()
+                .map(|change| NewRecord::new(RecordKind::Resumable, change)),
+        );
         let appended = self.log.append(&records, priority)?;
         for change in &changes {
             self.resumable_uploads.borrow_mut().note_queued(change);

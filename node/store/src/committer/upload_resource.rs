@@ -15,12 +15,11 @@ use filegrid_base::clock;
 use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
 
 use super::commit::ChangePins;
-use super::{ChangeId, ChangeSource, Committer, InlineBlob, UploadLink};
+use super::{ChangeId, Committer, Submission, UploadLink};
 use crate::StoreError;
 use crate::kv::KvBatch;
 use crate::limits::UPLOAD_RESOURCES_MAX_COUNT;
 use crate::log::WritePriority;
-use crate::pins::PinSet;
 use crate::resumable::{
     PublishedUpload, ResumableChange, UploadInfo, UploadResource, published_keys, resource_key,
 };
@@ -77,13 +76,15 @@ impl Committer {
     /// As for [`Committer::commit`]; [`TreeError::Stale`] if the upload does not have the given length.
     pub async fn commit_upload(
         &self,
-        association: AssociationId,
-        source: ChangeSource,
-        command: UploadCommand,
-        inline_blobs: Vec<InlineBlob>,
-        mut pins: PinSet,
+        submission: Submission<UploadCommand>,
     ) -> Result<UploadReply, StoreError> {
-        let UploadCommand { continued, op } = command;
+        let Submission {
+            association,
+            source,
+            command: UploadCommand { continued, op },
+            inline_blobs,
+            mut pins,
+        } = submission;
         let id = match continued {
             Some((id, _)) => id,
             None => self.ids.borrow_mut().next_id()?,

@@ -43,6 +43,27 @@ pub struct OpenHow {
     pub dsync: bool,
 }
 
+impl OpenHow {
+    /// Reads through the page cache.
+    pub const READ: Self = Self {
+        access: Access::Read,
+        create_new: false,
+        direct: false,
+        dsync: false,
+    };
+    /// Reads and writes an existing file with direct I/O.
+    pub const WRITE: Self = Self {
+        access: Access::ReadWrite,
+        direct: true,
+        ..Self::READ
+    };
+    /// Creates a file for direct I/O.
+    pub const CREATE: Self = Self {
+        create_new: true,
+        ..Self::WRITE
+    };
+}
+
 pub use filegrid_journal::sim::DirEntry;
 
 /// Space of a filesystem.

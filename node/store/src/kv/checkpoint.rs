@@ -20,6 +20,7 @@ use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::chunk::{self, Chunk};
 use filegrid_tree::{View, ViewError, keys};
 
+use super::continue_if;
 use crate::log::Position;
 
 const MAGIC: &[u8; 8] = b"FGCHECK1";
@@ -134,11 +135,7 @@ fn write_to(path: &Path, view: &dyn View) -> Result<Checkpoint, CheckpointError>
             bytes = 0;
             failed = writer.frame(&std::mem::take(&mut rows)).err();
         }
-        if failed.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        continue_if(failed.is_none())
     })?;
     failed.map_or(Ok(()), Err)?;
     if !rows.is_empty() {

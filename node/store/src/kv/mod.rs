@@ -17,8 +17,13 @@ pub use self::fjall::FjallStore;
 pub use self::memory::{Map, MemoryStore};
 pub use self::row_changes::{Moment, NotingView, RowChanges, RowSlot};
 
+use std::fmt::Display;
+use std::ops::ControlFlow;
+
 use filegrid_tree::View;
 use futures::future::BoxFuture;
+
+use crate::StoreError;
 
 /// An error of the key-value store. The committer does not retry, but fences its log.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -44,6 +49,31 @@ impl KvBatch {
     }
 }
 
+/// Reads and decodes a row; `None` if it does not exist. `what` names it in the error for an invalid one.
+pub(crate) fn read_decoded<T>(
+    view: &dyn View,
+    key: &[u8],
+    what: impl Display,
+    decode: impl Fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, StoreError> {
+    let mut decoded = None;
+    let found = view.get(key, &mut |value| decoded = decode(value))?;
+    if found && decoded.is_none() {
+        let text = format!("cannot read {what}: its row is invalid");
+        return Err(StoreError::Damaged(text));
+    }
+    Ok(decoded)
+}
+
+/// Continues a scan while a condition holds.
+pub(crate) fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
+    }
+}
+
 /// An ordered key-value store shared by all shards.
 pub trait KvStore: Send + Sync {
     /// Returns a view of all batches written so far.
@@ -65,29 +95,23 @@ pub trait KvStore: Send + Sync {
     fn is_behind(&self) -> bool;
 
     /// Returns the generation from which on a log's segments are needed to rebuild the store.
-    fn first_needed_generation(&self, _log: u8) -> u64 {
-        u64::MAX
-    }
+    fn first_needed_generation(&self, log: u8) -> u64;
 
     /// Reports the bytes of a log that are kept only for [`KvStore::first_needed_generation`].
     ///
     /// If they are many, the store soon writes a new copy, which raises that generation.
-    fn report_held_bytes(&self, _log: u8, _bytes: u64) {}
+    fn report_held_bytes(&self, log: u8, bytes: u64);
 
     /// Deletes the copy for which segments are kept, to free space on a full disk.
     ///
     /// Returns false if that fails.
-    fn delete_copy(&self) -> bool {
-        false
-    }
+    fn delete_copy(&self) -> bool;
 
     /// Requests a new copy soon, since the logs may lack changes that the store has.
-    fn request_copy(&self) {}
+    fn request_copy(&self);
 
     /// Returns true if the store is damaged. The next start rebuilds it.
-    fn is_damaged(&self) -> bool {
-        false
-    }
+    fn is_damaged(&self) -> bool;
 
     /// Syncs everything written so far, without blocking the shard.
     ///

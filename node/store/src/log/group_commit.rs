@@ -179,24 +179,16 @@ impl Log {
         let mark = known
             .filter(|_| self.options.durability == Durability::Commit)
             .map_or(0, |position| position.sequence);
-        let UnsealedBatch {
-            number,
-            segment,
-            generation,
-            offset,
-            mut buffer,
-            records,
-            base,
-            last,
-        } = batch;
+        let (number, generation, offset) = (batch.number, batch.generation, batch.offset);
+        let mut buffer = batch.buffer;
         let header = BatchHeader {
             generation,
             offset,
             length: u32::try_from(buffer.len()).unwrap_or(u32::MAX),
-            records,
+            records: batch.records,
             previous: state.crc,
             mark,
-            base,
+            base: batch.base,
             crc: 0,
         };
         state.crc = header.seal(&mut buffer);
@@ -206,15 +198,15 @@ impl Log {
         let end = offset + u32::try_from(buffer.len()).unwrap_or(u32::MAX);
         let position = Position {
             generation,
-            segment: segment.number,
+            segment: batch.segment.number,
             offset: end,
-            sequence: last,
+            sequence: batch.last,
             crc: state.crc,
         };
         state.positions.insert(number, position);
         Some(Sealed {
             number,
-            segment,
+            segment: batch.segment,
             offset,
             buffer,
         })
@@ -299,7 +291,7 @@ impl UnsealedBatch {
     /// Adds a record. [`Log::make_room`] has made sure that it fits.
     fn add(&mut self, record: &NewRecord<'_>) -> RecordLocation {
         let start = self.buffer.len();
-        let header = record_header(record.kind, self.generation, record.sequence, record.parts);
+        let header = record_header(record.kind, self.generation, record.sequence, &record.parts);
         self.buffer.append(&header);
         record.parts.iter().for_each(|part| {
             self.buffer.append(part);
@@ -321,22 +313,12 @@ fn length(record: &NewRecord<'_>) -> usize {
 }
 
 async fn write(batch: Sealed) -> std::io::Result<Sealed> {
-    let Sealed {
-        number,
-        segment,
-        offset,
-        buffer,
-    } = batch;
-    let file = Rc::clone(&segment.file);
+    let file = Rc::clone(&batch.segment.file);
     let begun = clock::monotonic();
-    let (written, buffer) = file.write_at(buffer, u64::from(offset)).await;
+    let (written, buffer) = file.write_at(batch.buffer, u64::from(batch.offset)).await;
     let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
     metrics::mine().log_writes.add(micros);
     metrics::mine().log_bytes.add(buffer.len() as u64);
-    written.map(|()| Sealed {
-        number,
-        segment,
-        offset,
-        buffer,
-    })
+    written?;
+    Ok(Sealed { buffer, ..batch })
 }

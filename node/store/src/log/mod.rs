@@ -129,7 +129,19 @@ pub struct NewRecord<'a> {
     /// Sequence of a change, one higher than the last; 0 for other records.
     pub sequence: u64,
     /// Parts of the payload.
-    pub parts: &'a [&'a [u8]],
+    pub parts: [&'a [u8]; 2],
+}
+
+impl<'a> NewRecord<'a> {
+    /// Creates a record without a sequence.
+    #[must_use]
+    pub fn new(kind: RecordKind, payload: &'a [u8]) -> Self {
+        Self {
+            kind,
+            sequence: 0,
+            parts: [payload, &[]],
+        }
+    }
 }
 
 /// Batch and locations of appended records.

@@ -54,12 +54,6 @@ pub(super) struct SegmentScan {
     resumed: Option<(u64, Segment)>,
 }
 
-/// Result of looking for the next batch of the chain.
-enum Link {
-    Batch(BatchHeader, AlignedBuf),
-    Broken,
-}
-
 impl SegmentScan {
     pub(super) async fn read(
         disk: &Rc<dyn Disk>,
@@ -153,19 +147,19 @@ impl SegmentScan {
         let mut end = from.unwrap_or_default();
         loop {
             let mut link = self.link(&end, end.generation, end.offset).await?;
-            if matches!(link, Link::Broken) {
+            if link.is_none() {
                 for generation in self
                     .used
                     .range(end.generation + 1..)
                     .map(|(generation, _)| *generation)
                 {
                     link = self.link(&end, generation, 0).await?;
-                    if matches!(link, Link::Batch(..)) {
+                    if link.is_some() {
                         break;
                     }
                 }
             }
-            let Link::Batch(header, batch) = link else {
+            let Some((header, batch)) = link else {
                 return Ok(end);
             };
             end = self.replay_batch(&header, &batch, &end, replay)?;
@@ -197,22 +191,19 @@ impl SegmentScan {
         Ok(())
     }
 
-    /// Reads the batch at an offset, and checks that it follows `end`.
-    async fn link(&self, end: &Position, generation: u64, offset: u32) -> Result<Link, LogError> {
+    /// Reads the batch at an offset; `None` unless it is intact and follows `end`.
+    async fn link(
+        &self,
+        end: &Position,
+        generation: u64,
+        offset: u32,
+    ) -> Result<Option<(BatchHeader, AlignedBuf)>, LogError> {
         let segment = self.segment(generation);
         let Some(segment) = segment.filter(|segment| offset < segment.bytes) else {
-            return Ok(Link::Broken);
+            return Ok(None);
         };
-        let Some((header, batch)) = read_batch(&segment.file, offset, segment.bytes).await? else {
-            return Ok(Link::Broken);
-        };
-        Ok(
-            if header.follows(end, generation, offset) && header.matches(&batch) {
-                Link::Batch(header, batch)
-            } else {
-                Link::Broken
-            },
-        )
+        let batch = read_batch(&segment.file, offset, segment.bytes).await?;
+        Ok(batch.filter(|(header, batch)| header.follows(end, generation, offset) && header.matches(batch)))
     }
 
     fn replay_batch<E: From<LogError>>(

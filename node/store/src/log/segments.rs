@@ -8,7 +8,7 @@ use filegrid_base::uring::AlignedBuf;
 use filegrid_journal::codec::records;
 
 use super::{BatchHeader, Durability, Log, LogError, LogOptions, RecordKind, RecordLocation};
-use crate::disk::{Access, Disk, DiskFile, OpenHow};
+use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::READY_SPARE_SEGMENTS;
 
 /// Zeros written at a time while a segment is made.
@@ -62,10 +62,8 @@ pub(super) async fn open(
     let path = directory.join(segment_name(number));
     let dsync = options.durability == Durability::Commit;
     let how = OpenHow {
-        access: Access::ReadWrite,
-        create_new: false,
-        direct: true,
         dsync,
+        ..OpenHow::WRITE
     };
     let file = disk.open(&path, how).await.map_err(failed("open", &path))?;
     let bytes = file.size().map_err(failed("get the length of", &path))?;
@@ -97,13 +95,8 @@ pub(super) async fn make(
     let fresh = fresh_name(directory, number);
     // A crash may have left this file behind, and `create_new` would fail.
     let _ = disk.remove(&fresh).await;
-    let how = OpenHow {
-        access: Access::ReadWrite,
-        create_new: true,
-        direct: true,
-        dsync: false,
-    };
-    let file = disk.open(&fresh, how).await.map_err(failed("create", &fresh))?;
+    let file = disk.open(&fresh, OpenHow::CREATE).await;
+    let file = file.map_err(failed("create", &fresh))?;
     if let Err(error) = fill(&file, bytes, blocks).await {
         // An unfinished segment would take the space that others need.
         let _ = disk.remove(&fresh).await;

@@ -6,8 +6,12 @@ use filegrid_base::clock;
 use filegrid_tree::{AssociationId, Id, Row, TreePath, View, lookup};
 
 use super::{PublishedUpload, ResumableUpload, UploadResource, published_key, resource_key};
+use crate::kv::read_decoded;
 use crate::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
 use crate::{BlobLocation, FileReader, Store, StoreError};
+
+/// Name of an upload resource in errors.
+const RESOURCE: &str = "an upload resource";
 
 /// State of an upload resource.
 pub enum UploadState {
@@ -42,7 +46,7 @@ impl Store {
         let (found, pins) = self.0.pins.pin_found(|pin| -> Result<_, StoreError> {
             let view = self.view();
             let decode = |value: &[u8]| UploadResource::decode(&key, value);
-            let Some(resource) = read_upload(view.as_ref(), &key, decode)? else {
+            let Some(resource) = read_decoded(view.as_ref(), &key, RESOURCE, decode)? else {
                 return Ok(None);
             };
             let located = self.locate(association, view.as_ref(), &resource.row, pin)?;
@@ -64,7 +68,7 @@ impl Store {
         let Some(key) = published_key(self.log_of(association), &key) else {
             return Ok(None);
         };
-        let published = read_upload(self.view().as_ref(), &key, PublishedUpload::decode)?;
+        let published = read_decoded(self.view().as_ref(), &key, RESOURCE, PublishedUpload::decode)?;
         // The expiry may remove the note later.
         let oldest_ms = clock::now_ms() - PUBLISHED_UPLOAD_LIFETIME_MS;
         let published = published.filter(|note| note.time_ms > oldest_ms);
@@ -111,22 +115,6 @@ impl Store {
     }
 }
 
-/// Reads a row with `decode`; returns `None` if it does not exist.
-fn read_upload<T>(
-    view: &dyn View,
-    key: &[u8],
-    decode: impl Fn(&[u8]) -> Option<T>,
-) -> Result<Option<T>, StoreError> {
-    let mut upload = None;
-    let found = view.get(key, &mut |value| upload = decode(value))?;
-    if found && upload.is_none() {
-        return Err(StoreError::Damaged(
-            "cannot read an upload resource: its row is invalid".to_owned(),
-        ));
-    }
-    Ok(upload)
-}
-
 fn find_upload(
     view: &dyn View,
     association: AssociationId,
@@ -139,13 +127,7 @@ fn find_upload(
     let Some(Row::Dir(parent)) = lookup(view, association, &parent)? else {
         return Ok(None);
     };
-    let mut upload = None;
     let key = super::key(parent.id, name, account);
-    let found = view.get(&key, &mut |bytes| upload = ResumableUpload::decode(bytes))?;
-    if found && upload.is_none() {
-        return Err(StoreError::Damaged(format!(
-            "cannot read the resumable upload to {path}: its row is invalid"
-        )));
-    }
-    Ok(upload)
+    let what = format_args!("the resumable upload to {path}");
+    read_decoded(view, &key, what, ResumableUpload::decode)
 }

@@ -20,7 +20,7 @@ use crate::kv::{KvBatch, KvStore as _, MemoryStore};
 use crate::limits::INLINE_MAX_BYTES;
 use crate::simulation::audit::audit;
 use crate::simulation::life::{Life, association};
-use crate::{ChangeId, ChecksumCursor, FileStream, PinSet, RemoteStore, StoreClient, StoreError};
+use crate::{ChangeId, ChecksumCursor, FileStream, RemoteStore, StoreClient, StoreError, Submission};
 
 /// Number of files that an archiver moves in one life.
 const STEPS: u32 = 40;
@@ -334,8 +334,7 @@ fn a_deleted_directory_is_purged_while_its_file_is_archived() {
     let offload = Command::Offload { files: vec![file] };
     let committer = Rc::clone(&life.committers[usize::from(LOG)]);
     life.pool.run_until(async {
-        let source = Protocol::Api.into();
-        let offload = committer.commit(key, source, offload, Vec::new(), Vec::new(), PinSet::default());
+        let offload = committer.commit(Submission::new(key, Protocol::Api, offload), Vec::new());
         let purge = async { while committer.purge().await.unwrap() {} };
         // The purge begins while the other change is queued.
         let (offloaded, ()) = futures::join!(offload, purge);

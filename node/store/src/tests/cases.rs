@@ -20,7 +20,7 @@ use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::kv::MemoryStore;
 use crate::scrub::{Scrub, ScrubStep};
 use crate::simulation::life::{Life, OPTIONS, association, data};
-use crate::{ChangeSource, NodeState, PinSet, StoreError, log_directory};
+use crate::{ChangeSource, NodeState, StoreError, Submission, log_directory};
 
 const LOG: u8 = 0;
 
@@ -116,8 +116,7 @@ fn a_retention_rule_leaves_directories_with_lost_files() {
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, committer) = (association(LOG), Rc::clone(&life.committers[usize::from(LOG)]));
     let mut run = |source: ChangeSource, command: Command| {
-        let (blobs, staged) = (Vec::new(), Vec::new());
-        let committed = committer.commit(key, source, command, blobs, staged, PinSet::default());
+        let committed = committer.commit(Submission::new(key, source, command), Vec::new());
         life.pool.run_until(committed)
     };
     let path = TreePath::parse("/a").unwrap();

@@ -15,7 +15,7 @@ use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvStore as _, MemoryStore};
 use crate::simulation::audit;
 use crate::simulation::life::{Life, association};
-use crate::{ChecksumCursor, Committer, EventLog, PinSet, Store, StoreError, StoredEvent, sha256_of};
+use crate::{ChecksumCursor, Committer, EventLog, Store, StoreError, StoredEvent, Submission, sha256_of};
 
 /// Number of operations of a consumer in one life.
 const STEPS: u32 = 12;
@@ -337,10 +337,8 @@ fn events_are_stored_from_the_middle_of_a_batch_on() {
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, log) = (association(0), life.stores[0].event_log());
     let committer = Rc::clone(&life.committers[0]);
-    let commit = |command: Command| {
-        let (source, pins) = (Protocol::Api.into(), PinSet::default());
-        committer.commit(key, source, command, Vec::new(), Vec::new(), pins)
-    };
+    let commit =
+        |command: Command| committer.commit(Submission::new(key, Protocol::Api, command), Vec::new());
     let make = |path: &str| Command::MakeDir {
         path: TreePath::parse(path).unwrap(),
         parents: false,

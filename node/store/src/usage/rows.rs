@@ -4,9 +4,13 @@ use filegrid_tree::{AssociationId, DirId, ROOTS, Row, TreePath, View, lookup};
 
 use super::{AssociationUsage, Usage};
 use crate::StoreError;
+use crate::kv::read_decoded;
 
 /// First byte of the keys.
 pub(super) const PREFIX: u8 = b'y';
+
+/// Name of the rows in errors.
+const USAGE: &str = "the usage of a directory";
 
 /// Key of the totals of a directory or an association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +68,7 @@ impl Usage {
 
 /// Reads the totals of a directory or an association; `None` if there is no row.
 pub(super) fn read_usage(view: &dyn View, key: &UsageKey) -> Result<Option<Usage>, StoreError> {
-    read(view, &key.encode(), &Usage::decode)
+    read_decoded(view, &key.encode(), USAGE, Usage::decode)
 }
 
 /// Reads the bytes of unfinished uploads, of an account or of the whole association.
@@ -74,23 +78,8 @@ pub(super) fn read_upload_bytes(
     account: Option<u64>,
 ) -> Result<u64, StoreError> {
     let decode = |value: &[u8]| value.try_into().ok().map(u64::from_le_bytes);
-    let bytes = read(view, &upload_bytes_key(association, account), &decode)?;
+    let bytes = read_decoded(view, &upload_bytes_key(association, account), USAGE, decode)?;
     Ok(bytes.unwrap_or(0))
-}
-
-fn read<T>(
-    view: &dyn View,
-    key: &[u8],
-    decode: &dyn Fn(&[u8]) -> Option<T>,
-) -> Result<Option<T>, StoreError> {
-    let mut usage = None;
-    let found = view.get(key, &mut |value| usage = decode(value))?;
-    if found && usage.is_none() {
-        return Err(StoreError::Damaged(
-            "cannot read the usage of a directory: its row is invalid".to_owned(),
-        ));
-    }
-    Ok(usage)
 }
 
 /// Reads the usage of an association.
