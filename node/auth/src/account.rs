@@ -178,16 +178,12 @@ impl Login {
         blob: &[u8],
         peer: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
-        self.registry.check_contact()?;
-        let found = self
-            .registry
-            .current()
-            .lookup(login)
-            .filter(FoundAccount::is_enabled);
-        let found = found.filter(|found| found.account.accepts_key(blob) && check_network(found, peer));
-        let found =
-            found.ok_or_else(|| Error::Unauthorized("the name or the public key is not valid".to_owned()))?;
-        AccountPrincipal::of(&found, peer)
+        let find = |registry: &Registry| {
+            registry
+                .lookup(login)
+                .filter(|found| found.account.accepts_key(blob))
+        };
+        self.admit(find, peer, "the name or the public key is not valid")
     }
 
     /// Logs in by name alone, for clients that were authenticated by other means.
@@ -197,14 +193,8 @@ impl Login {
     /// - [`Error::Unauthorized`] unless the account exists, is enabled, and may connect from this network.
     /// - [`Error::Unavailable`] if the node is cut off from the cluster.
     pub fn account_by_name(&self, login: &str, peer: IpAddr) -> Result<AccountPrincipal, Error> {
-        self.registry.check_contact()?;
-        let found = self
-            .registry
-            .current()
-            .lookup(login)
-            .filter(|found| found.is_enabled() && check_network(found, peer));
-        let nobody = || Error::Unauthorized(format!("there is no account {login}, or it is disabled"));
-        AccountPrincipal::of(&found.ok_or_else(nobody)?, peer)
+        let refusal = format!("there is no account {login}, or it is disabled");
+        self.admit(|registry| registry.lookup(login), peer, &refusal)
     }
 
     /// Logs in by account ID, for sessions that another node has authenticated and relays to this one.
@@ -219,18 +209,29 @@ impl Login {
         id: u64,
         peer: IpAddr,
     ) -> Result<AccountPrincipal, Error> {
+        let find = |registry: &Registry| {
+            Some(FoundAccount {
+                association: Arc::clone(registry.association_state(association)?.association()),
+                account: Arc::clone(registry.account(association, id)?),
+            })
+        };
+        self.admit(find, peer, "there is no such account here, or it is disabled")
+    }
+
+    /// Logs in to the account that `find` returns, if it is enabled and may connect from this network.
+    fn admit(
+        &self,
+        find: impl FnOnce(&Registry) -> Option<FoundAccount>,
+        peer: IpAddr,
+        refusal: &str,
+    ) -> Result<AccountPrincipal, Error> {
         self.registry.check_contact()?;
-        let registry = self.registry.current();
-        let found = registry
-            .association_state(association)
-            .zip(registry.account(association, id));
-        let found = found.map(|(tenant, account)| FoundAccount {
-            association: Arc::clone(tenant.association()),
-            account: Arc::clone(account),
-        });
-        let found = found.filter(|found| found.is_enabled() && check_network(found, peer));
-        let nobody = || Error::Unauthorized("there is no such account here, or it is disabled".to_owned());
-        AccountPrincipal::of(&found.ok_or_else(nobody)?, peer)
+        match find(&self.registry.current()).filter(FoundAccount::is_enabled) {
+            Some(found) if is_allowed(&found, peer) => return AccountPrincipal::of(&found, peer),
+            Some(found) => log_forbidden(found.account.association, &found.account.username, peer),
+            None => {}
+        }
+        Err(Error::Unauthorized(refusal.to_owned()))
     }
 
     /// Returns the registry, with which sessions check if their account is still valid.
@@ -242,15 +243,6 @@ impl Login {
 
 fn is_allowed(found: &FoundAccount, client: IpAddr) -> bool {
     found.association.limits.allows(client) && found.account.limits.allows(client)
-}
-
-/// Returns true if clients may connect from an address. Logs it if not.
-fn check_network(found: &FoundAccount, client: IpAddr) -> bool {
-    let is_allowed = is_allowed(found, client);
-    if !is_allowed {
-        log_forbidden(found.account.association, &found.account.username, client);
-    }
-    is_allowed
 }
 
 /// Logs the reason of a refused login. The client gets the same error as for a wrong password or key.

@@ -12,7 +12,7 @@ use filegrid_base::error::Error;
 use filegrid_base::network::network;
 use filegrid_common::credentials::LoginReport;
 use futures::channel::oneshot;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::failed_logins::FailedLogins;
 use crate::limits::LOGIN_ATTEMPTS_UNSENT_MAX_COUNT;
@@ -67,7 +67,7 @@ impl LoginThrottle {
 
     /// Starts an attempt, or returns a receiver that resolves when another one has ended.
     fn try_admit(&self, at: At) -> Result<Option<oneshot::Receiver<()>>, Error> {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         let now_s = clock::now_s();
         if let Some(retry_after) = inner.failed.wait(at, now_s) {
             return Err(Error::TooManyRequests {
@@ -88,7 +88,7 @@ impl LoginThrottle {
 
     /// Starts to collect results for other nodes.
     pub fn collect_results(&self) {
-        self.inner().untold.get_or_insert_default();
+        self.inner.lock().untold.get_or_insert_default();
     }
 
     /// Takes the results since the last call, to be sent to other nodes.
@@ -103,7 +103,7 @@ impl LoginThrottle {
             age_s: u32::try_from(now_s.saturating_sub(at_s)).unwrap_or(u32::MAX),
             is_success: right,
         };
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         let untold = inner.untold.as_mut().map(std::mem::take);
         untold.into_iter().flatten().map(told).collect()
     }
@@ -112,16 +112,12 @@ impl LoginThrottle {
     pub fn count_remote_result(&self, guess: &LoginReport) {
         let at = (network(Ipv6Addr::from(guess.address).into()), guess.key);
         let at_s = clock::now_s().saturating_sub(guess.age_s.into());
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if guess.is_success {
             inner.failed.succeeded(at);
         } else {
             inner.failed.count_failure(at, at_s);
         }
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 }
 
@@ -140,14 +136,14 @@ impl LoginAttempt<'_> {
     /// Counts the login as failed.
     pub(super) fn failed(self) {
         let now_s = clock::now_s();
-        let mut inner = self.guesses.inner();
+        let mut inner = self.guesses.inner.lock();
         inner.failed.count_failure(self.at, now_s);
         inner.note(self.at, now_s, false);
     }
 
     /// Counts the login as successful, which resets earlier failures.
     pub(super) fn succeeded(self) {
-        let mut inner = self.guesses.inner();
+        let mut inner = self.guesses.inner.lock();
         // Other nodes need to know only if there were failures to reset.
         if inner.failed.succeeded(self.at) {
             inner.note(self.at, clock::now_s(), true);
@@ -157,7 +153,7 @@ impl LoginAttempt<'_> {
 
 impl Drop for LoginAttempt<'_> {
     fn drop(&mut self) {
-        let mut inner = self.guesses.inner();
+        let mut inner = self.guesses.inner.lock();
         let Some(open) = inner.open.get_mut(&self.at) else {
             return;
         };
@@ -252,7 +248,7 @@ mod tests {
             seventh.failed();
             assert!(ready(&guesses, "192.0.2.1", "key").is_err());
         });
-        assert!(guesses.inner().open.is_empty());
+        assert!(guesses.inner.lock().open.is_empty());
     }
 
     #[test]
@@ -278,7 +274,8 @@ mod tests {
             "reported results must not be sent on"
         );
         for number in 0..=LOGIN_ATTEMPTS_UNSENT_MAX_COUNT {
-            here.inner()
+            here.inner
+                .lock()
                 .note((Ipv4Addr::LOCALHOST.into(), number as u64), 1, false);
         }
         assert_eq!(here.take_results().len(), LOGIN_ATTEMPTS_UNSENT_MAX_COUNT);

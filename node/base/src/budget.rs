@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use filegrid_tree::AssociationId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Budget of bytes, shared by all shards.
 #[derive(Debug)]
@@ -40,10 +40,6 @@ impl Budget {
             bytes: 0,
         }
     }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock()
-    }
 }
 
 /// Bytes that one request or download has taken from the budget. Dropping it returns them.
@@ -58,7 +54,7 @@ impl Share {
     /// Takes more bytes. Returns false, and takes none, if that exceeds a limit.
     #[must_use]
     pub fn grow(&mut self, bytes: usize) -> bool {
-        let mut taken = self.budget.taken();
+        let mut taken = self.budget.taken.lock();
         let own = taken.by_association.get(&self.association).copied().unwrap_or(0);
         if own + bytes > self.budget.association_max_bytes || taken.all + bytes > self.budget.max_bytes {
             return false;
@@ -75,7 +71,7 @@ impl Share {
         if bytes == 0 {
             return;
         }
-        let mut taken = self.budget.taken();
+        let mut taken = self.budget.taken.lock();
         taken.all = taken.all.saturating_sub(bytes);
         if let Some(own) = taken.by_association.get_mut(&self.association) {
             *own = own.saturating_sub(bytes);
@@ -110,7 +106,7 @@ mod tests {
         first.clear();
         assert!(first.grow(40));
         drop((first, others));
-        let taken = budget.taken();
+        let taken = budget.taken.lock();
         assert_eq!((taken.all, taken.by_association.len()), (0, 0));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Unused time that later transfers may use up: it makes up for timers that fire late.
 const SAVED_MAX: Duration = Duration::from_millis(50);
@@ -34,7 +34,7 @@ impl RateLimit {
     /// Reserves the time for some bytes, and returns when they may be transferred. That may be in the past.
     #[must_use]
     pub fn reserve(&self, bytes: u64, now: Instant) -> Instant {
-        let mut next = self.next();
+        let mut next = self.next.lock();
         let at = (*next).max(now.checked_sub(SAVED_MAX).unwrap_or(now));
         *next = at + self.duration(bytes);
         at
@@ -42,22 +42,18 @@ impl RateLimit {
 
     /// Gives back the time for reserved bytes that are not transferred.
     pub fn give_back(&self, bytes: u64) {
-        let mut next = self.next();
+        let mut next = self.next.lock();
         *next = next.checked_sub(self.duration(bytes)).unwrap_or(*next);
     }
 
     /// Returns true if no time is reserved from now on.
     #[must_use]
     pub fn is_idle(&self, now: Instant) -> bool {
-        *self.next() <= now
+        *self.next.lock() <= now
     }
 
     fn duration(&self, bytes: u64) -> Duration {
         Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / self.bytes_per_second)
-    }
-
-    fn next(&self) -> MutexGuard<'_, Instant> {
-        self.next.lock()
     }
 }
 

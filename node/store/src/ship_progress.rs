@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Last applied and last shipped change of a log.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl ShipProgress {
     /// Waits until the metadata cluster has acknowledged a change. Has no timeout of its own.
     pub async fn wait_shipped(&self, sequence: u64) {
         poll_fn(|context| {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             if self.shipped() >= sequence {
                 return Poll::Ready(());
             }
@@ -68,15 +68,11 @@ impl ShipProgress {
             self.since_ms.store(as_of_ms, Ordering::Release);
         }
         let woken = {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             self.shipped.store(sequence, Ordering::Release);
             std::mem::take(&mut *waiting)
         };
         woken.into_iter().for_each(Waker::wake);
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.waiting.lock()
     }
 }
 

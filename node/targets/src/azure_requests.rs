@@ -18,8 +18,8 @@ use object_store::path::Path;
 use object_store::{Attribute, Attributes, Error, PutResult, Result};
 use tokio::time::{Instant, sleep};
 
-use super::error::TargetError;
-use super::http_client::{ObjectClient, encode_path, encode_query, expect_success, into_error};
+use super::error::{TargetError, into_error, is_cold};
+use super::http_client::{ObjectClient, encode_path, encode_query, expect_success};
 
 /// Name of the store in errors.
 const STORE: &str = "Azure";
@@ -137,7 +137,7 @@ impl AzureRequests {
     async fn set_tier(&self, path: &Path, headers: &[(&str, &str)]) -> Result<()> {
         match self.send(Method::PUT, path, "?comp=tier", headers).await {
             // It is being restored already.
-            Err(error) if TargetError::find(&error).is_some_and(|error| error.is_cold) => Ok(()),
+            Err(error) if is_cold(&error) => Ok(()),
             result => result.map(drop),
         }
     }
@@ -175,7 +175,7 @@ impl AzureRequests {
     pub(super) async fn replace(&self, staged: &Path, path: &Path, tier: Option<&str>) -> Result<PutResult> {
         let tier = tier.map(|tier| (TIER, tier));
         let copied = match self.copy(staged, path, tier.as_slice()).await {
-            Err(error) if TargetError::find(&error).is_some_and(|error| error.is_cold) => {
+            Err(error) if is_cold(&error) => {
                 self.delete(path).await?;
                 self.copy(staged, path, tier.as_slice()).await?
             }

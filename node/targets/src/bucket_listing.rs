@@ -14,8 +14,8 @@ use object_store::{ObjectMeta, Result};
 use percent_encoding::percent_decode_str;
 
 use super::bucket_store::OwnRequests;
-use super::error::TargetError;
-use super::http_client::{encode_query, into_error};
+use super::error::{TargetError, into_error};
+use super::http_client::encode_query;
 
 /// Name of the store in errors.
 const STORE: &str = "bucket";

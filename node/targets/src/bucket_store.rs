@@ -16,7 +16,7 @@ use object_store::{
 
 use super::azure_requests::{AzureRequests, BlockUpload, STAGING_TIER, staging_location};
 use super::bucket_listing::{ListQuery, Page, pages};
-use super::error::TargetError;
+use super::error::{TargetError, into_error, is_cold};
 use super::google_requests::GoogleRequests;
 use super::s3_requests::S3Requests;
 
@@ -143,14 +143,8 @@ fn check_header_value(value: &AttributeValue) -> Result<()> {
     if value.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Ok(());
     }
-    Err(Error::Generic {
-        store: "target",
-        source: Box::new(TargetError::of_object("the metadata of the object is not ASCII")),
-    })
-}
-
-fn is_cold(error: &Error) -> bool {
-    TargetError::find(error).is_some_and(|error| error.is_cold)
+    let error = TargetError::of_object("the metadata of the object is not ASCII");
+    Err(into_error("target", error))
 }
 
 /// Removes the prefix of the target from the name of an object.

@@ -82,6 +82,11 @@ impl TargetError {
         Self::of_target("the response is not that of an object store: check the endpoint")
     }
 
+    /// Creates the error for a request that a kind of target does not have.
+    pub(super) fn unsupported() -> Self {
+        Self::of_target("the target does not support the operation")
+    }
+
     /// Returns true if it is worth repeating the request within a second.
     #[must_use]
     pub fn is_transient(&self) -> bool {
@@ -90,26 +95,15 @@ impl TargetError {
 
     /// Returns the error that is the cause of another one.
     pub(super) fn find<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Self> {
-        let mut cause = Some(error);
-        while let Some(current) = cause {
-            if let Some(found) = current.downcast_ref::<Self>() {
-                return Some(found);
-            }
-            cause = current.source();
-        }
-        None
+        find_cause(error)
     }
 
     /// Describes the reason why a connection failed.
     pub(super) fn from_connection(error: &(dyn StdError + 'static)) -> Self {
-        let mut cause = Some(error);
-        while let Some(current) = cause {
-            if let Some(error) = current.downcast_ref::<io::Error>() {
-                return Self::from_io(error);
-            }
-            cause = current.source();
+        match find_cause(error) {
+            Some(error) => Self::from_io(error),
+            None => Self::temporary("the server closed the connection without a complete response"),
         }
-        Self::temporary("the server closed the connection without a complete response")
     }
 
     fn from_io(error: &io::Error) -> Self {
@@ -170,12 +164,33 @@ impl From<object_store::Error> for TargetError {
             }
             object_store::Error::InvalidPath { .. } => Self::of_object("the target cannot store this name"),
             object_store::Error::NotSupported { .. } | object_store::Error::NotImplemented { .. } => {
-                Self::of_target("the target does not support the operation")
+                Self::unsupported()
             }
             // The texts of others may contain URLs, and these the credentials of Azure.
             _ => Self::no_object_store(),
         }
     }
+}
+
+/// Returns the first error of a type among an error and its causes.
+fn find_cause<'e, E: StdError + 'static>(error: &'e (dyn StdError + 'static)) -> Option<&'e E> {
+    std::iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
+}
+
+/// Wraps an error for callers of `object_store`.
+pub(super) fn into_error(
+    store: &'static str,
+    error: impl std::error::Error + Send + Sync + 'static,
+) -> object_store::Error {
+    object_store::Error::Generic {
+        store,
+        source: Box::new(error),
+    }
+}
+
+/// Returns true if a request has failed because its object is in a cold storage class.
+pub(super) fn is_cold(error: &object_store::Error) -> bool {
+    TargetError::find(error).is_some_and(|error| error.is_cold)
 }
 
 /// Kind of a request, as far as the meaning of its response depends on it.

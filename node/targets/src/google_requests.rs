@@ -6,7 +6,8 @@ use object_store::Result;
 use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::gcp::GcpCredentialProvider;
 
-use super::http_client::{ObjectClient, into_error};
+use super::error::into_error;
+use super::http_client::ObjectClient;
 
 /// Name of the store in errors.
 const STORE: &str = "Google";

@@ -114,17 +114,6 @@ pub(super) fn encode_query(parameters: &[(&str, &str)]) -> String {
     parameters.iter().map(encode).collect::<Vec<_>>().join("&")
 }
 
-/// Wraps an error for callers of `object_store`.
-pub(super) fn into_error(
-    store: &'static str,
-    error: impl std::error::Error + Send + Sync + 'static,
-) -> object_store::Error {
-    object_store::Error::Generic {
-        store,
-        source: Box::new(error),
-    }
-}
-
 /// Converts a response about an object to an error, as `object_store` does.
 pub(super) fn expect_success(
     store: &'static str,

@@ -178,7 +178,7 @@ impl Targets {
         self.open_resource(association, &resource)
     }
 
-    /// Opens a target with settings that the registry does not have yet.
+    /// Opens a target with connections of its own. The registry need not have its settings yet.
     ///
     /// # Errors
     ///
@@ -186,9 +186,40 @@ impl Targets {
     pub fn open_changed(
         &self,
         association: AssociationId,
-        changed: &Resource,
+        resource: &Resource,
     ) -> Result<OpenTarget, TargetError> {
-        self.prepare(association, changed)
+        let unreadable = |error: serde_json::Error| {
+            TargetError::of_target(format!("the settings of the target cannot be read: {error}"))
+        };
+        let settings = serde_json::from_str(&resource.settings).map_err(unreadable)?;
+        let credentials = if resource.sealed.is_empty() {
+            TargetCredentials::default()
+        } else {
+            let json = self
+                .secrets
+                .unseal(&resource_context(resource.id), &resource.sealed);
+            let json = json.map_err(|error| TargetError::of_target(error.to_string()))?;
+            serde_json::from_slice(&json).map_err(unreadable)?
+        };
+        let is_operators = resource.association.is_nil();
+        let connector = if is_operators {
+            &self.operators_connector
+        } else {
+            &self.connector
+        };
+        let context = OpenContext {
+            id: resource.id,
+            subdirectory: Some(association).filter(|association| is_operators && !association.is_nil()),
+            is_operators,
+            connector: connector.for_customer(),
+            directories: &self.directories,
+        };
+        let target = OpenTarget::new(settings, &credentials, &context)?;
+        Ok(if self.is_read_only {
+            target.into_read_only()
+        } else {
+            target
+        })
     }
 
     /// Runs work on the thread of the targets, for a caller on any thread. It goes on if the caller leaves.
@@ -252,7 +283,7 @@ impl Targets {
             return Ok(target);
         }
         // Without the lock, which all shards need: the disk of a directory may not respond.
-        let target = Arc::new(self.prepare(association, resource)?);
+        let target = Arc::new(self.open_changed(association, resource)?);
         let (registry, mut open) = (self.registry.current(), lock());
         // All users of a target share its connections and its limit.
         if let Some(faster) = find(&open) {
@@ -266,40 +297,5 @@ impl Targets {
         };
         open.insert(key, cached);
         Ok(target)
-    }
-
-    fn prepare(&self, association: AssociationId, resource: &Resource) -> Result<OpenTarget, TargetError> {
-        let unreadable = |error: serde_json::Error| {
-            TargetError::of_target(format!("the settings of the target cannot be read: {error}"))
-        };
-        let settings = serde_json::from_str(&resource.settings).map_err(unreadable)?;
-        let credentials = if resource.sealed.is_empty() {
-            TargetCredentials::default()
-        } else {
-            let json = self
-                .secrets
-                .unseal(&resource_context(resource.id), &resource.sealed);
-            let json = json.map_err(|error| TargetError::of_target(error.to_string()))?;
-            serde_json::from_slice(&json).map_err(unreadable)?
-        };
-        let is_operators = resource.association.is_nil();
-        let connector = if is_operators {
-            &self.operators_connector
-        } else {
-            &self.connector
-        };
-        let context = OpenContext {
-            id: resource.id,
-            subdirectory: Some(association).filter(|association| is_operators && !association.is_nil()),
-            is_operators,
-            connector: connector.for_customer(),
-            directories: &self.directories,
-        };
-        let target = OpenTarget::new(settings, &credentials, &context)?;
-        Ok(if self.is_read_only {
-            target.into_read_only()
-        } else {
-            target
-        })
     }
 }

@@ -111,23 +111,10 @@ impl OpenTarget {
             .map(|limit| Arc::new(RateLimit::new(limit, clock::monotonic())));
         let client = ObjectClient::new(context.connector.clone(), limit.clone());
         let mut host_key = SeenHostKey::default();
-        let (store, parts, bucket): (Arc<dyn ObjectStore>, Arc<dyn MultipartStore>, _) = match &settings.kind
-        {
-            TargetKind::S3(target) => {
-                let (objects, requests) = open_s3(target, credentials, client)?;
-                let store = bucket(objects, OwnRequests::S3(requests), prefix, &settings);
-                (store.clone(), store.clone(), Some(store))
-            }
-            TargetKind::Azure(target) => {
-                let (objects, requests) = open_azure(target, credentials, client)?;
-                let store = bucket(objects, OwnRequests::Azure(requests), prefix, &settings);
-                (store.clone(), store.clone(), Some(store))
-            }
-            TargetKind::Gcs(target) => {
-                let (objects, requests) = open_gcs(target, credentials, client)?;
-                let store = bucket(objects, OwnRequests::Google(requests), prefix, &settings);
-                (store.clone(), store.clone(), Some(store))
-            }
+        let (store, parts, bucket): Stores = match &settings.kind {
+            TargetKind::S3(target) => bucket(open_s3(target, credentials, client)?, prefix, &settings),
+            TargetKind::Azure(target) => bucket(open_azure(target, credentials, client)?, prefix, &settings),
+            TargetKind::Gcs(target) => bucket(open_gcs(target, credentials, client)?, prefix, &settings),
             TargetKind::Sftp(target) => {
                 let connector = context.connector.clone();
                 let connection = SftpConnection::new(target.clone(), credentials.clone(), connector);
@@ -253,27 +240,34 @@ impl OpenTarget {
     }
 }
 
+/// Objects of a target, its uploads in parts, and its bucket if it has one.
+type Stores = (
+    Arc<dyn ObjectStore>,
+    Arc<dyn MultipartStore>,
+    Option<Arc<BucketStore>>,
+);
+
 fn bucket<S: ObjectStore + MultipartStore>(
-    objects: S,
-    requests: OwnRequests,
+    (objects, requests): (S, OwnRequests),
     prefix: Path,
     settings: &TargetSettings,
-) -> Arc<BucketStore> {
+) -> Stores {
     let objects = Arc::new(objects);
-    Arc::new(BucketStore {
+    let store = Arc::new(BucketStore {
         objects: objects.clone(),
         parts: objects,
         requests: Arc::new(requests),
         prefix,
         storage_class: settings.storage_class.clone(),
-    })
+    });
+    (store.clone(), store.clone(), Some(store))
 }
 
 fn open_s3(
     target: &S3Target,
     credentials: &TargetCredentials,
     client: ObjectClient,
-) -> Result<(AmazonS3, S3Requests), TargetError> {
+) -> Result<(AmazonS3, OwnRequests), TargetError> {
     let is_https = target
         .endpoint
         .as_ref()
@@ -323,7 +317,7 @@ fn open_s3(
         bucket_url: endpoint,
         is_payer: payer.is_some_and(|payer| payer == "true" || payer.eq_ignore_ascii_case("requester")),
     };
-    Ok((objects, requests))
+    Ok((objects, OwnRequests::S3(requests)))
 }
 
 /// Returns the URL of an S3 bucket, without a slash at its end.
@@ -340,7 +334,7 @@ fn open_azure(
     target: &AzureTarget,
     credentials: &TargetCredentials,
     client: ObjectClient,
-) -> Result<(MicrosoftAzure, AzureRequests), TargetError> {
+) -> Result<(MicrosoftAzure, OwnRequests), TargetError> {
     let credential = match (&credentials.account_key, &credentials.sas_token) {
         (Some(key), _) => Some(AzureCredential::AccessKey(
             AzureAccessKey::try_new(key)
@@ -372,7 +366,7 @@ fn open_azure(
         account: target.account.clone(),
         container_url: format!("{endpoint}/{}", target.container),
     };
-    Ok((objects, requests))
+    Ok((objects, OwnRequests::Azure(requests)))
 }
 
 /// Returns the JSON of a service account with only the fields that its requests need.
@@ -390,7 +384,7 @@ fn open_gcs(
     target: &GcsTarget,
     credentials: &TargetCredentials,
     client: ObjectClient,
-) -> Result<(GoogleCloudStorage, GoogleRequests), TargetError> {
+) -> Result<(GoogleCloudStorage, OwnRequests), TargetError> {
     let mut builder = match &credentials.service_account_key {
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(service_account(key)?),
         None => GoogleCloudStorageBuilder::from_env(),
@@ -411,7 +405,7 @@ fn open_gcs(
         credentials: objects.credentials().clone(),
         bucket_url: format!("{endpoint}/{}", target.bucket),
     };
-    Ok((objects, requests))
+    Ok((objects, OwnRequests::Google(requests)))
 }
 
 #[cfg(test)]

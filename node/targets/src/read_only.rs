@@ -14,7 +14,7 @@ use object_store::{
 };
 
 use super::TargetError;
-use super::http_client::into_error;
+use super::error::into_error;
 
 /// Object store that passes on only reads and listings.
 #[derive(Debug)]

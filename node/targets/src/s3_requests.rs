@@ -8,8 +8,8 @@ use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::path::Path;
 
-use super::error::TargetError;
-use super::http_client::{ObjectClient, encode_path, expect_success, into_error};
+use super::error::{TargetError, into_error, is_cold};
+use super::http_client::{ObjectClient, encode_path, expect_success};
 
 /// Name of the store in errors.
 const STORE: &str = "S3";
@@ -58,7 +58,7 @@ impl S3Requests {
             Ok(response) if response.status() == StatusCode::CONFLICT => Ok(()),
             Ok(response) => expect_success(STORE, path, &response),
             // It is in no cold storage class any more.
-            Err(error) if TargetError::find(&error).is_some_and(|error| error.is_cold) => Ok(()),
+            Err(error) if is_cold(&error) => Ok(()),
             Err(error) => Err(error),
         }
     }

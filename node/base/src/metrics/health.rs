@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// State of a log, updated several times a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Health {
 
     /// Sets the state of a log.
     pub fn note_log(&self, log: u8, health: LogHealth) {
-        self.logs_mut().insert(log, health);
+        self.logs.lock().insert(log, health);
     }
 
     /// Sets the greatest lag of a webhook.
@@ -205,7 +205,7 @@ impl Health {
     /// Returns the state of all logs.
     #[must_use]
     pub fn logs(&self) -> BTreeMap<u8, LogHealth> {
-        self.logs_mut().clone()
+        self.logs.lock().clone()
     }
 
     /// Returns the durability that a success reply guarantees: `commit` or `relaxed`.
@@ -249,9 +249,5 @@ impl Health {
             reasons.push("the metadata cluster was unreachable for too long".to_owned());
         }
         reasons
-    }
-
-    fn logs_mut(&self) -> MutexGuard<'_, BTreeMap<u8, LogHealth>> {
-        self.logs.lock()
     }
 }

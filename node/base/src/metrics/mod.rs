@@ -108,7 +108,7 @@ pub enum LoginOutcome {
 }
 
 impl LoginOutcome {
-    /// All outcomes with their labels in metrics.
+    /// All outcomes in the order of their declaration, with their labels in metrics.
     pub const ALL: [(Self, &'static str); 3] = [
         (Self::Accepted, "accepted"),
         (Self::Failed, "failed"),
@@ -138,7 +138,7 @@ pub enum DeliveryOutcome {
 }
 
 impl DeliveryOutcome {
-    /// All outcomes with their labels in metrics.
+    /// All outcomes in the order of their declaration, with their labels in metrics.
     pub const ALL: [(Self, &'static str); 3] = [
         (Self::Delivered, "delivered"),
         (Self::Retried, "retried"),
@@ -160,7 +160,7 @@ pub enum MirrorOutcome {
 }
 
 impl MirrorOutcome {
-    /// All outcomes with their labels in metrics.
+    /// All outcomes in the order of their declaration, with their labels in metrics.
     pub const ALL: [(Self, &'static str); 4] = [
         (Self::Uploaded, "uploaded"),
         (Self::Copied, "copied"),
@@ -291,43 +291,31 @@ pub fn total_via(of: impl Fn(&ViaCounters) -> u64) -> u64 {
 
 /// Counts a reply by its three-digit code.
 pub fn answered(via: ClientProtocol, code: u16) {
-    if let Some(counter) = mine().via(via).answers.get(usize::from(code / 100)) {
+    count_at(&mine().via(via).answers, usize::from(code / 100));
+}
+
+/// Counts one in the counter with an index, if there is one.
+fn count_at(counters: &[Counter], index: usize) {
+    if let Some(counter) = counters.get(index) {
         counter.add(1);
     }
 }
 
 /// Counts a login by its result.
 pub fn logged_in<T>(via: ClientProtocol, result: &Result<T, crate::error::Error>) {
-    let Some(outcome) = LoginOutcome::of(result) else {
-        return;
-    };
-    let [accepted, failed, blocked] = &mine().via(via).logins;
-    match outcome {
-        LoginOutcome::Accepted => accepted.add(1),
-        LoginOutcome::Failed => failed.add(1),
-        LoginOutcome::Blocked => blocked.add(1),
+    if let Some(outcome) = LoginOutcome::of(result) {
+        count_at(&mine().via(via).logins, outcome as usize);
     }
 }
 
 /// Counts an attempt to deliver an event to a webhook.
 pub fn note_delivery(outcome: DeliveryOutcome) {
-    let [delivered, retried, failed] = &mine().deliveries;
-    match outcome {
-        DeliveryOutcome::Delivered => delivered.add(1),
-        DeliveryOutcome::Retried => retried.add(1),
-        DeliveryOutcome::Failed => failed.add(1),
-    }
+    count_at(&mine().deliveries, outcome as usize);
 }
 
 /// Counts the requests of a mirror for one file, which has uploaded some bytes.
 pub fn note_mirrored(outcome: MirrorOutcome, bytes: u64) {
-    let [uploaded, copied, deleted, failed] = &mine().mirrored;
-    match outcome {
-        MirrorOutcome::Uploaded => uploaded.add(1),
-        MirrorOutcome::Copied => copied.add(1),
-        MirrorOutcome::Deleted => deleted.add(1),
-        MirrorOutcome::Failed => failed.add(1),
-    }
+    count_at(&mine().mirrored, outcome as usize);
     mine().mirrored_bytes.add(bytes);
 }
 

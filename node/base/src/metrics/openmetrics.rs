@@ -1,10 +1,12 @@
 //! Metrics in the OpenMetrics text format, which Prometheus reads.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use filegrid_common::expiry;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, MetricEncoder, NoLabelSet};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -13,7 +15,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::histogram::Collected;
 use super::{
     ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, Health, LogHealth, LoginOutcome, MirrorHealth,
-    MirrorOutcome, UsageHealth, ViaCounters, WebhookHealth, total,
+    MirrorOutcome, UsageHealth, ViaCounters, total,
 };
 
 /// Content type of [`text`].
@@ -24,9 +26,9 @@ pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; cha
 /// # Errors
 ///
 /// Never fails in practice, as writing text to memory cannot fail.
-pub fn text(health: &Health) -> Result<String, fmt::Error> {
+pub fn text(health: &Arc<Health>) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("filegrid");
-    registry.register_collector(Box::new(Snapshot::of(health)));
+    registry.register_collector(Box::new(NodeCollector(Arc::clone(health))));
     let mut out = String::new();
     prometheus_client::encoding::text::encode(&mut out, &registry)?;
     Ok(out)
@@ -35,216 +37,116 @@ pub fn text(health: &Health) -> Result<String, fmt::Error> {
 /// Metric with its name, help text, unit and a function that returns its value.
 struct Described<T>(&'static str, &'static str, Option<Unit>, fn(&T) -> u64);
 
-/// State of the node when the metrics are requested.
+/// Unit of sizes.
+const BYTES: Option<&Unit> = Some(&Unit::Bytes);
+
+/// Reads the metrics of the node when they are requested.
 #[derive(Debug)]
-struct Snapshot {
-    durability: String,
-    driver: &'static str,
-    free_bytes: u64,
-    is_ready: bool,
-    is_low_on_space: bool,
-    logs: Vec<(String, LogHealth)>,
-    webhooks: WebhookHealth,
-    mirrors: MirrorHealth,
-    usage: UsageHealth,
-}
+struct NodeCollector(Arc<Health>);
 
-impl Snapshot {
-    fn of(health: &Health) -> Self {
-        Self {
-            durability: health.durability().to_owned(),
-            driver: health.driver(),
-            free_bytes: health.free_bytes(),
-            is_ready: health.reasons().is_empty(),
-            is_low_on_space: health.is_low_on_space(),
-            logs: health
-                .logs()
-                .into_iter()
-                .map(|(log, health)| (log.to_string(), health))
-                .collect(),
-            webhooks: health.webhooks(),
-            mirrors: health.mirrors(),
-            usage: health.usage(),
-        }
-    }
-
-    fn logs(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let gauges: [Described<LogHealth>; 3] = [
-            Described(
-                "log_unshipped",
-                "Bytes that a log keeps until the metadata cluster has them",
-                Some(Unit::Bytes),
-                |log| log.unshipped_bytes,
-            ),
-            Described(
-                "log_unshipped_changes",
-                "Changes that the metadata cluster lacks",
-                None,
-                |log| log.unshipped_changes,
-            ),
-            Described(
-                "log_lag_milliseconds",
-                "Time since the metadata cluster had all changes",
-                None,
-                |log| log.lag_ms,
-            ),
-        ];
-        for Described(name, help, unit, of) in gauges {
-            let mut metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
-            for (log, health) in &self.logs {
-                let labels = [("log", log.as_str())];
-                gauge(of(health), metric.encode_family(&labels)?)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn node(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        for (name, help, label) in [
-            (
-                "build_info",
-                "Version of the node",
-                ("version", env!("CARGO_PKG_VERSION")),
-            ),
-            (
-                "durability_info",
-                "Guarantee of a success reply: commit survives a power cut, relaxed only the end of the process",
-                ("durability", self.durability.as_str()),
-            ),
-            (
-                "runtime_info",
-                "Kernel interface of the shards: io_uring, or the slower epoll where io_uring is forbidden",
-                ("driver", self.driver),
-            ),
-        ] {
-            let mut metric = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            gauge(1, metric.encode_family(&[label])?)?;
-        }
-        for (name, help, unit, value) in [
-            ("disk_free", "Free disk space", Some(Unit::Bytes), self.free_bytes),
-            (
-                "disk_low",
-                "1 while uploads are refused for lack of space",
-                None,
-                u64::from(self.is_low_on_space),
-            ),
-            (
-                "ready",
-                "1 while /readyz reports that the node is ready",
-                None,
-                u64::from(self.is_ready),
-            ),
-            (
-                "webhook_lag_events",
-                "Events that the webhook with the greatest lag has not reached",
-                None,
-                self.webhooks.lag_events,
-            ),
-            (
-                "webhook_lag_milliseconds",
-                "Age of the oldest event that the receiver of a webhook has not accepted",
-                None,
-                self.webhooks.lag_ms,
-            ),
-        ] {
-            gauge(
-                value,
-                to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?,
-            )?;
-        }
-        Ok(())
-    }
-
-    fn usage(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let gauges: [Described<UsageHealth>; 5] = [
-            Described(
-                "stored",
-                "Bytes of files that all associations store, without archived ones",
-                Some(Unit::Bytes),
-                |usage| usage.bytes,
-            ),
-            Described(
-                "stored_files",
-                "Files and directories that all associations store",
-                None,
-                |usage| usage.files,
-            ),
-            Described(
-                "archived",
-                "Bytes of files whose content is at storage targets",
-                Some(Unit::Bytes),
-                |usage| usage.archived_bytes,
-            ),
-            Described(
-                "bin",
-                "Bytes of deleted and replaced files that can be restored",
-                Some(Unit::Bytes),
-                |usage| usage.bin_bytes,
-            ),
-            Described(
-                "unfinished_uploads",
-                "Bytes of uploads that clients can continue",
-                Some(Unit::Bytes),
-                |usage| usage.upload_bytes,
-            ),
-        ];
-        for Described(name, help, unit, of) in gauges {
-            let metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
-            gauge(of(&self.usage), metric)?;
-        }
-        Ok(())
-    }
-
-    fn mirrors(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let gauges: [Described<MirrorHealth>; 5] = [
-            Described(
-                "mirror_lag_milliseconds",
-                "Age of the oldest change that the target of a mirror lacks",
-                None,
-                |mirrors| mirrors.lag_ms,
-            ),
-            Described(
-                "mirror_missing_objects",
-                "Files whose objects are missing or outdated",
-                None,
-                |mirrors| mirrors.missing,
-            ),
-            Described(
-                "mirror_held_deletes",
-                "Deletes of mirrors that wait until a user confirms them",
-                None,
-                |mirrors| mirrors.held_deletes,
-            ),
-            Described(
-                "mirror_conflicts",
-                "Objects that mirrors leave as they are until a user decides",
-                None,
-                |mirrors| mirrors.conflicts,
-            ),
-            Described("mirrors_failing", "Mirrors whose target fails", None, |mirrors| {
-                mirrors.failing
-            }),
-        ];
-        for Described(name, help, unit, of) in gauges {
-            let metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
-            gauge(of(&self.mirrors), metric)?;
-        }
-        Ok(())
-    }
-}
-
-impl Collector for Snapshot {
+impl Collector for NodeCollector {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         by_protocol(&mut to)?;
         by_outcome(&mut to)?;
         totals(&mut to)?;
         log_writes(&mut to)?;
-        self.logs(&mut to)?;
-        self.usage(&mut to)?;
-        self.mirrors(&mut to)?;
+        logs(&mut to, &self.0.logs())?;
+        usage(&mut to, &self.0.usage())?;
+        mirrors(&mut to, &self.0.mirrors())?;
         expiry::encode(&mut to)?;
-        self.node(&mut to)
+        node(&mut to, &self.0)
     }
+}
+
+fn logs(to: &mut DescriptorEncoder<'_>, logs: &BTreeMap<u8, LogHealth>) -> fmt::Result {
+    let gauges: [Described<LogHealth>; 3] = [
+        Described(
+            "log_unshipped",
+            "Bytes that a log keeps until the metadata cluster has them",
+            Some(Unit::Bytes),
+            |log| log.unshipped_bytes,
+        ),
+        Described(
+            "log_unshipped_changes",
+            "Changes that the metadata cluster lacks",
+            None,
+            |log| log.unshipped_changes,
+        ),
+        Described(
+            "log_lag_milliseconds",
+            "Time since the metadata cluster had all changes",
+            None,
+            |log| log.lag_ms,
+        ),
+    ];
+    for Described(name, help, unit, of) in gauges {
+        let mut metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
+        for (log, health) in logs {
+            let labels = [("log", log.to_string())];
+            ConstGauge::new(of(health)).encode(metric.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
+    for (name, help, label) in [
+        (
+            "build_info",
+            "Version of the node",
+            ("version", env!("CARGO_PKG_VERSION")),
+        ),
+        (
+            "durability_info",
+            "Guarantee of a success reply: commit survives a power cut, relaxed only the end of the process",
+            ("durability", health.durability()),
+        ),
+        (
+            "runtime_info",
+            "Kernel interface of the shards: io_uring, or the slower epoll where io_uring is forbidden",
+            ("driver", health.driver()),
+        ),
+    ] {
+        let mut metric = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        ConstGauge::new(1_u64).encode(metric.encode_family(&[label])?)?;
+    }
+    let webhooks = health.webhooks();
+    let help = "Free disk space";
+    gauge(to, "disk_free", help, BYTES, health.free_bytes())?;
+    let help = "1 while uploads are refused for lack of space";
+    gauge(to, "disk_low", help, None, health.is_low_on_space().into())?;
+    let help = "1 while /readyz reports that the node is ready";
+    gauge(to, "ready", help, None, health.reasons().is_empty().into())?;
+    let help = "Events that the webhook with the greatest lag has not reached";
+    gauge(to, "webhook_lag_events", help, None, webhooks.lag_events)?;
+    let help = "Age of the oldest event that the receiver of a webhook has not accepted";
+    gauge(to, "webhook_lag_milliseconds", help, None, webhooks.lag_ms)
+}
+
+fn usage(to: &mut DescriptorEncoder<'_>, usage: &UsageHealth) -> fmt::Result {
+    let help = "Bytes of files that all associations store, without archived ones";
+    gauge(to, "stored", help, BYTES, usage.bytes)?;
+    let help = "Files and directories that all associations store";
+    gauge(to, "stored_files", help, None, usage.files)?;
+    let help = "Bytes of files whose content is at storage targets";
+    gauge(to, "archived", help, BYTES, usage.archived_bytes)?;
+    let help = "Bytes of deleted and replaced files that can be restored";
+    gauge(to, "bin", help, BYTES, usage.bin_bytes)?;
+    let help = "Bytes of uploads that clients can continue";
+    gauge(to, "unfinished_uploads", help, BYTES, usage.upload_bytes)
+}
+
+fn mirrors(to: &mut DescriptorEncoder<'_>, mirrors: &MirrorHealth) -> fmt::Result {
+    let help = "Age of the oldest change that the target of a mirror lacks";
+    gauge(to, "mirror_lag_milliseconds", help, None, mirrors.lag_ms)?;
+    let help = "Files whose objects are missing or outdated";
+    gauge(to, "mirror_missing_objects", help, None, mirrors.missing)?;
+    let help = "Deletes of mirrors that wait until a user confirms them";
+    gauge(to, "mirror_held_deletes", help, None, mirrors.held_deletes)?;
+    let help = "Objects that mirrors leave as they are until a user decides";
+    gauge(to, "mirror_conflicts", help, None, mirrors.conflicts)?;
+    let help = "Mirrors whose target fails";
+    gauge(to, "mirrors_failing", help, None, mirrors.failing)
 }
 
 /// Encodes the metrics of each protocol.
@@ -272,7 +174,7 @@ fn by_protocol(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let mut metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?;
         for (via, label) in ClientProtocol::ALL {
             let value = total(|counters| of(counters.via(via)));
-            count(value, metric.encode_family(&[("protocol", label)])?)?;
+            ConstCounter::new(value).encode(metric.encode_family(&[("protocol", label)])?)?;
         }
     }
     let help = "Open connections, by the protocol of their listener";
@@ -281,10 +183,8 @@ fn by_protocol(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         // A connection may be opened on one thread and closed on another.
         let opened = total(|counters| counters.via(via).opened.get());
         let closed = total(|counters| counters.via(via).closed.get());
-        gauge(
-            opened.saturating_sub(closed),
-            metric.encode_family(&[("protocol", label)])?,
-        )?;
+        ConstGauge::new(opened.saturating_sub(closed))
+            .encode(metric.encode_family(&[("protocol", label)])?)?;
     }
     Ok(())
 }
@@ -301,7 +201,7 @@ fn by_outcome(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         {
             let value = total(|counters| counters.via(via).answers.get(at).map_or(0, Counter::get));
             let labels = [("protocol", protocol), ("class", class)];
-            count(value, metric.encode_family(&labels)?)?;
+            ConstCounter::new(value).encode(metric.encode_family(&labels)?)?;
         }
     }
     let help = "Logins; blocked ones were refused without a check after too many failures";
@@ -310,109 +210,59 @@ fn by_outcome(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         for (at, (_, outcome)) in LoginOutcome::ALL.into_iter().enumerate() {
             let value = total(|counters| counters.via(via).logins.get(at).map_or(0, Counter::get));
             let labels = [("protocol", protocol), ("outcome", outcome)];
-            count(value, metric.encode_family(&labels)?)?;
+            ConstCounter::new(value).encode(metric.encode_family(&labels)?)?;
         }
     }
     let help = "Requests to webhooks; after a retried one another follows";
     let mut metric = to.encode_descriptor("webhook_deliveries", help, None, MetricType::Counter)?;
     for (at, (_, outcome)) in DeliveryOutcome::ALL.into_iter().enumerate() {
         let value = total(|counters| counters.deliveries.get(at).map_or(0, Counter::get));
-        count(value, metric.encode_family(&[("outcome", outcome)])?)?;
+        ConstCounter::new(value).encode(metric.encode_family(&[("outcome", outcome)])?)?;
     }
     let help = "Files that mirrors have worked on; after a failure the mirror tries again";
     let mut metric = to.encode_descriptor("mirror_objects", help, None, MetricType::Counter)?;
     for (at, (_, outcome)) in MirrorOutcome::ALL.into_iter().enumerate() {
         let value = total(|counters| counters.mirrored.get(at).map_or(0, Counter::get));
-        count(value, metric.encode_family(&[("outcome", outcome)])?)?;
+        ConstCounter::new(value).encode(metric.encode_family(&[("outcome", outcome)])?)?;
     }
     Ok(())
 }
 
 fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    let counters: [Described<Counters>; 14] = [
-        Described(
-            "payload_copied",
-            "File bytes copied on their way to the disk",
-            Some(Unit::Bytes),
-            |all| all.payload_copied.get(),
-        ),
-        Described(
-            "scrubbed",
-            "Bytes that the scrub has read",
-            Some(Unit::Bytes),
-            |all| all.scrubbed.get(),
-        ),
-        Described(
-            "blobs_damaged",
-            "Large blobs that did not match their checksums",
-            None,
-            |all| all.blobs_damaged.get(),
-        ),
-        Described(
-            "objects_damaged",
-            "Verifications of objects at storage targets that found a wrong size or checksum",
-            None,
-            |all| all.objects_damaged.get(),
-        ),
-        Described(
-            "blobs_quarantined",
-            "Blob files without a row that were moved to quarantine",
-            None,
-            |all| all.blobs_quarantined.get(),
-        ),
-        Described(
-            "entries_lost",
-            "Files and directories that the metadata cluster has and this node has lost",
-            None,
-            |all| all.entries_lost.get(),
-        ),
-        Described("tls_handshakes", "Successful TLS handshakes", None, |all| {
-            all.handshakes.get()
-        }),
-        Described("tls_handshakes_failed", "Failed TLS handshakes", None, |all| {
-            all.handshakes_failed.get()
-        }),
-        Described(
-            "log_written",
-            "Bytes written to the logs",
-            Some(Unit::Bytes),
-            |all| all.log_bytes.get(),
-        ),
-        Described(
-            "uploads_refused_for_space",
-            "Uploads refused for lack of disk space",
-            None,
-            |all| all.refused_for_space.get(),
-        ),
-        Described(
-            "uploads_refused_for_quota",
-            "Uploads and other changes refused because they would exceed a quota",
-            None,
-            |all| all.refused_for_quota.get(),
-        ),
-        Described(
-            "log_lines_dropped",
-            "Access-log lines dropped because the output was too slow",
-            None,
-            |all| all.log_lines_dropped.get(),
-        ),
-        Described("events", "Events of committed changes", None, |all| {
-            all.events.get()
-        }),
-        Described(
-            "mirror_uploaded",
-            "File bytes that mirrors have uploaded",
-            Some(Unit::Bytes),
-            |all| all.mirrored_bytes.get(),
-        ),
-    ];
-    for Described(name, help, unit, of) in counters {
-        count(
-            total(of),
-            to.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?,
-        )?;
-    }
-    Ok(())
+    let help = "File bytes copied on their way to the disk";
+    counter(to, "payload_copied", help, BYTES, |all| &all.payload_copied)?;
+    let help = "Bytes that the scrub has read";
+    counter(to, "scrubbed", help, BYTES, |all| &all.scrubbed)?;
+    let help = "Large blobs that did not match their checksums";
+    counter(to, "blobs_damaged", help, None, |all| &all.blobs_damaged)?;
+    let help = "Verifications of objects at storage targets that found a wrong size or checksum";
+    counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
+    let help = "Blob files without a row that were moved to quarantine";
+    counter(to, "blobs_quarantined", help, None, |all| &all.blobs_quarantined)?;
+    let help = "Files and directories that the metadata cluster has and this node has lost";
+    counter(to, "entries_lost", help, None, |all| &all.entries_lost)?;
+    let help = "Successful TLS handshakes";
+    counter(to, "tls_handshakes", help, None, |all| &all.handshakes)?;
+    let help = "Failed TLS handshakes";
+    counter(to, "tls_handshakes_failed", help, None, |all| {
+        &all.handshakes_failed
+    })?;
+    let help = "Bytes written to the logs";
+    counter(to, "log_written", help, BYTES, |all| &all.log_bytes)?;
+    let help = "Uploads refused for lack of disk space";
+    counter(to, "uploads_refused_for_space", help, None, |all| {
+        &all.refused_for_space
+    })?;
+    let help = "Uploads and other changes refused because they would exceed a quota";
+    counter(to, "uploads_refused_for_quota", help, None, |all| {
+        &all.refused_for_quota
+    })?;
+    let help = "Access-log lines dropped because the output was too slow";
+    counter(to, "log_lines_dropped", help, None, |all| &all.log_lines_dropped)?;
+    let help = "Events of committed changes";
+    counter(to, "events", help, None, |all| &all.events)?;
+    let help = "File bytes that mirrors have uploaded";
+    counter(to, "mirror_uploaded", help, BYTES, |all| &all.mirrored_bytes)
 }
 
 fn log_writes(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -425,10 +275,25 @@ fn log_writes(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     metric.encode_histogram::<NoLabelSet>(all.seconds(), all.count(), &all.buckets(), None)
 }
 
-fn count(value: u64, to: MetricEncoder<'_>) -> fmt::Result {
-    ConstCounter::new(value).encode(to)
+/// Encodes a counter without labels: the sum over all threads.
+fn counter(
+    to: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    unit: Option<&Unit>,
+    of: fn(&Counters) -> &Counter,
+) -> fmt::Result {
+    let metric = to.encode_descriptor(name, help, unit, MetricType::Counter)?;
+    ConstCounter::new(total(|counters| of(counters).get())).encode(metric)
 }
 
-fn gauge(value: u64, to: MetricEncoder<'_>) -> fmt::Result {
-    ConstGauge::new(value).encode(to)
+/// Encodes a gauge without labels.
+fn gauge(
+    to: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    unit: Option<&Unit>,
+    value: u64,
+) -> fmt::Result {
+    ConstGauge::new(value).encode(to.encode_descriptor(name, help, unit, MetricType::Gauge)?)
 }

@@ -216,21 +216,6 @@ impl Socket {
         Ok(())
     }
 
-    /// Sends all of several buffers, in one system call if they fit.
-    ///
-    /// # Errors
-    /// The connection is broken.
-    pub async fn send_vectored_all(&self, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
-        IoSlice::advance_slices(&mut parts, 0);
-        while !parts.is_empty() {
-            match self.try_send_vectored(parts, false)? {
-                Some(n) => IoSlice::advance_slices(&mut parts, n),
-                None => self.writable().await?,
-            }
-        }
-        Ok(())
-    }
-
     /// Sends `len` bytes of a file by `sendfile` and returns their number, lower only at its end.
     ///
     /// # Errors

@@ -39,7 +39,7 @@ use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -270,7 +270,7 @@ impl MetadataClient {
 
     /// Registers the shipping progress of a log, which listings need.
     pub fn adopt(&self, log: u8, progress: Arc<ShipProgress>) {
-        self.logs().insert(log, progress);
+        self.logs.lock().insert(log, progress);
     }
 
     /// Waits until the cluster has admitted this start, and returns its state of a log.
@@ -415,11 +415,7 @@ impl MetadataClient {
     }
 
     fn progress(&self, log: u8) -> Option<Arc<ShipProgress>> {
-        self.logs().get(&log).cloned()
-    }
-
-    fn logs(&self) -> MutexGuard<'_, BTreeMap<u8, Arc<ShipProgress>>> {
-        self.logs.lock()
+        self.logs.lock().get(&log).cloned()
     }
 }
 

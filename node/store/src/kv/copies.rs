@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use filegrid_base::clock;
 use filegrid_common::atomic_file::{DAMAGED, sync_parent};
 use filegrid_tree::View;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::checkpoint::{self, Checkpoint, CheckpointError};
 
@@ -65,18 +65,18 @@ impl Copies {
 
     /// Returns the length of the copy.
     pub(super) fn bytes(&self) -> u64 {
-        self.state().known.as_ref().map_or(0, |known| known.bytes)
+        self.state.lock().known.as_ref().map_or(0, |known| known.bytes)
     }
 
     /// Requests a new copy soon.
     pub(super) fn want(&self) {
-        self.state().is_wanted = true;
+        self.state.lock().is_wanted = true;
     }
 
     /// Returns true if these rows may lack changes that the logs no longer have.
     pub(super) fn is_ahead_of(&self, view: &dyn View) -> Result<bool, filegrid_tree::ViewError> {
         let positions = checkpoint::positions(view)?;
-        let state = self.state();
+        let state = self.state.lock();
         Ok(state
             .known
             .as_ref()
@@ -85,7 +85,7 @@ impl Copies {
 
     /// See [`super::KvStore::first_needed_generation`].
     pub(super) fn needs_from(&self, log: u8) -> u64 {
-        let state = self.state();
+        let state = self.state.lock();
         match &state.known {
             Some(known) => known.needs_from(log),
             // The positions of the first copy are not known yet.
@@ -98,7 +98,7 @@ impl Copies {
     ///
     /// Returns true if the caller must write a new copy now, because that takes less space.
     pub(super) fn is_due(&self, log: u8, held: u64) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.held.insert(log, held);
         let held = state.held.values().sum::<u64>();
         let is_worth = state.is_wanted
@@ -117,7 +117,7 @@ impl Copies {
         let persisted = persist().map_err(CheckpointError::from);
         let written = persisted.and_then(|()| checkpoint::write(&self.path, view));
         let now = clock::monotonic();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_writing = false;
         state.next = now + RETRY;
         match written {
@@ -144,13 +144,13 @@ impl Copies {
 
     /// Records that a due copy could not be started.
     pub(super) fn not_started(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.is_writing, state.next) = (false, clock::monotonic() + RETRY);
     }
 
     /// Deletes the copy, so that no segments are kept for it. Returns false if that fails.
     pub(super) fn give_up(&self) -> bool {
-        self.give_up_now(&mut self.state())
+        self.give_up_now(&mut self.state.lock())
     }
 
     fn give_up_now(&self, state: &mut State) -> bool {
@@ -164,10 +164,6 @@ impl Copies {
             );
         }
         true
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

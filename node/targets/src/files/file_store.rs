@@ -109,7 +109,7 @@ impl<F: FileSystem> FileStore<F> {
         let may_replace = match options.mode {
             PutMode::Overwrite => true,
             PutMode::Create => false,
-            PutMode::Update(_) => return Err(unsupported().into()),
+            PutMode::Update(_) => return Err(TargetError::unsupported().into()),
         };
         let (size, upload) = (payload.content_length() as u64, upload_path(path, &new_id()));
         let write = || FileWrite {
@@ -229,10 +229,6 @@ fn put_result(size: u64, modified_at: Option<i64>) -> PutResult {
         version: None,
         extensions: Default::default(),
     }
-}
-
-fn unsupported() -> TargetError {
-    TargetError::of_target("the target does not support the operation")
 }
 
 impl<F> fmt::Display for FileStore<F> {

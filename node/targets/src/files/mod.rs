@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use object_store::{Error, PutPayload};
 
-use super::error::TargetError;
+use super::error::{TargetError, into_error};
 
 pub(super) use self::directory::Directory;
 pub(super) use self::file_store::FileStore;
@@ -70,7 +70,7 @@ pub(super) struct FileWrite<'a> {
 }
 
 /// Properties of a file or directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct FileInfo {
     pub(super) is_directory: bool,
     pub(super) size: u64,
@@ -115,8 +115,5 @@ impl From<TargetError> for FileError {
 
 /// Wraps an error for callers of `object_store`.
 fn generic(error: TargetError) -> Error {
-    Error::Generic {
-        store: "files",
-        source: Box::new(error),
-    }
+    into_error("files", error)
 }

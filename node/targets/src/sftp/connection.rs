@@ -158,7 +158,7 @@ impl SftpConnection {
         match client::connect_stream(Arc::new(config), stream, check).await {
             Ok(handle) => Ok(handle),
             Err(russh::Error::UnknownKey) => Err(self.unknown_key()),
-            Err(error) => Err(ssh_error(&error)),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -193,12 +193,8 @@ impl SftpConnection {
                 "the SFTP server refuses the user name or the credentials",
             ));
         }
-        let channel = handle
-            .channel_open_session()
-            .await
-            .map_err(|error| ssh_error(&error))?;
-        let subsystem = channel.request_subsystem(true, "sftp").await;
-        subsystem.map_err(|error| ssh_error(&error))?;
+        let channel = handle.channel_open_session().await?;
+        channel.request_subsystem(true, "sftp").await?;
         SftpRequests::start(channel).await
     }
 }
@@ -243,18 +239,11 @@ async fn log_in_with_key(
     key: PrivateKey,
 ) -> Result<bool, TargetError> {
     let hash = match key.algorithm() {
-        Algorithm::Rsa { .. } => handle
-            .best_supported_rsa_hash()
-            .await
-            .map_err(|error| ssh_error(&error))?
-            .flatten(),
+        Algorithm::Rsa { .. } => handle.best_supported_rsa_hash().await?.flatten(),
         _ => None,
     };
     let key = PrivateKeyWithHashAlg::new(Arc::new(key), hash);
-    let result = handle.authenticate_publickey(username, key).await;
-    result
-        .map(|result| result.success())
-        .map_err(|error| ssh_error(&error))
+    Ok(handle.authenticate_publickey(username, key).await?.success())
 }
 
 /// Logs in by a password, or by a dialogue that asks for it.
@@ -263,12 +252,11 @@ async fn log_in_with_password(
     username: &str,
     password: &str,
 ) -> Result<bool, TargetError> {
-    let result = handle.authenticate_password(username, password).await;
-    if let AuthResult::Success = result.map_err(|error| ssh_error(&error))? {
+    if let AuthResult::Success = handle.authenticate_password(username, password).await? {
         return Ok(true);
     }
     let started = handle.authenticate_keyboard_interactive_start(username, None::<String>);
-    let mut response = started.await.map_err(|error| ssh_error(&error))?;
+    let mut response = started.await?;
     loop {
         match response {
             KeyboardInteractiveAuthResponse::Success => return Ok(true),
@@ -278,8 +266,7 @@ async fn log_in_with_password(
                     return Ok(false);
                 }
                 let answers = prompts.iter().map(|_| password.to_owned()).collect();
-                let answered = handle.authenticate_keyboard_interactive_respond(answers).await;
-                response = answered.map_err(|error| ssh_error(&error))?;
+                response = handle.authenticate_keyboard_interactive_respond(answers).await?;
             }
         }
     }
@@ -289,12 +276,14 @@ fn too_slow() -> TargetError {
     TargetError::temporary("the SFTP server does not respond in time")
 }
 
-fn ssh_error(error: &russh::Error) -> TargetError {
-    match error {
-        russh::Error::IO(error) => TargetError::from_connection(error),
-        russh::Error::HUP | russh::Error::Disconnect | russh::Error::SendError => {
-            TargetError::temporary("the SFTP server closed the connection")
+impl From<russh::Error> for TargetError {
+    fn from(error: russh::Error) -> Self {
+        match error {
+            russh::Error::IO(error) => Self::from_connection(&error),
+            russh::Error::HUP | russh::Error::Disconnect | russh::Error::SendError => {
+                Self::temporary("the SFTP server closed the connection")
+            }
+            other => Self::of_target(format!("cannot use the SFTP server: {other}")),
         }
-        other => TargetError::of_target(format!("cannot use the SFTP server: {other}")),
     }
 }

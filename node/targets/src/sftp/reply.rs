@@ -108,11 +108,7 @@ fn read_names(fields: &mut FieldReader<'_>) -> Result<Vec<(String, FileInfo)>, T
 /// An entry that is neither a file nor a directory has the size `u64::MAX`.
 fn read_attributes(fields: &mut FieldReader<'_>) -> Result<(FileInfo, bool), TruncatedPacket> {
     let flags = fields.u32()?;
-    let mut info = FileInfo {
-        is_directory: false,
-        size: 0,
-        modified_at: 0,
-    };
+    let mut info = FileInfo::default();
     if flags & SIZE != 0 {
         info.size = fields.u64()?;
     }
