@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_base::limits::PATH_MAX_BYTES;
-use filegrid_base::network::network;
 use filegrid_common::credentials;
 use filegrid_common::registry::{Access, FoundAccount, Registry};
 use filegrid_tree::{AssociationId, PathError, TreePath};

@@ -4,12 +4,24 @@
 //!
 //! A request has the rights that both its token and the registry grant. Each shard caches verified tokens
 //! until they expire or the registry changes.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `login`, `account`, `jwt` | logins of API users and of accounts; tokens |
+//! | `hash_pool`, `password_cache`, `imported_passwords` | checks of passwords |
+//! | `login_throttle`, `failed_logins` | delays after failed logins |
+//! | `registry_cache`, `registry_file` | this node's copy of the registry, in memory and on disk |
+//! | `registry_writer`, `registry_inbox`, `bootstrap` | changes of the registry; its first content |
+//! | `secret_box`, `signing_keys`, `key_agreement` | encrypted secrets; keys of tokens; the check of the secrets key |
+//! | `operator_token`, `signed_link` | credentials of operators; URLs that need no token |
+//! | `creator`, `account_managers`, `own_uploads` | rights of objects, account managers and write-only accounts |
+//! | `user_limits`, `client_limits` | limits of a user in the registry; their enforcement |
+//! | `session_log` | access log of FTP, SFTP and SCP sessions |
 
 mod account;
 mod account_managers;
 mod bootstrap;
 pub mod client_limits;
-mod confirmed;
 mod creator;
 mod failed_logins;
 mod hash_pool;
@@ -21,6 +33,7 @@ mod login;
 mod login_throttle;
 mod operator_token;
 mod own_uploads;
+mod password_cache;
 mod registry_cache;
 mod registry_file;
 mod registry_inbox;

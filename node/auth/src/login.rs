@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use filegrid_base::client_network::network;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
-use filegrid_base::network::network;
 use filegrid_common::credentials;
 use filegrid_common::registry::Registry;
 use filegrid_tree::AssociationId;
@@ -15,11 +15,11 @@ use uuid::Uuid;
 
 use super::AccountPrincipal;
 use super::account::log_forbidden;
-use super::confirmed::Confirmed;
 use super::hash_pool::HashPool;
 use super::imported_passwords::NewHashes;
 use super::jwt::{self, Principal, TokenOwner};
 use super::login_throttle::LoginThrottle;
+use super::password_cache::Confirmed;
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
 use crate::limits::PASSWORD_MAX_BYTES;

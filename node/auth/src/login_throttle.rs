@@ -7,9 +7,9 @@ use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
 
 use aws_lc_rs::digest;
+use filegrid_base::client_network::network;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::network::network;
 use filegrid_common::credentials::LoginReport;
 use futures::channel::oneshot;
 use parking_lot::Mutex;

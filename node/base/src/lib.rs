@@ -1,16 +1,26 @@
 //! Parts that every crate of the node uses: errors, clocks, metrics and the runtime of shards.
 //!
 //! It must not know files, users or a server of any protocol. A change here rebuilds the whole node.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `uring`, `mailbox` | the runtime of shards, with sockets and files; channels between threads |
+//! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
+//! | `error` | the error of a request |
+//! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
+//! | `fair_queue`, `budget`, `rate_limit` | fair shares of time, memory and bandwidth |
+//! | `client_network` | the network by which a client is counted |
+//! | `ssh_packets` | packets of SFTP, for the server and for storage targets |
 
 pub mod access_log;
 pub mod budget;
+pub mod client_network;
 pub mod clock;
 pub mod error;
 pub mod fair_queue;
 pub mod limits;
 pub mod mailbox;
 pub mod metrics;
-pub mod network;
 pub mod open_sessions;
 pub mod page;
 pub mod rate_limit;

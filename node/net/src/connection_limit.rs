@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use filegrid_base::client_network::network;
 use filegrid_base::metrics::{ClientProtocol, Open};
-use filegrid_base::network::network;
 use parking_lot::Mutex;
 
 /// Counter of open connections, shared by all shards. Only opening and closing a connection lock it.

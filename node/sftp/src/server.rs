@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::Login;
+use filegrid_base::client_network::network;
 use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_base::network::network;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;

@@ -9,7 +9,7 @@ use filegrid_tree::{AssociationId, Command, TreePath, View};
 use futures::future::{Either, select};
 use futures::{SinkExt as _, Stream, StreamExt as _};
 
-use super::committer_client::{Reply, request_shard};
+use super::committer_requests::{Reply, request_shard};
 use super::kv::KvStore;
 use super::{
     ChangeId, ChangeSource, CommitterRequest, CommitterSender, DamagedContent, FileSender, FileStream,

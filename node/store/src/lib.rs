@@ -7,6 +7,21 @@
 //! itself.
 //!
 //! `docs/format.md` documents the bytes on disk.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `committer`, `committer_requests` | the only writer of a log; requests of other threads to it |
+//! | `log`, `record_payload` | the write-ahead log; the contents of its records |
+//! | `kv`, `disk` | the key-value store with the tree; file access |
+//! | `blob`, `blob_index`, `pins` | files of large blobs; locations of all blobs; blobs that must stay |
+//! | `open_file`, `file_reader`, `hot_files`, `memory_file` | reading files; small ones in memory |
+//! | `verifier`, `read_check`, `damaged_content` | checksums during reads; known damage |
+//! | `remote_content`, `references` | content at storage targets; the index of such files |
+//! | `client`, `staged_content`, `file_stream`, `chunk_buffers` | access from threads that are no shards |
+//! | `event_log`, `notices`, `consumer` | stored events; events without a sequence; keys of the rows of consumers |
+//! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
+//! | `checksums`, `scrub`, `orphan_gc` | background work on files and blobs |
+//! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod blob;
 mod blob_index;
@@ -14,7 +29,7 @@ mod checksums;
 mod chunk_buffers;
 mod client;
 mod committer;
-mod committer_client;
+mod committer_requests;
 mod consumer;
 mod damaged_content;
 pub mod disk;
@@ -22,7 +37,6 @@ mod error;
 mod event_log;
 mod file_reader;
 mod file_stream;
-mod garbage;
 mod hot_files;
 pub mod kv;
 pub mod limits;
@@ -73,17 +87,16 @@ pub use self::client::StoreClient;
 pub use self::committer::{
     BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry, ExpiredEvents, InlineBlob,
     ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead,
-    UploadCommand, UploadLink, UploadOp, UploadReply, check_link, ended_link_row, forgotten_share_row,
-    forgotten_uses_row, share_usage, uses_forgotten_at,
+    UploadCommand, UploadLink, UploadOp, UploadReply, check_link, collect_garbage, ended_link_row,
+    forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
 };
-pub use self::committer_client::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
+pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
 pub use self::damaged_content::{DamagedContent, Recheck};
 pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
-pub use self::garbage::collect_garbage;
 pub use self::node_state::{FORMAT, NodeState};
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};

@@ -8,33 +8,26 @@
 //! | module | contents |
 //! |---|---|
 //! | `settings`, `place` | settings and credentials of users, with their checks; the objects that they name |
-//! | `open_target`, `reader`, `target_test` | a target ready for requests; reading archived files; the test for users |
-//! | `http_client`, `upload_checksum`, `rate_limit` | HTTP over connections of `outbound`; checksums; bandwidth |
-//! | `bucket_store`, `bucket_listing` | object stores; lists of their objects |
-//! | `azure_requests`, `google_requests`, `s3_requests` | requests that `object_store` does not make |
-//! | `files`, `sftp` | objects as files, in a directory or at an SFTP server |
+//! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
+//! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
+//! | `filesystem`, `sftp_client` | objects as files, in a directory or at an SFTP server |
+//! | `upload_rate` | the limit of the bandwidth |
 //! | `read_only` | the refusal of all changes, for a passive node |
 //! | `error` | failures in words for people |
 
-mod azure_requests;
-mod bucket_listing;
-mod bucket_store;
+mod bucket;
 mod error;
-mod files;
-mod google_requests;
-mod http_client;
+mod filesystem;
 mod open_target;
 mod place;
-mod rate_limit;
 mod read_only;
 mod reader;
-mod s3_requests;
 mod settings;
-mod sftp;
+mod sftp_client;
 #[cfg(feature = "simulation")]
 mod simulated;
-mod target_test;
-mod upload_checksum;
+mod trial;
+mod upload_rate;
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -63,7 +56,7 @@ pub use self::settings::{
 };
 #[cfg(feature = "simulation")]
 pub use self::simulated::{SimulatedStore, refusal, simulate_stores};
-pub use self::target_test::TargetTest;
+pub use self::trial::TargetTest;
 
 /// Metadata with the modification time of a file in Unix milliseconds.
 ///

@@ -20,18 +20,18 @@ use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::azure_requests::AzureRequests;
-use super::bucket_store::{BucketStore, OwnRequests};
-use super::error::TargetError;
-use super::files::{Directory, FileStore};
-use super::google_requests::GoogleRequests;
-use super::http_client::ObjectClient;
-use super::read_only::ReadOnlyStore;
-use super::s3_requests::S3Requests;
-use super::settings::{
+use crate::bucket::azure::AzureRequests;
+use crate::bucket::google::GoogleRequests;
+use crate::bucket::http_client::ObjectClient;
+use crate::bucket::s3::S3Requests;
+use crate::bucket::{BucketStore, OwnRequests};
+use crate::error::TargetError;
+use crate::filesystem::{Directory, FileStore};
+use crate::read_only::ReadOnlyStore;
+use crate::settings::{
     AzureTarget, GcsTarget, S3Target, TargetCredentials, TargetKind, TargetSettings, UploadChecksum,
 };
-use super::sftp::{RemoteFiles, SeenHostKey, SftpConnection};
+use crate::sftp_client::{RemoteFiles, SeenHostKey, SftpConnection};
 
 /// Smallest part of an upload. Stores require 5 MiB.
 const PART_MIN_BYTES: u64 = 8 << 20;
@@ -61,7 +61,7 @@ pub struct OpenTarget {
     /// Limits the objects that are examined at a time.
     pub(super) examinations: Arc<Semaphore>,
     #[cfg(feature = "simulation")]
-    simulated: Option<Arc<dyn super::SimulatedStore>>,
+    simulated: Option<Arc<dyn crate::SimulatedStore>>,
 }
 
 /// Circumstances in which a target is opened.
@@ -94,7 +94,7 @@ impl OpenTarget {
             None => prefix,
         };
         #[cfg(feature = "simulation")]
-        if let Some(store) = super::simulated::open(&settings, &prefix) {
+        if let Some(store) = crate::simulated::open(&settings, &prefix) {
             return Ok(Self {
                 id: context.id,
                 store: store.clone(),

@@ -4,7 +4,7 @@ use filegrid_common::registry::Resource;
 use filegrid_tree::AssociationId;
 use hyper::Uri;
 
-use super::settings::{TargetKind, TargetSettings};
+use crate::settings::{TargetKind, TargetSettings};
 
 /// Server and directory of objects, in a form that does not depend on how a user has written them.
 ///

@@ -13,8 +13,8 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
-use super::TargetError;
-use super::error::into_error;
+use crate::TargetError;
+use crate::error::into_error;
 
 /// Object store that passes on only reads and listings.
 #[derive(Debug)]

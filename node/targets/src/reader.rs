@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{OpenTarget, TargetError, Targets};
+use crate::{OpenTarget, TargetError, Targets};
 
 /// Longest chunk for the store.
 const CHUNK_MAX_BYTES: usize = 1 << 20;

@@ -1,17 +1,13 @@
 //! Settings and credentials of storage targets, as clients send them.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use filegrid_common::key_file;
 use hyper::Uri;
 use object_store::path::Path as ObjectPath;
 use object_store::signer::Url;
-use russh::keys::ssh_key::Kdf;
-use russh::keys::{Algorithm, HashAlg, PrivateKey, PublicKey, decode_secret_key};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::open_target::bucket_endpoint;
+use crate::open_target::bucket_endpoint;
+use crate::sftp_client::keys::{ExpectedHostKey, parse_private_key};
 
 /// Longest name of a target.
 const NAME_MAX_BYTES: usize = 255;
@@ -21,10 +17,6 @@ const NAME_MAX_BYTES: usize = 255;
 const ADDRESS_MAX_BYTES: usize = 512;
 /// Longest part of credentials that requests contain as they are.
 const WORD_MAX_BYTES: usize = 4096;
-/// Longest private key: RSA with 16,384 bits.
-const PRIVATE_KEY_MAX_BYTES: usize = 16 << 10;
-/// Maximum number of rounds for the passphrase of a private key, each of which takes milliseconds.
-const PASSPHRASE_MAX_ROUNDS: u32 = 256;
 /// Lowest limit of the bandwidth. A slower upload would count as dead.
 const BYTES_PER_SECOND_MIN: u64 = 10_000;
 /// Region of stores that have none.
@@ -196,85 +188,6 @@ fn text_or_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Str
         Some(Value::String(text)) => Some(text),
         Some(other) => Some(other.to_string()),
     })
-}
-
-/// Host key that an SFTP server must have.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ExpectedHostKey {
-    /// SHA-256 fingerprint, with its prefix.
-    pub(super) fingerprint: String,
-    /// Algorithm of the key, if it is known. The server may have others.
-    pub(super) algorithm: Option<Algorithm>,
-}
-
-impl ExpectedHostKey {
-    /// Parses a public key in OpenSSH format, or a fingerprint.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let text = text.trim();
-        if let Some(hash) = text.strip_prefix("SHA256:") {
-            // Base64 of 32 bytes, without padding.
-            let is_hash = hash.len() == 43
-                && hash
-                    .bytes()
-                    .all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
-            return is_hash.then(|| Self {
-                fingerprint: text.to_owned(),
-                algorithm: None,
-            });
-        }
-        let key = PublicKey::from_openssh(text).ok()?;
-        Some(Self {
-            fingerprint: key.fingerprint(HashAlg::Sha256).to_string(),
-            algorithm: Some(key.algorithm()),
-        })
-    }
-}
-
-/// Parses a private key in PEM or OpenSSH format, which may still be encrypted.
-///
-/// Customers send these keys. Most formats with a passphrase let them choose the time and the memory for it, so only
-/// that of OpenSSH with a limit is accepted, and the old one of RSA keys, which is fast.
-pub(super) fn parse_private_key(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, String> {
-    if text.trim().len() > PRIVATE_KEY_MAX_BYTES {
-        return Err(format!("longer than {PRIVATE_KEY_MAX_BYTES} bytes"));
-    }
-    let text = key_file::parse_ssh_private_key(text.as_bytes())?;
-    if text.starts_with(key_file::PUTTY_START) {
-        return Err(
-            "it is a key of PuTTY; convert it with puttygen FILE -O private-openssh -o NEW".to_owned(),
-        );
-    }
-    parse_pem_key(&text, passphrase).ok_or_else(|| {
-        "cannot be read; check the passphrase, or convert the key with ssh-keygen -p -f FILE".to_owned()
-    })
-}
-
-/// Parses one block of strict PEM.
-fn parse_pem_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
-    let begin = text.lines().next()?;
-    if begin != "-----BEGIN OPENSSH PRIVATE KEY-----" {
-        let passphrase = passphrase.filter(|_| begin == "-----BEGIN RSA PRIVATE KEY-----");
-        return decode_secret_key(text, passphrase).ok();
-    }
-    let (_, body) = text.split_once(begin)?;
-    let (body, _) = body.split_once("-----END ")?;
-    let body: String = body.split_whitespace().collect();
-    let key = PrivateKey::from_bytes(&STANDARD.decode(body).ok()?).ok()?;
-    let is_usable = match key.kdf() {
-        Kdf::Bcrypt { rounds, .. } => *rounds <= PASSPHRASE_MAX_ROUNDS && passphrase.is_some(),
-        _ => true,
-    };
-    is_usable.then_some(key)
-}
-
-/// Parses a private key and decrypts it. Blocks for up to some seconds.
-pub(super) fn decrypt_private_key(text: &str, passphrase: Option<&str>) -> Option<PrivateKey> {
-    let key = parse_private_key(text, passphrase).ok()?;
-    if key.is_encrypted() {
-        key.decrypt(passphrase?).ok()
-    } else {
-        Some(key)
-    }
 }
 
 impl TargetSettings {
@@ -526,56 +439,11 @@ mod tests {
     }
 
     #[test]
-    fn private_keys_cannot_take_long() {
-        let key = |rounds: u32| {
-            let mut bytes = b"openssh-key-v1\0".to_vec();
-            let mut add = |field: &[u8]| {
-                bytes.extend_from_slice(&u32::try_from(field.len()).unwrap().to_be_bytes());
-                bytes.extend_from_slice(field);
-            };
-            add(b"aes256-ctr");
-            add(b"bcrypt");
-            add(&[&[0, 0, 0, 16][..], &[7; 16], &rounds.to_be_bytes()].concat());
-            bytes.extend_from_slice(&1_u32.to_be_bytes());
-            let public = [&[0, 0, 0, 11][..], b"ssh-ed25519", &[0, 0, 0, 32], &[7; 32]].concat();
-            for field in [public, vec![7; 144]] {
-                bytes.extend_from_slice(&u32::try_from(field.len()).unwrap().to_be_bytes());
-                bytes.extend_from_slice(&field);
-            }
-            let body = STANDARD.encode(bytes);
-            format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{body}\n-----END OPENSSH PRIVATE KEY-----\n")
-        };
-        assert!(parse_private_key(&key(24), Some("secret")).is_ok());
-        assert!(parse_private_key(&key(24), None).is_err());
-        assert!(parse_private_key(&key(u32::MAX), Some("secret")).is_err());
-        let pasted = format!("\u{feff}{}", key(24).replace('\n', "\r\n  "));
-        assert!(parse_private_key(&pasted, Some("secret")).is_ok());
-        let putty = format!("PuTTY-User-Key-File-3: ssh-ed25519\n{}", key(24));
-        assert!(parse_private_key(&putty, Some("secret")).is_err());
-    }
-
-    #[test]
     fn a_first_host_key_is_no_new_address() {
         let (old, new) = (sftp("a.example", None), sftp("a.example", Some("SHA256:1")));
         assert!(new.has_same_address(&old));
         assert!(!old.has_same_address(&new));
         assert!(!sftp("a.example", Some("SHA256:2")).has_same_address(&new));
         assert!(!sftp("b.example", None).has_same_address(&old));
-    }
-
-    #[test]
-    fn host_keys_are_public_keys_or_fingerprints() {
-        let fingerprint = "SHA256:fOxbLQzSCD1wqNN/j26oMnmvZd/ARYAmrfLAXb8HGKI";
-        let text = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIB37kqlKPExNY5U+qCg9ht3+ANqoyoL5y1kyRsqDFOl1 host\n";
-        let key = ExpectedHostKey::parse(text).unwrap();
-        assert_eq!(key.fingerprint, fingerprint);
-        assert_eq!(key.algorithm, Some(Algorithm::Ed25519));
-        assert_eq!(
-            ExpectedHostKey::parse(fingerprint).unwrap().fingerprint,
-            fingerprint
-        );
-        for wrong in ["", "SHA256:", "SHA256:abc=", "MD5:00", "ssh-ed25519 AAAA"] {
-            assert_eq!(ExpectedHostKey::parse(wrong), None, "{wrong}");
-        }
     }
 }

@@ -9,8 +9,8 @@ use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 
-use super::TargetSettings;
-use super::error::{Refusal, RequestKind};
+use crate::TargetSettings;
+use crate::bucket::refusal::{Refusal, RequestKind};
 
 /// Objects of a target in a simulation. Their names begin behind its prefix.
 #[async_trait]

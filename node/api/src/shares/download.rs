@@ -1,8 +1,8 @@
 //! Downloads by share links, each of which is counted before its first byte.
 
+use filegrid_base::client_network::network;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::network::network;
 use filegrid_http::conditional::file_etag;
 use filegrid_http::exchange::Exchange;
 use filegrid_store::DownloadCount;

@@ -3,13 +3,13 @@
 //! | module | contents |
 //! |---|---|
 //! | `session_count` | number of open sessions of associations and accounts |
-//! | `throttle` | bandwidth, which the transfers of an association and of an account share |
+//! | `bandwidth` | bandwidth, which the transfers of an association and of an account share |
 //!
 //! The home node applies the limits to relayed sessions and requests too, so no client gets them twice. Logins check
 //! the network of a client in `auth`, and [`AccountPrincipal::is_current`] checks it again during a session.
 
+mod bandwidth;
 mod session_count;
-mod throttle;
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -20,12 +20,12 @@ use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_tree::AssociationId;
 
+use self::bandwidth::SharedRates;
 use self::session_count::SessionCounts;
-use self::throttle::SharedRates;
 use crate::{AccountPrincipal, RegistryCache, UserLimits};
 
+pub use self::bandwidth::{Direction, Throttle};
 pub use self::session_count::SessionPermit;
-pub use self::throttle::{Direction, Throttle};
 
 /// Text for a client whose home node refuses a session, if the protocol between the nodes carries none.
 pub const TOO_MANY_SESSIONS: &str = "too many sessions: maxSessions of the account or its association is reached; end \

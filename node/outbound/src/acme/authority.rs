@@ -14,7 +14,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::AcmeSettings;
 use super::authority_client::AuthorityClient;
-use super::files::{AuthorityFiles, IssuedCertificate, StoredAccount};
+use super::authority_files::{AuthorityFiles, IssuedCertificate, StoredAccount};
 use crate::Connector;
 
 /// Requests for the state of an order. An authority checks names from several places, which takes time.

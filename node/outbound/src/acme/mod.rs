@@ -6,7 +6,7 @@
 
 mod authority;
 mod authority_client;
-mod files;
+mod authority_files;
 mod settings;
 
 use std::path::Path;
@@ -22,7 +22,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::timeout;
 
 use self::authority::Authority;
-use self::files::IssuedCertificate;
+use self::authority_files::IssuedCertificate;
 use crate::Connector;
 
 pub use self::settings::AcmeSettings;

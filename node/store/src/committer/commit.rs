@@ -9,8 +9,8 @@ use filegrid_tree::{
 };
 use futures::channel::oneshot;
 
+use super::consumer_rows::{ConsumerRow, encode_row};
 use super::copy::CopyPin;
-use super::events::{ConsumerRow, encode_row};
 use super::queue::Queued;
 use super::recovery::latest_version;
 use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob, Submission};

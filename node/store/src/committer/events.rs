@@ -3,70 +3,32 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use filegrid_base::{metrics, uring};
+use filegrid_base::metrics;
 use filegrid_tree::{AssociationId, Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
-use futures::channel::oneshot;
 
-use super::apply::Applier;
-use super::queue::Queued;
 use super::{ChangeId, Committer};
 use crate::StoreError;
 use crate::event_log::{
     EventHeader, StoredEvent, checksum_key, event_key, last_event, oldest_event, oldest_event_key,
 };
 use crate::kv::KvBatch;
-use crate::limits::EVENTS_REMOVED_MAX_COUNT;
-use crate::log::{NewRecord, RecordKind, WritePriority};
-
-/// A row of a consumer of events, with its new value, or `None` to remove it.
-pub(super) type ConsumerRow = (Vec<u8>, Option<Vec<u8>>);
 
 /// Key and value of a stored event.
 type EventRow = (Vec<u8>, Vec<u8>);
 
 /// Associations whose events are stored.
 #[derive(Debug, Default)]
-pub(super) struct StoredAssociations(HashMap<AssociationId, StoredEvents>);
+pub(super) struct StoredAssociations(pub(super) HashMap<AssociationId, StoredEvents>);
 
 /// Extent of the stored events of an association.
 #[derive(Debug, Default)]
-struct StoredEvents {
+pub(super) struct StoredEvents {
     /// Bytes of all events so far, also of removed ones.
-    end_bytes: u64,
+    pub(super) end_bytes: u64,
     /// Oldest event that is still stored.
-    oldest: Option<EventHeader>,
+    pub(super) oldest: Option<EventHeader>,
     /// Version below which no late checksums are stored. Scans begin here, after the removed rows.
-    first_checksum: u64,
-}
-
-impl StoredEvents {
-    /// Removes late checksums whose events are before a sequence. Returns false if more of them remain.
-    fn remove_checksums(
-        &mut self,
-        view: &dyn View,
-        association: AssociationId,
-        before: u64,
-        rows: &mut KvBatch,
-    ) -> Result<bool, StoreError> {
-        let from = checksum_key(association, self.first_checksum);
-        let mut is_complete = true;
-        view.scan(&from, &checksum_key(association, u64::MAX), &mut |key, value| {
-            self.first_checksum = key.last_chunk().map_or(0, |version| u64::from_be_bytes(*version));
-            if value
-                .first_chunk()
-                .is_some_and(|last| u64::from_le_bytes(*last) >= before)
-            {
-                return ControlFlow::Break(());
-            }
-            is_complete = rows.entries.len() < EVENTS_REMOVED_MAX_COUNT;
-            if !is_complete {
-                return ControlFlow::Break(());
-            }
-            rows.delete(key.to_vec());
-            ControlFlow::Continue(())
-        })?;
-        Ok(is_complete)
-    }
+    pub(super) first_checksum: u64,
 }
 
 impl StoredAssociations {
@@ -398,23 +360,6 @@ impl<'a> EventRows<'a> {
     }
 }
 
-/// Stored events of an association that are too old, or beyond the limit of their size.
-#[derive(Debug, Clone, Copy)]
-pub struct ExpiredEvents {
-    /// UUID of the association.
-    pub association: AssociationId,
-    /// Time in Unix milliseconds up to which events are too old.
-    until_ms: i64,
-    /// Value of [`StoredEvent::end_bytes`] below which events are beyond the limit.
-    until_bytes: u64,
-}
-
-impl ExpiredEvents {
-    fn contain(&self, event: &EventHeader) -> bool {
-        event.time_ms <= self.until_ms || event.end_bytes < self.until_bytes
-    }
-}
-
 impl Committer {
     /// Returns the sequence of the next event of an association, after those of all queued changes.
     pub(super) fn next_event(&self, association: AssociationId) -> u64 {
@@ -430,152 +375,5 @@ impl Committer {
                 .borrow_mut()
                 .insert(change.association, events.last());
         }
-    }
-
-    /// Writes rows of consumers. Returns when they are durable and applied.
-    ///
-    /// # Errors
-    ///
-    /// If the log is full or fenced.
-    pub async fn write_consumer_rows(&self, rows: Vec<ConsumerRow>) -> Result<(), StoreError> {
-        let applied = self.when_ready(|| self.append_consumer_rows(&rows)).await?;
-        applied.await.map_err(|_| StoreError::Fenced)
-    }
-
-    /// Appends rows of consumers to the current batch, and queues them. The receiver gets the end.
-    pub(super) fn append_consumer_rows(
-        &self,
-        rows: &[ConsumerRow],
-    ) -> Result<oneshot::Receiver<()>, StoreError> {
-        self.check_writable(WritePriority::Change)?;
-        let payloads: Vec<_> = rows.iter().map(encode_row).collect();
-        let records = payloads
-            .iter()
-            .map(|row| NewRecord::new(RecordKind::Consumer, row));
-        let records: Vec<_> = records.collect();
-        let appended = self.log.append(&records, WritePriority::Change)?;
-        let (done, applied) = oneshot::channel();
-        let queued = Queued::ConsumerRows {
-            rows: rows.to_vec(),
-            done,
-        };
-        self.queue.borrow_mut().push_back((appended.batch, queued));
-        Ok(applied)
-    }
-
-    /// Returns the events up to a time, and those beyond `max_bytes` of each association.
-    ///
-    /// Reads no rows, so that it is fast with many associations.
-    #[must_use]
-    pub fn find_expired_events(&self, until_ms: i64, max_bytes: u64) -> Vec<ExpiredEvents> {
-        let stored = self.stored_events.borrow();
-        let expired = stored.0.iter().filter_map(|(association, events)| {
-            let expired = ExpiredEvents {
-                association: *association,
-                until_ms,
-                until_bytes: events.end_bytes.saturating_sub(max_bytes),
-            };
-            let oldest = events.oldest.as_ref();
-            oldest
-                .is_some_and(|oldest| expired.contain(oldest))
-                .then_some(expired)
-        });
-        expired.collect()
-    }
-
-    /// Removes some expired events, the oldest first. Returns true if more of them remain.
-    ///
-    /// # Errors
-    ///
-    /// The tree cannot be read, or not written, which fences the log.
-    pub fn remove_events(&self, expired: &ExpiredEvents) -> Result<bool, StoreError> {
-        let association = expired.association;
-        let mut stored = self.stored_events.borrow_mut();
-        let events = stored.0.get_mut(&association);
-        let Some((events, first)) = events.and_then(|events| {
-            let first = events.oldest?.sequence;
-            Some((events, first))
-        }) else {
-            return Ok(false);
-        };
-        let (mut rows, mut next, mut oldest) = (KvBatch::default(), first, None);
-        let (from, to) = (event_key(association, first), event_key(association, u64::MAX));
-        let view = self.rows.snapshot();
-        view.scan(&from, &to, &mut |key, value| {
-            let event = EventHeader::read(key, value);
-            if rows.entries.len() >= EVENTS_REMOVED_MAX_COUNT || !expired.contain(&event) {
-                oldest = Some(event);
-                return ControlFlow::Break(());
-            }
-            next = event.sequence + 1;
-            rows.delete(key.to_vec());
-            ControlFlow::Continue(())
-        })?;
-        if next > first {
-            let mut checksums = KvBatch::default();
-            if !events.remove_checksums(view.as_ref(), association, next, &mut checksums)? {
-                // The events stay, so that another call follows.
-                self.rows
-                    .write(checksums)
-                    .map_err(|error| self.fenced_by(error))?;
-                return Ok(true);
-            }
-            rows.entries.append(&mut checksums.entries);
-            rows.put(oldest_event_key(association), next.to_le_bytes().to_vec());
-            self.rows.write(rows).map_err(|error| self.fenced_by(error))?;
-        }
-        events.oldest = oldest;
-        Ok(oldest.is_some_and(|oldest| expired.contain(&oldest)))
-    }
-
-    /// Removes all events of an association that is being deleted.
-    ///
-    /// Otherwise an association that is created with the same key would see them.
-    ///
-    /// # Errors
-    ///
-    /// As for [`Committer::remove_events`].
-    pub async fn remove_all_events(&self, association: AssociationId) -> Result<(), StoreError> {
-        let all = ExpiredEvents {
-            association,
-            until_ms: i64::MAX,
-            until_bytes: u64::MAX,
-        };
-        while self.remove_events(&all)? {
-            uring::yield_now().await;
-        }
-        // Nobody would remove the events again that a crash brings back.
-        self.rows.persist().await.map_err(|error| self.fenced_by(error))
-    }
-}
-
-/// Encodes the record of a row.
-///
-/// # Layout
-///
-/// Length of the key (2, little endian), key, 1 if there is a value or 0 (1), value.
-pub(super) fn encode_row((key, value): &ConsumerRow) -> Vec<u8> {
-    let mut out = u16::try_from(key.len())
-        .unwrap_or(u16::MAX)
-        .to_le_bytes()
-        .to_vec();
-    out.extend_from_slice(key);
-    out.push(u8::from(value.is_some()));
-    out.extend_from_slice(value.as_deref().unwrap_or_default());
-    out
-}
-
-/// Decodes such a record; `None` if it is invalid.
-pub(super) fn decode_row(payload: &[u8]) -> Option<ConsumerRow> {
-    let (length, rest) = payload.split_first_chunk()?;
-    let (key, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))?;
-    let (has_value, value) = rest.split_first()?;
-    Some((key.to_vec(), (*has_value == 1).then(|| value.to_vec())))
-}
-
-impl Applier<'_> {
-    /// Applies rows of a consumer.
-    pub(super) fn consumer_row(&mut self, (key, value): &ConsumerRow) {
-        self.out.entries.push((key.clone(), value.clone()));
     }
 }

@@ -19,7 +19,7 @@ use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
 use super::Committer;
-use super::events::ConsumerRow;
+use super::consumer_rows::ConsumerRow;
 use super::shares::ShareLimits;
 use crate::{Consumer, StoreError, log_of};
 

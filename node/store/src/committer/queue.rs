@@ -12,7 +12,8 @@ use futures::channel::oneshot;
 
 use super::apply::{AppliedState, Applier};
 use super::commit::ChangePins;
-use super::events::{ConsumerRow, EventRows};
+use super::consumer_rows::ConsumerRow;
+use super::events::EventRows;
 use super::{ChangeId, Committer};
 use crate::StoreError;
 use crate::kv::KvBatch;

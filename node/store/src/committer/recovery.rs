@@ -11,7 +11,8 @@ use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Overlay,
 use super::Committer;
 use super::apply::{AppliedState, Applier, Live, live_key, position_key};
 use super::change_tail::ShippingState;
-use super::events::{ConsumerRow, EventRows, StoredAssociations, decode_row, read_last_events};
+use super::consumer_rows::{ConsumerRow, decode_row};
+use super::events::{EventRows, StoredAssociations, read_last_events};
 use super::offload::OffloadedBlobs;
 use super::references::index_existing;
 use crate::disk::Disk;

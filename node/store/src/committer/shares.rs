@@ -16,7 +16,7 @@ use filegrid_base::clock;
 use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
-use super::events::ConsumerRow;
+use super::consumer_rows::ConsumerRow;
 use super::{Committer, UploadLink};
 use crate::limits::{SHARE_UPLOAD_IDLE_MS, SHARE_UPLOADS_MAX_COUNT};
 use crate::resumable::ResumableChange;

@@ -2,6 +2,7 @@
 
 mod ballast;
 mod real;
+#[cfg(any(test, feature = "simulation"))]
 pub mod sim;
 
 use std::future::Future;

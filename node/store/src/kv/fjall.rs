@@ -16,7 +16,7 @@ use futures::channel::oneshot;
 use futures::future::BoxFuture;
 
 use super::checkpoint::{self, CheckpointError};
-use super::copies::Copies;
+use super::checkpoint_schedule::Copies;
 use super::damage::Damage;
 use super::known_directories::SnapshotView;
 use super::{KvBatch, KvError, KvStore, RowChanges};

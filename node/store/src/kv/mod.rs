@@ -5,17 +5,19 @@
 //! before a segment of the log is recycled.
 
 mod checkpoint;
-mod copies;
+mod checkpoint_schedule;
 mod damage;
 mod fjall;
 mod known_directories;
-mod memory;
 mod row_changes;
+#[cfg(any(test, feature = "simulation"))]
+mod simulated;
 
 pub use self::damage::is_panic_of_damage;
 pub use self::fjall::FjallStore;
-pub use self::memory::{Map, MemoryStore};
 pub use self::row_changes::{Moment, NotingView, RowChanges, RowSlot};
+#[cfg(any(test, feature = "simulation"))]
+pub use self::simulated::{Map, MemoryStore};
 
 use std::fmt::Display;
 use std::ops::ControlFlow;

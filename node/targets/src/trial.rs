@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::{OpenTarget, TargetError, Targets};
+use crate::{OpenTarget, TargetError, Targets};
 
 /// Content of the object.
 const CONTENT: &str = "filegrid writes this object to test the storage target, and deletes it.\n";

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use filegrid_base::ssh_packets::field_reader::{FieldReader, TruncatedPacket};
 
 use crate::error::TargetError;
-use crate::files::{FileError, FileInfo};
+use crate::filesystem::{FileError, FileInfo};
 
 const SIZE: u32 = 1;
 const OWNER: u32 = 2;

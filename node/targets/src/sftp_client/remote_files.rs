@@ -14,8 +14,8 @@ use super::connection::{OpenSession, SftpConnection};
 use super::reply::{Reply, malformed};
 use super::requests::Request;
 use crate::error::TargetError;
-use crate::files::{FileError, FileInfo, FileSystem, FileWrite};
-use crate::rate_limit;
+use crate::filesystem::{FileError, FileInfo, FileSystem, FileWrite};
+use crate::upload_rate;
 
 /// Reads or writes of one file that wait for their replies.
 const TRANSFERS_MAX_COUNT: usize = 32;
@@ -229,7 +229,7 @@ impl FileSystem for RemoteFiles {
             let (file, limit) = (&file, self.limit.as_ref());
             async move {
                 if let Some(limit) = limit {
-                    rate_limit::wait(limit, piece.len()).await;
+                    upload_rate::wait(limit, piece.len()).await;
                 }
                 file.write(offset, &piece).await
             }

@@ -1,8 +1,8 @@
 //! Objects as files: at an SFTP server, or in a directory of the node.
 
 mod directory;
-mod file_store;
 mod listing;
+mod objects;
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use object_store::{Error, PutPayload};
 use super::error::{TargetError, into_error};
 
 pub(super) use self::directory::Directory;
-pub(super) use self::file_store::FileStore;
+pub(super) use self::objects::FileStore;
 
 /// Operations on files, whose paths begin at the directory of the target and have no slash there.
 ///

@@ -15,9 +15,10 @@ use tokio::io::BufReader;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use super::keys::{ExpectedHostKey, decrypt_private_key};
 use super::requests::SftpRequests;
 use crate::error::TargetError;
-use crate::settings::{ExpectedHostKey, SftpTarget, TargetCredentials, decrypt_private_key};
+use crate::settings::{SftpTarget, TargetCredentials};
 
 /// Window of the SSH channel: bytes that the server may send before we extend it.
 const WINDOW_BYTES: u32 = 8 << 20;

@@ -8,8 +8,8 @@ use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::path::Path;
 
-use super::error::{TargetError, into_error, is_cold};
 use super::http_client::{ObjectClient, encode_path, expect_success};
+use crate::error::{TargetError, into_error, is_cold};
 
 /// Name of the store in errors.
 const STORE: &str = "S3";
@@ -17,25 +17,25 @@ const STORE: &str = "S3";
 const RESTORE_COPY: &str = "<Days>3</Days><GlacierJobParameters><Tier>Standard</Tier></GlacierJobParameters>";
 
 /// Client for a bucket.
-pub(super) struct S3Requests {
-    pub(super) client: ObjectClient,
-    pub(super) credentials: AwsCredentialProvider,
-    pub(super) region: String,
+pub(crate) struct S3Requests {
+    pub(crate) client: ObjectClient,
+    pub(crate) credentials: AwsCredentialProvider,
+    pub(crate) region: String,
     /// URL of the bucket, without a slash at its end.
-    pub(super) bucket_url: String,
+    pub(crate) bucket_url: String,
     /// True if requests accept the costs of a bucket whose owner does not pay them.
-    pub(super) is_payer: bool,
+    pub(crate) is_payer: bool,
 }
 
 impl S3Requests {
     /// Requests a page of a list.
-    pub(super) async fn list(&self, query: &str) -> Result<HttpResponse> {
+    pub(crate) async fn list(&self, query: &str) -> Result<HttpResponse> {
         let request = Request::get(format!("{}?{query}", self.bucket_url));
         self.send(request, String::new()).await
     }
 
     /// Makes an object of a cold storage class readable, which takes hours.
-    pub(super) async fn restore(&self, path: &Path) -> Result<()> {
+    pub(crate) async fn restore(&self, path: &Path) -> Result<()> {
         match self.request_restore(path, RESTORE_COPY).await {
             // `INTELLIGENT_TIERING` moves the object itself, and refuses a number of days. A lifecycle rule may have
             // chosen that class, so the settings of the target do not decide.

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac;
+use filegrid_base::client_network::network;
 use filegrid_base::clock;
-use filegrid_base::network::network;
 use parking_lot::Mutex;
 
 /// Minimum lifetime of an entry; the maximum is twice as long.

@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 
 use super::{FileError, FileInfo, FileSystem, FileWrite};
 use crate::error::TargetError;
-use crate::rate_limit;
+use crate::upload_rate;
 
 /// Bytes that are read at once.
 const READ_BYTES: u64 = 1 << 20;
@@ -115,7 +115,7 @@ impl FileSystem for Directory {
             completed_at,
         } = write;
         if let Some(limit) = &self.limit {
-            rate_limit::wait(limit, payload.content_length()).await;
+            upload_rate::wait(limit, payload.content_length()).await;
         }
         self.run(path, move |path| {
             let file = OpenOptions::new().write(true).create_new(is_new).open(path)?;

@@ -18,15 +18,15 @@ use object_store::path::Path;
 use object_store::{Attribute, Attributes, Error, PutResult, Result};
 use tokio::time::{Instant, sleep};
 
-use super::error::{TargetError, into_error, is_cold};
 use super::http_client::{ObjectClient, encode_path, encode_query, expect_success};
+use crate::error::{TargetError, into_error, is_cold};
 
 /// Name of the store in errors.
 const STORE: &str = "Azure";
 /// Header with the storage class of a blob.
 const TIER: &str = "x-ms-access-tier";
 /// Tier of a blob that exists for a moment. All others bill a minimum time.
-pub(super) const STAGING_TIER: &str = "Hot";
+pub(crate) const STAGING_TIER: &str = "Hot";
 /// Entry of an upload's ID that is no header, but has [`BlockUpload::staged_at`].
 const STAGED_AT: &str = "staged-at";
 /// Pauses between the requests for the state of a pending copy.
@@ -39,22 +39,22 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Returns the location for the next content of an archived blob: see [`AzureRequests::replace`].
 ///
 /// It depends only on the blob, so the next attempt replaces the remains of a failed one.
-pub(super) fn staging_location(path: &Path) -> Path {
+pub(crate) fn staging_location(path: &Path) -> Path {
     let name = URL_SAFE_NO_PAD.encode(digest(&SHA256, path.as_ref().as_bytes()));
     Path::from(format!(".filegrid/staging/{name}"))
 }
 
 /// Upload in parts. Azure keeps no state of it, so its ID contains all of this.
-pub(super) struct BlockUpload {
+pub(crate) struct BlockUpload {
     /// Headers of the blob, which Azure gets with the last request.
     headers: Vec<(String, String)>,
     /// Location of the blob that gets the blocks, if the one to replace is archived and accepts none.
-    pub(super) staged_at: Option<Path>,
+    pub(crate) staged_at: Option<Path>,
 }
 
 impl BlockUpload {
     /// Describes the upload of a blob with these attributes.
-    pub(super) fn new(attributes: &Attributes, staged_at: Option<Path>) -> Self {
+    pub(crate) fn new(attributes: &Attributes, staged_at: Option<Path>) -> Self {
         let headers = attributes.iter().filter_map(|(name, value)| {
             let name = match name {
                 Attribute::Metadata(name) => format!("x-ms-meta-{name}"),
@@ -72,7 +72,7 @@ impl BlockUpload {
     }
 
     /// Returns the ID: a list of names and values in JSON.
-    pub(super) fn id(mut self) -> Result<String> {
+    pub(crate) fn id(mut self) -> Result<String> {
         let staged_at = self
             .staged_at
             .map(|path| (STAGED_AT.to_owned(), path.to_string()));
@@ -81,7 +81,7 @@ impl BlockUpload {
     }
 
     /// Reverses [`Self::id`].
-    pub(super) fn parse(id: &str) -> Result<Self> {
+    pub(crate) fn parse(id: &str) -> Result<Self> {
         // The upload may have begun while the target was of another kind.
         let unknown = |_| {
             into_error(
@@ -97,34 +97,34 @@ impl BlockUpload {
 }
 
 /// Client for a container.
-pub(super) struct AzureRequests {
-    pub(super) client: ObjectClient,
-    pub(super) credentials: AzureCredentialProvider,
-    pub(super) account: String,
+pub(crate) struct AzureRequests {
+    pub(crate) client: ObjectClient,
+    pub(crate) credentials: AzureCredentialProvider,
+    pub(crate) account: String,
     /// URL of the container, without a slash at its end.
-    pub(super) container_url: String,
+    pub(crate) container_url: String,
 }
 
 impl AzureRequests {
     /// Requests a page of a list.
-    pub(super) async fn list(&self, query: &str) -> Result<HttpResponse> {
+    pub(crate) async fn list(&self, query: &str) -> Result<HttpResponse> {
         let url = format!("{}?{query}", self.container_url);
         self.send_to(Method::GET, url, &[], String::new()).await
     }
 
     /// Deletes a blob.
-    pub(super) async fn delete(&self, path: &Path) -> Result<()> {
+    pub(crate) async fn delete(&self, path: &Path) -> Result<()> {
         self.send(Method::DELETE, path, "", &[]).await.map(drop)
     }
 
     /// Makes a blob of the archive tier readable, which takes hours.
-    pub(super) async fn restore(&self, path: &Path) -> Result<()> {
+    pub(crate) async fn restore(&self, path: &Path) -> Result<()> {
         let headers = [(TIER, "Hot"), ("x-ms-rehydrate-priority", "Standard")];
         self.set_tier(path, &headers).await
     }
 
     /// Moves a blob to a tier, unless it is there or archived.
-    pub(super) async fn return_to_tier(&self, path: &Path, tier: &str) -> Result<()> {
+    pub(crate) async fn return_to_tier(&self, path: &Path, tier: &str) -> Result<()> {
         let found = self.send(Method::HEAD, path, "", &[]).await?;
         let present = header(&found, TIER).unwrap_or_default();
         // Another tier would restore a blob that a lifecycle rule has archived.
@@ -143,7 +143,7 @@ impl AzureRequests {
     }
 
     /// Publishes a blob that consists of uploaded blocks.
-    pub(super) async fn commit_blocks(
+    pub(crate) async fn commit_blocks(
         &self,
         path: &Path,
         upload: &BlockUpload,
@@ -172,7 +172,7 @@ impl AzureRequests {
     /// # Ensures
     ///
     /// The container has the old or the new content at all times.
-    pub(super) async fn replace(&self, staged: &Path, path: &Path, tier: Option<&str>) -> Result<PutResult> {
+    pub(crate) async fn replace(&self, staged: &Path, path: &Path, tier: Option<&str>) -> Result<PutResult> {
         let tier = tier.map(|tier| (TIER, tier));
         let copied = match self.copy(staged, path, tier.as_slice()).await {
             Err(error) if is_cold(&error) => {
@@ -189,7 +189,7 @@ impl AzureRequests {
     }
 
     /// Copies a blob, and waits until the copy is complete.
-    pub(super) async fn copy(&self, from: &Path, to: &Path, headers: &[(&str, &str)]) -> Result<PutResult> {
+    pub(crate) async fn copy(&self, from: &Path, to: &Path, headers: &[(&str, &str)]) -> Result<PutResult> {
         let mut source = self.url(from, "");
         // A shared access signature of the request does not apply to the source.
         if let AzureCredential::SASToken(pairs) = &*self.credentials.get_credential().await? {

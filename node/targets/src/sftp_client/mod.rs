@@ -1,6 +1,7 @@
 //! SFTP server as a storage target (draft-ietf-secsh-filexfer-02, with extensions of OpenSSH).
 
 mod connection;
+pub(super) mod keys;
 mod remote_files;
 mod reply;
 mod requests;

@@ -12,7 +12,7 @@ use hyper::HeaderMap;
 use hyper::body::Body as _;
 use object_store::client::{HttpError, HttpErrorKind, HttpRequestBody};
 
-use super::error::TargetError;
+use crate::error::TargetError;
 
 /// CRC-64/NVME in little-endian order.
 const AZURE_HEADER: &str = "x-ms-content-crc64";
@@ -24,7 +24,7 @@ const GOOGLE_HEADER: &str = "x-goog-hash";
 /// # Errors
 ///
 /// An error after which the request is repeated.
-pub(super) fn check_upload(headers: &HeaderMap, body: HttpRequestBody) -> Result<(), HttpError> {
+pub(crate) fn check_upload(headers: &HeaderMap, body: HttpRequestBody) -> Result<(), HttpError> {
     let (expected, actual) = if let Some(header) = headers.get(AZURE_HEADER) {
         let checksum = checksum(CrcAlgorithm::Crc64Nvme, body);
         (header.as_bytes().to_vec(), checksum.to_le_bytes().to_vec())

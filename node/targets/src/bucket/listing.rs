@@ -13,9 +13,9 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, Result};
 use percent_encoding::percent_decode_str;
 
-use super::bucket_store::OwnRequests;
-use super::error::{TargetError, into_error};
+use super::OwnRequests;
 use super::http_client::encode_query;
+use crate::error::{TargetError, into_error};
 
 /// Name of the store in errors.
 const STORE: &str = "bucket";
@@ -23,25 +23,25 @@ const STORE: &str = "bucket";
 const AZURE_ROOT: &str = "EnumerationResults";
 
 /// Selection of objects. Its paths begin at the top of the bucket.
-pub(super) struct ListQuery {
-    pub(super) directory: Path,
+pub(crate) struct ListQuery {
+    pub(crate) directory: Path,
     /// Name after which the list begins.
-    pub(super) after: Option<Path>,
+    pub(crate) after: Option<Path>,
     /// False lists subdirectories in place of their objects.
-    pub(super) is_recursive: bool,
+    pub(crate) is_recursive: bool,
 }
 
 /// Entries of one response. There may be none although further pages follow.
 #[derive(Debug, Default)]
-pub(super) struct Page {
-    pub(super) objects: Vec<ObjectMeta>,
-    pub(super) directories: Vec<Path>,
+pub(crate) struct Page {
+    pub(crate) objects: Vec<ObjectMeta>,
+    pub(crate) directories: Vec<Path>,
     /// Position of the next page; empty after the last one.
     next: String,
 }
 
 /// Requests one page after the other.
-pub(super) fn pages(requests: Arc<OwnRequests>, query: ListQuery) -> BoxStream<'static, Result<Page>> {
+pub(crate) fn pages(requests: Arc<OwnRequests>, query: ListQuery) -> BoxStream<'static, Result<Page>> {
     let first = Some((requests, query, String::new()));
     let pages = stream::try_unfold(first, |state| async move {
         let Some((requests, query, position)) = state else {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::reply::{Reply, malformed};
 use crate::error::TargetError;
-use crate::files::FileError;
+use crate::filesystem::FileError;
 
 /// Version of the protocol.
 const VERSION: u32 = 3;

@@ -1,5 +1,13 @@
 //! Bucket of an object store, with the prefix and the storage class of a target in each request.
 
+pub(crate) mod azure;
+pub(crate) mod google;
+pub(crate) mod http_client;
+mod listing;
+pub(crate) mod refusal;
+pub(crate) mod s3;
+mod upload_checksum;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,39 +22,39 @@ use object_store::{
     PutOptions, PutPayload, PutResult, Result,
 };
 
-use super::azure_requests::{AzureRequests, BlockUpload, STAGING_TIER, staging_location};
-use super::bucket_listing::{ListQuery, Page, pages};
-use super::error::{TargetError, into_error, is_cold};
-use super::google_requests::GoogleRequests;
-use super::s3_requests::S3Requests;
+use self::azure::{AzureRequests, BlockUpload, STAGING_TIER, staging_location};
+use self::google::GoogleRequests;
+use self::listing::{ListQuery, Page, pages};
+use self::s3::S3Requests;
+use crate::error::{TargetError, into_error, is_cold};
 
 /// Requests of one call that run at the same time.
 const DELETES_MAX_COUNT: usize = 20;
 
 /// Client for the requests that the crate `object_store` cannot make.
-pub(super) enum OwnRequests {
+pub(crate) enum OwnRequests {
     S3(S3Requests),
     Azure(AzureRequests),
     Google(GoogleRequests),
 }
 
 /// Bucket of an object store. Its callers do not see the prefix.
-pub(super) struct BucketStore {
-    pub(super) objects: Arc<dyn ObjectStore>,
-    pub(super) parts: Arc<dyn MultipartStore>,
-    pub(super) requests: Arc<OwnRequests>,
-    pub(super) prefix: Path,
-    pub(super) storage_class: Option<String>,
+pub(crate) struct BucketStore {
+    pub(crate) objects: Arc<dyn ObjectStore>,
+    pub(crate) parts: Arc<dyn MultipartStore>,
+    pub(crate) requests: Arc<OwnRequests>,
+    pub(crate) prefix: Path,
+    pub(crate) storage_class: Option<String>,
 }
 
 impl BucketStore {
     /// Returns the name of an object with the prefix.
-    pub(super) fn full_path(&self, location: &Path) -> Path {
+    pub(crate) fn full_path(&self, location: &Path) -> Path {
         self.prefix.parts().chain(location.parts()).collect()
     }
 
     /// Returns the client for Azure, if the store is of that kind.
-    pub(super) fn azure(&self) -> Option<&AzureRequests> {
+    pub(crate) fn azure(&self) -> Option<&AzureRequests> {
         match &*self.requests {
             OwnRequests::Azure(azure) => Some(azure),
             OwnRequests::S3(_) | OwnRequests::Google(_) => None,

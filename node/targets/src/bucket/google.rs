@@ -6,23 +6,23 @@ use object_store::Result;
 use object_store::client::{HttpRequestBody, HttpResponse};
 use object_store::gcp::GcpCredentialProvider;
 
-use super::error::into_error;
 use super::http_client::ObjectClient;
+use crate::error::into_error;
 
 /// Name of the store in errors.
 const STORE: &str = "Google";
 
 /// Client for a bucket.
-pub(super) struct GoogleRequests {
-    pub(super) client: ObjectClient,
-    pub(super) credentials: GcpCredentialProvider,
+pub(crate) struct GoogleRequests {
+    pub(crate) client: ObjectClient,
+    pub(crate) credentials: GcpCredentialProvider,
     /// URL of the bucket, without a slash at its end.
-    pub(super) bucket_url: String,
+    pub(crate) bucket_url: String,
 }
 
 impl GoogleRequests {
     /// Requests a page of a list.
-    pub(super) async fn list(&self, query: &str) -> Result<HttpResponse> {
+    pub(crate) async fn list(&self, query: &str) -> Result<HttpResponse> {
         let credential = self.credentials.get_credential().await?;
         let request = Request::get(format!("{}?{query}", self.bucket_url))
             .header(AUTHORIZATION, format!("Bearer {}", credential.bearer))

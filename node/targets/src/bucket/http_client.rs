@@ -25,9 +25,10 @@ use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use tokio::time::{Sleep, sleep, sleep_until};
 
-use super::error::{Refusal, RequestKind, TargetError};
-use super::rate_limit::{CHUNK_MAX_BYTES, reserve};
+use super::refusal::{Refusal, RequestKind};
 use super::upload_checksum::check_upload;
+use crate::error::TargetError;
+use crate::upload_rate::{CHUNK_MAX_BYTES, reserve};
 
 /// Time that an idle connection is kept. Amazon closes its own after some 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -58,11 +59,11 @@ const QUERY: &AsciiSet = &PATH.add(b'/');
 
 /// Client for the requests to one target.
 #[derive(Debug, Clone)]
-pub(super) struct ObjectClient(HttpClient);
+pub(crate) struct ObjectClient(HttpClient);
 
 impl ObjectClient {
     /// Creates a client. Its requests must be sent inside a tokio runtime.
-    pub(super) fn new(connector: Connector, limit: Option<Arc<RateLimit>>) -> Self {
+    pub(crate) fn new(connector: Connector, limit: Option<Arc<RateLimit>>) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -76,7 +77,7 @@ impl ObjectClient {
     }
 
     /// Returns the settings by which `object_store` repeats requests.
-    pub(super) fn retries() -> RetryConfig {
+    pub(crate) fn retries() -> RetryConfig {
         RetryConfig {
             backoff: BackoffConfig {
                 init_backoff: RETRY_PAUSE,
@@ -89,7 +90,7 @@ impl ObjectClient {
     }
 
     /// Sends an idempotent request that `object_store` cannot make, and repeats it in the same way.
-    pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX).with_factor(RETRY_FACTOR);
         for _ in 0..RETRIES_MAX_COUNT {
             match self.0.execute(request.clone()).await {
@@ -104,18 +105,18 @@ impl ObjectClient {
 }
 
 /// Encodes the name of an object for the path of a URL.
-pub(super) fn encode_path(path: &Path) -> PercentEncode<'_> {
+pub(crate) fn encode_path(path: &Path) -> PercentEncode<'_> {
     utf8_percent_encode(path.as_ref(), PATH)
 }
 
 /// Encodes the parameters of a URL.
-pub(super) fn encode_query(parameters: &[(&str, &str)]) -> String {
+pub(crate) fn encode_query(parameters: &[(&str, &str)]) -> String {
     let encode = |(name, value): &(&str, &str)| format!("{name}={}", utf8_percent_encode(value, QUERY));
     parameters.iter().map(encode).collect::<Vec<_>>().join("&")
 }
 
 /// Converts a response about an object to an error, as `object_store` does.
-pub(super) fn expect_success(
+pub(crate) fn expect_success(
     store: &'static str,
     path: &Path,
     response: &HttpResponse,
