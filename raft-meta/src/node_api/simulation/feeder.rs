@@ -1,4 +1,4 @@
-//! Log shipper of a simulated node, as `node/src/shipping` implements it.
+//! Log shipper of a simulated node, as `node/cluster/src/shipping` implements it.
 
 use std::rc::Rc;
 use std::time::Duration;
