@@ -8,7 +8,7 @@ use filegrid::cli::{self, Cli, Command, Signals};
 use filegrid::config::Config;
 use filegrid::node::Node;
 use filegrid_base::access_log;
-use filegrid_common::log_filter;
+use filegrid_common::report_exit;
 use filegrid_common::service_manager::ServiceManager;
 use rustix::fs::Mode;
 
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         None => serve(config),
     });
     access_log::flush();
-    log_filter::report_exit("filegrid", ended)
+    report_exit!(ended)
 }
 
 /// Runs the node until a signal stops it.

@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }
-    log_filter::report_exit("filegrid-meta", run(Cli::parse()))
+    filegrid_common::report_exit!(run(Cli::parse()))
 }
 
 fn run(cli: Cli) -> Result<(), String> {

@@ -1,8 +1,5 @@
 //! Filter of a program's log, from an environment variable, and the report of its exit.
 
-use std::io::Write as _;
-use std::process::ExitCode;
-
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
@@ -91,17 +88,20 @@ fn with_crate_targets(text: &str) -> String {
 }
 
 /// Reports the cause of a failed run, whatever the filter of the log is, and returns the exit code.
-pub fn report_exit(program: &str, ended: Result<(), String>) -> ExitCode {
-    let Err(cause) = ended else {
-        return ExitCode::SUCCESS;
-    };
-    if tracing::enabled!(target: "filegrid", tracing::Level::ERROR) {
-        tracing::error!(target: "filegrid", "{cause}");
-    } else {
-        // Nothing else can report a closed standard error.
-        let _ = writeln!(std::io::stderr(), "{program}: {cause}");
-    }
-    ExitCode::FAILURE
+///
+/// It is a macro, so that the line has the program as its target.
+#[macro_export]
+macro_rules! report_exit {
+    ($ended:expr) => {{
+        use std::io::Write as _;
+        match $ended {
+            Ok(()) => return ExitCode::SUCCESS,
+            Err(cause) if tracing::enabled!(tracing::Level::ERROR) => tracing::error!("{cause}"),
+            // Nothing else can report a closed standard error.
+            Err(cause) => drop(writeln!(std::io::stderr(), "{}: {cause}", env!("CARGO_BIN_NAME"))),
+        }
+        ExitCode::FAILURE
+    }};
 }
 
 #[cfg(test)]

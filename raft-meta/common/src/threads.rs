@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 /// Maximum number of threads for the blocking work of a runtime.
 ///
 /// They also resolve host names: enough for several customers with dead name servers.
-const BLOCKING_THREADS_MAX_COUNT: usize = 256;
+const BLOCKING_THREADS_MAX_COUNT: usize = 512;
 
 /// Starts a thread. Linux keeps the first 15 bytes of its name.
 ///

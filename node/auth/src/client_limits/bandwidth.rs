@@ -152,7 +152,7 @@ impl Drop for Turns {
 
 /// Transfers of a request or session in one direction, which wait for their share of the bandwidth.
 ///
-/// The wait counts for no timeout of [`ConnectionTimer`](filegrid_net::ConnectionTimer).
+/// The wait counts for no timeout of the connection.
 pub struct Throttle {
     limits: Rc<ClientLimits>,
     user: LimitedUser,
