@@ -9,7 +9,6 @@ use std::time::Duration;
 use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
 use filegrid_auth::client_limits::ClientLimits;
-use filegrid_base::error::Error;
 use filegrid_base::mailbox::Mailbox;
 use filegrid_base::uring::{self};
 use filegrid_cluster::metadata::MetadataClient;
@@ -27,11 +26,7 @@ use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
 use futures::channel::{mpsc, oneshot};
 
-use crate::background::{
-    self, AssociationSync, BinExpiry, ChecksumJob, Committers, EventExpiry, GarbageCollector, Heartbeat,
-    IdSupply, ImportedPasswords, KeyRotation, OrphanCollector, PreparedExpiry, QuotaEvents, RecheckJob,
-    ResumableExpiry, ScrubJob, SpaceCheck, UploadExpiry,
-};
+use crate::background::{Background, Committers};
 use crate::config::Addresses;
 use crate::context::NodeContext;
 
@@ -61,7 +56,7 @@ pub(crate) struct ShardReady;
 ///
 /// If the shard cannot start, or one of its logs is fenced or cannot be closed.
 pub(crate) fn run(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     parts: ShardParts,
     ready: &blocking::Sender<Result<ShardReady, String>>,
     started: oneshot::Receiver<Addresses<OwnedFd>>,
@@ -78,7 +73,7 @@ pub(crate) fn run(
 }
 
 async fn live(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     parts: ShardParts,
     ready: &blocking::Sender<Result<ShardReady, String>>,
     started: oneshot::Receiver<Addresses<OwnedFd>>,
@@ -97,22 +92,19 @@ async fn live(
     let sockets = started.await.map_err(|_| "the node did not start".to_owned())?;
     let drained = Drained(&context.drained);
     serve_logs(context, &committers, logs, &store).await?;
-    let space = SpaceCheck {
+    let background = Rc::new(Background {
+        context: Arc::clone(context),
+        number,
         committers: Rc::clone(&committers),
         store: store.clone(),
-        config: Arc::clone(&context.config),
-        registry: Arc::clone(&context.registry),
-        health: Arc::clone(&context.health),
-    };
-    space.measure().await;
+        disk,
+    });
+    background.measure_space().await;
     let services = Services::start(context, number, &store, ssh_sessions);
     services.listen(context, sockets)?;
     let _ = ready.send(Ok(ShardReady));
     services.http.take_over(Rc::clone(&services.clients), handoffs);
-    spawn_jobs(context, number, &committers, &store, disk);
-    run_jobs(context, &committers, store, space)
-        .await
-        .map_err(|error| error.to_string())?;
+    background.run().await.map_err(|error| error.to_string())?;
     services.drain(context).await;
     drained.wait_for_all(context.shared.shards).await;
     let mut ends = Vec::new();
@@ -210,80 +202,6 @@ async fn create_roots(committers: &Committers, cluster: &MetadataClient) -> Resu
                 .map_err(|error| format!("cannot create the root of association {association}: {error}"))?;
         }
     }
-    Ok(())
-}
-
-/// Starts jobs that may be aborted at any time.
-fn spawn_jobs(context: &NodeContext, shard: u8, committers: &Committers, store: &Store, disk: Rc<dyn Disk>) {
-    let (config, stop) = (&context.config, &context.stop);
-    let registrar = &context.registrar;
-    background::spawn(ChecksumJob::new(store.clone()), stop);
-    background::spawn(RecheckJob(store.clone()), stop);
-    if !config.is_passive {
-        spawn_removing_jobs(context, committers, store, disk);
-    }
-    let (registry, health) = (Arc::clone(&context.registry), Arc::clone(&context.health));
-    let quotas = QuotaEvents::new(Rc::clone(committers), store.clone(), registry, health, shard);
-    background::spawn(quotas, stop);
-    let heartbeats = Arc::clone(&context.heartbeats);
-    background::spawn(Heartbeat { heartbeats, shard }, stop);
-    // The other shards share this state.
-    if shard == 0 {
-        background::spawn(PreparedExpiry(Arc::clone(&context.prepared)), stop);
-        let keys = KeyRotation {
-            registrar: Arc::clone(registrar),
-            config: Arc::clone(config),
-        };
-        background::spawn(keys, stop);
-        let passwords = ImportedPasswords {
-            login: Arc::clone(&context.login),
-            registrar: Arc::clone(registrar),
-        };
-        background::spawn(passwords, stop);
-    }
-}
-
-/// Starts the jobs that remove what is old, damaged or unused, which the user of a backup may need.
-fn spawn_removing_jobs(context: &NodeContext, committers: &Committers, store: &Store, disk: Rc<dyn Disk>) {
-    let (config, stop) = (&context.config, &context.stop);
-    let logs = committers.iter().map(|(log, _)| *log).collect();
-    background::spawn(OrphanCollector::new(context.shared.clone(), disk, logs), stop);
-    background::spawn(EventExpiry::new(Rc::clone(committers), &config.raw), stop);
-    let (registry, shards) = (Arc::clone(&context.registry), u64::from(config.shards));
-    let bins = BinExpiry::new(Rc::clone(committers), store.clone(), registry, shards);
-    background::spawn(bins, stop);
-    let (cluster, registrar) = (Arc::clone(&context.cluster), Arc::clone(&context.registrar));
-    background::spawn(
-        AssociationSync::new(Rc::clone(committers), cluster, registrar),
-        stop,
-    );
-    if config.raw.scrub_mib_s > 0 {
-        let bytes_per_s = (u64::from(config.raw.scrub_mib_s) << 20) / shards.max(1);
-        background::spawn(ScrubJob::new(store.clone(), bytes_per_s), stop);
-    }
-}
-
-/// Runs the jobs that must have ended before the logs and `DATA/state` are closed.
-///
-/// Returns when the node stops, or with an error if a log is fenced.
-async fn run_jobs(
-    context: &NodeContext,
-    committers: &Committers,
-    store: Store,
-    space: SpaceCheck,
-) -> Result<(), Error> {
-    let uploads = ResumableExpiry {
-        committers: Rc::clone(committers),
-        registry: Arc::clone(&context.registry),
-        keep: Duration::from_secs(context.config.raw.keep_partial_s),
-    };
-    futures::try_join!(
-        background::run(space, &context.stop),
-        background::run(GarbageCollector::new(Rc::clone(committers)), &context.stop),
-        background::run(uploads, &context.stop),
-        background::run(UploadExpiry(Rc::clone(committers)), &context.stop),
-        background::run(IdSupply(store), &context.stop),
-    )?;
     Ok(())
 }
 

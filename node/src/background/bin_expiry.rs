@@ -2,7 +2,6 @@
 //!
 //! Ends also the resumable uploads to deleted directories.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_auth::RegistryCache;
@@ -13,9 +12,8 @@ use filegrid_common::calendar::DAY_MS;
 use filegrid_store::Store;
 use filegrid_tree::{AssociationId, Command, Protocol};
 
-use super::{Committers, Job};
+use super::{Background, SECOND};
 
-const PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which old entries are searched.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Time in which the garbage collection frees the space of removed files. Only then is more removed.
@@ -30,13 +28,34 @@ const RESERVE_PART: u64 = 8;
 const AGE_STEPS: i64 = 16;
 
 /// Removes old entries of the bins of a shard's associations.
-pub(crate) struct BinExpiry {
-    committers: Committers,
-    store: Store,
-    registry: Arc<RegistryCache>,
+pub(super) async fn remove_entries(shard: &Background) -> Result<(), Error> {
+    let mut bins = BinExpiry {
+        store: &shard.store,
+        registry: &shard.context.registry,
+        shards: u64::from(shard.context.config.shards).max(1),
+        pace: ReleasePace::default(),
+    };
+    let mut next_expiry = clock::monotonic();
+    let step = async || {
+        bins.free_disk().await?;
+        let now = clock::monotonic();
+        if now >= next_expiry {
+            next_expiry = now + EXPIRY_INTERVAL;
+            bins.expire().await?;
+            for (_, committer) in shard.committers.iter() {
+                committer.end_uploads_in_bins().await?;
+            }
+        }
+        Ok(())
+    };
+    shard.repeat("expiry of bins", SECOND, step).await
+}
+
+struct BinExpiry<'a> {
+    store: &'a Store,
+    registry: &'a RegistryCache,
     /// Number of shards, which share the disk.
     shards: u64,
-    next_expiry: Instant,
     pace: ReleasePace,
 }
 
@@ -80,24 +99,7 @@ impl ReleasePace {
     }
 }
 
-impl BinExpiry {
-    pub(crate) fn new(
-        committers: Committers,
-        store: Store,
-        registry: Arc<RegistryCache>,
-        shards: u64,
-    ) -> Self {
-        let now = clock::monotonic();
-        Self {
-            committers,
-            store,
-            registry,
-            shards: shards.max(1),
-            next_expiry: now,
-            pace: ReleasePace::default(),
-        }
-    }
-
+impl BinExpiry<'_> {
     /// Returns the associations whose files this shard has.
     fn associations(&self) -> Vec<AssociationId> {
         let registry = self.registry.current();
@@ -172,27 +174,6 @@ impl BinExpiry {
                 bytes = released,
                 "the disk is nearly full: removed the oldest files from the bins"
             );
-        }
-        Ok(())
-    }
-}
-
-impl Job for BinExpiry {
-    const NAME: &'static str = "expiry of bins";
-
-    fn pause(&self) -> Duration {
-        PAUSE
-    }
-
-    async fn run(&mut self) -> Result<(), Error> {
-        self.free_disk().await?;
-        let now = clock::monotonic();
-        if now >= self.next_expiry {
-            self.next_expiry = now + EXPIRY_INTERVAL;
-            self.expire().await?;
-            for (_, committer) in self.committers.iter() {
-                committer.end_uploads_in_bins().await?;
-            }
         }
         Ok(())
     }

@@ -1,63 +1,40 @@
 //! Computes the SHA-256 of files that got none during the upload, while clients leave time for it.
 
-use std::time::Duration;
-
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
-use filegrid_store::{ChecksumCursor, Store};
+use filegrid_store::ChecksumCursor;
 
-use super::{Job, SHORT_PAUSE};
+use super::{Background, SHORT_PAUSE};
 
-/// Changes between two checks above which the job yields to clients.
+/// Changes between two checks above which the task yields to clients.
 ///
 /// This is a few percent of what a shard can do.
 const BUSY_CHANGES: u64 = 100;
-/// Transferred bytes between two checks above which the job yields to clients.
+/// Transferred bytes between two checks above which the task yields to clients.
 const BUSY_BYTES: u64 = 16 << 20;
 /// Runs in a row that may yield to clients: half a minute.
 const POSTPONED_MAX_COUNT: u32 = 120;
 
 /// Computes missing checksums of files whose committers run on this shard.
-pub(crate) struct ChecksumJob {
-    store: Store,
-    cursor: ChecksumCursor,
-    load: Load,
-    /// Number of runs in a row that have yielded to clients.
-    postponed: u32,
-}
-
-impl ChecksumJob {
-    pub(crate) fn new(store: Store) -> Self {
-        Self {
-            store,
-            cursor: ChecksumCursor::default(),
-            load: Load::default(),
-            postponed: 0,
-        }
-    }
-}
-
-impl Job for ChecksumJob {
-    const NAME: &'static str = "checksums";
-
-    fn pause(&self) -> Duration {
-        SHORT_PAUSE
-    }
-
-    async fn run(&mut self) -> Result<(), Error> {
-        if self.load.is_high() && self.postponed < POSTPONED_MAX_COUNT {
-            self.postponed += 1;
+pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
+    let (mut cursor, mut load) = (ChecksumCursor::default(), Load::default());
+    // Number of runs in a row that have yielded to clients.
+    let mut postponed = 0;
+    let step = async || {
+        if load.is_high() && postponed < POSTPONED_MAX_COUNT {
+            postponed += 1;
             return Ok(());
         }
-        self.postponed = 0;
-        while self.store.hash_some_files(&mut self.cursor).await? > 0 {
+        postponed = 0;
+        while shard.store.hash_some_files(&mut cursor).await? > 0 {
             uring::yield_now().await;
-            if self.load.is_high() {
+            if load.is_high() {
                 break;
             }
         }
         Ok(())
-    }
+    };
+    shard.repeat("checksums", SHORT_PAUSE, step).await
 }
 
 /// Work of the node for its clients up to the last check.

@@ -1,42 +1,26 @@
-//! Periodic jobs of a shard.
+//! Periodic tasks of a shard.
 //!
-//! | module | job |
+//! | module | tasks |
 //! |---|---|
 //! | `space` | checks the free space and the health of the logs |
-//! | `gc` | removes unused blobs, purges deleted directories, recycles segments |
-//! | `resumable` | ends resumable uploads that have expired |
-//! | `event_expiry` | removes stored events that have expired |
+//! | `maintenance` | garbage collection, claim of further IDs, scrub, and recheck of damaged content |
+//! | `expiry` | removes events, uploads and prepared downloads that have expired |
 //! | `bin_expiry` | removes old entries of bins |
-//! | `ids` | claims further IDs |
 //! | `checksums` | computes missing checksums |
-//! | `scrub` | verifies large blobs |
-//! | `recheck` | verifies content again in which a reader has found damage |
 //! | `orphan_gc` | removes blobs that no file refers to |
 //! | `association_sync` | creates and deletes associations as the registry says |
-//! | `heartbeat` | shows that the tasks of the shard run |
-//! | `key_rotation` | replaces the signing keys of tokens |
-//! | `imported_passwords` | replaces the password hashes of other servers |
-//! | `prepared_downloads` | removes prepared downloads that have expired |
-//! | `upload_expiry` | ends upload resources that have expired |
+//! | `credentials` | replaces the signing keys of tokens, and the password hashes of other servers |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
 
 mod association_sync;
 mod bin_expiry;
 mod checksums;
-mod event_expiry;
-mod gc;
-mod heartbeat;
-mod ids;
-mod imported_passwords;
-mod key_rotation;
+mod credentials;
+mod expiry;
+mod maintenance;
 mod orphan_gc;
-mod prepared_downloads;
 mod quota_events;
-mod recheck;
-mod resumable;
-mod scrub;
 mod space;
-mod upload_expiry;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -45,79 +29,126 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring;
-use filegrid_store::Committer;
+use filegrid_store::disk::Disk;
+use filegrid_store::{Committer, Store};
 
-pub(crate) use self::association_sync::AssociationSync;
-pub(crate) use self::bin_expiry::BinExpiry;
-pub(crate) use self::checksums::ChecksumJob;
-pub(crate) use self::event_expiry::EventExpiry;
-pub(crate) use self::gc::GarbageCollector;
-pub(crate) use self::heartbeat::Heartbeat;
-pub(crate) use self::ids::IdSupply;
-pub(crate) use self::imported_passwords::ImportedPasswords;
-pub(crate) use self::key_rotation::KeyRotation;
-pub(crate) use self::orphan_gc::OrphanCollector;
-pub(crate) use self::prepared_downloads::PreparedExpiry;
-pub(crate) use self::quota_events::QuotaEvents;
-pub(crate) use self::recheck::RecheckJob;
-pub(crate) use self::resumable::ResumableExpiry;
-pub(crate) use self::scrub::ScrubJob;
-pub(crate) use self::space::SpaceCheck;
-pub(crate) use self::upload_expiry::UploadExpiry;
+use crate::context::NodeContext;
 
-/// Pause of frequent jobs, and the longest time until a job notices that the node stops.
+/// Pause of frequent tasks, and the longest time until a task notices that the node stops.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Committers of a shard, with the numbers of their logs.
 pub(crate) type Committers = Rc<[(u8, Rc<Committer>)]>;
 
-/// A periodic job.
-pub(crate) trait Job {
-    /// Name in log messages.
-    const NAME: &'static str;
+/// The parts of a shard that its periodic tasks work on.
+pub(crate) struct Background {
+    pub context: Arc<NodeContext>,
+    /// Number of the shard.
+    pub number: u8,
+    pub committers: Committers,
+    pub store: Store,
+    pub disk: Rc<dyn Disk>,
+}
 
-    /// Returns the pause before the next run.
-    fn pause(&self) -> Duration;
-
-    /// Runs the job once.
+impl Background {
+    /// Runs all tasks until the node stops.
     ///
     /// # Errors
     ///
-    /// [`Error::Fenced`] if a log is fenced, which ends the job. After other errors it runs again.
-    async fn run(&mut self) -> Result<(), Error>;
-}
+    /// [`Error::Fenced`] if a log is fenced.
+    pub(crate) async fn run(self: Rc<Self>) -> Result<(), Error> {
+        let config = &self.context.config;
+        self.spawn(checksums::compute);
+        self.spawn(maintenance::recheck);
+        // These remove what is old, damaged or unused, which the user of a backup may need.
+        if !config.is_passive {
+            self.spawn(orphan_gc::collect);
+            self.spawn(expiry::remove_events);
+            self.spawn(bin_expiry::remove_entries);
+            self.spawn(association_sync::follow_registry);
+            if config.raw.scrub_mib_s > 0 {
+                self.spawn(maintenance::scrub);
+            }
+        }
+        self.spawn(quota_events::watch);
+        self.spawn(heartbeat);
+        // The other shards share this state.
+        if self.number == 0 {
+            self.spawn(expiry::remove_prepared_downloads);
+            self.spawn(credentials::rotate_keys);
+            self.spawn(credentials::replace_imported_hashes);
+        }
+        // These must have ended before the logs and `DATA/state` are closed.
+        futures::try_join!(
+            space::check(&self),
+            maintenance::collect_garbage(&self),
+            expiry::end_resumable_uploads(&self),
+            expiry::end_upload_resources(&self),
+            maintenance::claim_ids(&self),
+        )?;
+        Ok(())
+    }
 
-/// Runs a job until the node stops.
-///
-/// # Errors
-///
-/// [`Error::Fenced`] if a log is fenced.
-pub(crate) async fn run<J: Job>(mut job: J, stop: &AtomicBool) -> Result<(), Error> {
-    let mut last_error = String::new();
-    while !stops_during(job.pause(), stop).await {
-        match job.run().await {
-            Ok(()) => {}
-            Err(Error::Fenced) => return Err(Error::Fenced),
-            // `/readyz`, metrics and the log already report an unreachable cluster and a full disk.
-            Err(error) if error.retry_helps() || matches!(error, Error::StorageFull) => {}
-            Err(error) => {
-                let text = error.to_string();
-                // An error that lasts is logged once.
-                if text != last_error {
-                    tracing::error!(job = J::NAME, error = text, "background job failed; retrying");
-                    last_error = text;
+    /// Starts a task that may be aborted at any time. The end of the shard aborts it.
+    fn spawn(self: &Rc<Self>, task: impl AsyncFnOnce(&Self) -> Result<(), Error> + 'static) {
+        let shard = Rc::clone(self);
+        // The space check reports a fenced log to the shard.
+        uring::spawn(async move { drop(task(&shard).await) });
+    }
+
+    /// Runs `step` after each `pause` until the node stops. `name` is for log messages.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Fenced`] if a log is fenced. After other errors `step` runs again.
+    async fn repeat(
+        &self,
+        name: &str,
+        pause: Duration,
+        mut step: impl AsyncFnMut() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.repeat_paced(name, pause, async |_| step().await).await
+    }
+
+    /// Works like [`Self::repeat`], but `step` may change the pause.
+    async fn repeat_paced(
+        &self,
+        name: &str,
+        mut pause: Duration,
+        mut step: impl AsyncFnMut(&mut Duration) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut last_error = String::new();
+        while !stops_during(pause, &self.context.stop).await {
+            match step(&mut pause).await {
+                Ok(()) => {}
+                Err(Error::Fenced) => return Err(Error::Fenced),
+                // `/readyz`, metrics and the log already report an unreachable cluster and a full disk.
+                Err(error) if error.retry_helps() || matches!(error, Error::StorageFull) => {}
+                Err(error) => {
+                    let text = error.to_string();
+                    // An error that lasts is logged once.
+                    if text != last_error {
+                        tracing::error!(job = name, error = text, "background job failed; retrying");
+                        last_error = text;
+                    }
                 }
             }
         }
+        Ok(())
     }
-    Ok(())
 }
 
-/// Runs a job in a task of its own. The end of the shard aborts it.
-pub(crate) fn spawn(job: impl Job + 'static, stop: &Arc<AtomicBool>) {
-    let stop = Arc::clone(stop);
-    // The space check reports a fenced log to the shard.
-    uring::spawn(async move { drop(run(job, &stop).await) });
+/// Shows that the tasks of the shard run, for the watchdog of the service manager.
+async fn heartbeat(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        if let Some(beat) = shard.context.heartbeats.get(usize::from(shard.number)) {
+            beat.store(true, Ordering::Release);
+        }
+        Ok(())
+    };
+    shard.repeat("heartbeat", SECOND, step).await
 }
 
 /// Waits for `pause`. Returns true if the node stops meanwhile.

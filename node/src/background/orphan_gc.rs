@@ -1,53 +1,27 @@
 //! Moves orphaned blobs to quarantine after a start, and removes them later.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_store::disk::Disk;
 use filegrid_store::limits::QUARANTINE_S;
-use filegrid_store::{self as store, Shared};
 
-use super::Job;
+use super::Background;
 use crate::limits::QUARANTINE_LOOK_S;
 
 /// Collects the orphans of a shard's logs. Must begin after all logs of the node are replayed.
-pub(crate) struct OrphanCollector {
-    shared: Shared,
-    disk: Rc<dyn Disk>,
-    logs: Vec<u8>,
-    /// True after the first run, which is the only one that searches for orphans.
-    has_swept: bool,
-}
-
-impl OrphanCollector {
-    pub(crate) fn new(shared: Shared, disk: Rc<dyn Disk>, logs: Vec<u8>) -> Self {
-        Self {
-            shared,
-            disk,
-            logs,
-            has_swept: false,
-        }
-    }
-}
-
-impl Job for OrphanCollector {
-    const NAME: &'static str = "removal of orphaned blobs";
-
-    fn pause(&self) -> Duration {
-        Duration::from_secs(if self.has_swept { QUARANTINE_LOOK_S } else { 0 })
-    }
-
-    async fn run(&mut self) -> Result<(), Error> {
-        let has_swept = std::mem::replace(&mut self.has_swept, true);
-        let (shared, disk, now_s) = (&self.shared, &self.disk, clock::now_s());
-        let mut done = Ok(());
-        for log in self.logs.iter().copied() {
+pub(super) async fn collect(shard: &Background) -> Result<(), Error> {
+    let (shared, disk) = (&shard.context.shared, &shard.disk);
+    // Only the first run searches for orphans.
+    let mut has_swept = false;
+    let step = async |pause: &mut Duration| {
+        *pause = Duration::from_secs(QUARANTINE_LOOK_S);
+        let (mut done, now_s) = (Ok(()), clock::now_s());
+        for &(log, _) in shard.committers.iter() {
             let swept = if has_swept {
-                store::clean_quarantine(shared, disk, log, now_s).await
+                filegrid_store::clean_quarantine(shared, disk, log, now_s).await
             } else {
-                store::sweep(shared, disk, log, now_s).await
+                filegrid_store::sweep(shared, disk, log, now_s).await
             };
             if let Ok(swept) = &swept
                 && swept.quarantined > 0
@@ -61,6 +35,10 @@ impl Job for OrphanCollector {
             }
             done = done.and(swept.map(drop));
         }
+        has_swept = true;
         Ok(done?)
-    }
+    };
+    shard
+        .repeat_paced("removal of orphaned blobs", Duration::ZERO, step)
+        .await
 }

@@ -4,15 +4,13 @@
 //!
 //! # Layout
 //!
-//! The job stores what it has reported, so that a restart repeats nothing. Key: `w`, `q`, association (16), and for the
+//! The task stores what it has reported, so that a restart repeats nothing. Key: `w`, `q`, association (16), and for the
 //! limits of an account its ID (8, big endian). Value: the last reported percentages of `maxBytes` and `maxFiles` (1
 //! each), which are 0, 80 or 100.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::{Bound, ControlFlow};
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
@@ -26,9 +24,8 @@ use filegrid_tree::{AssociationId, TreePath};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{Committers, Job};
+use super::{Background, Committers, SECOND};
 
-const PAUSE: Duration = Duration::from_secs(1);
 /// Associations whose usage is measured in one run: some milliseconds.
 const MEASURED_MAX_COUNT: usize = 500;
 /// Quotas that are checked in one run: about 10 milliseconds.
@@ -55,12 +52,32 @@ struct Reported {
 }
 
 /// Watches the quotas of a shard's associations.
-pub(crate) struct QuotaEvents {
-    committers: Committers,
-    store: Store,
+pub(super) async fn watch(shard: &Background) -> Result<(), Error> {
+    let mut quotas = QuotaEvents {
+        committers: &shard.committers,
+        events: shard.store.event_log(),
+        store: &shard.store,
+        registry: &shard.context.registry,
+        health: &shard.context.health,
+        shard: shard.number,
+        version: None,
+        watched: Rc::new([]),
+        checked: 0,
+        reported: HashMap::new(),
+        unsaved: Vec::new(),
+        measured: (None, UsageHealth::default()),
+    };
+    shard
+        .repeat("watch of quotas", SECOND, async || quotas.step().await)
+        .await
+}
+
+struct QuotaEvents<'a> {
+    committers: &'a Committers,
+    store: &'a Store,
     events: EventLog,
-    registry: Arc<RegistryCache>,
-    health: Arc<Health>,
+    registry: &'a RegistryCache,
+    health: &'a Health,
     shard: u8,
     /// Version of the registry that `watched` follows; `None` before the first run.
     version: Option<u64>,
@@ -76,28 +93,20 @@ pub(crate) struct QuotaEvents {
     measured: (Option<AssociationId>, UsageHealth),
 }
 
-impl QuotaEvents {
-    pub(crate) fn new(
-        committers: Committers,
-        store: Store,
-        registry: Arc<RegistryCache>,
-        health: Arc<Health>,
-        shard: u8,
-    ) -> Self {
-        Self {
-            committers,
-            events: store.event_log(),
-            store,
-            registry,
-            health,
-            shard,
-            version: None,
-            watched: Rc::new([]),
-            checked: 0,
-            reported: HashMap::new(),
-            unsaved: Vec::new(),
-            measured: (None, UsageHealth::default()),
+impl QuotaEvents<'_> {
+    async fn step(&mut self) -> Result<(), Error> {
+        self.save().await?;
+        self.follow_registry()?;
+        let watched = Rc::clone(&self.watched);
+        for quota in watched.iter().skip(self.checked).take(CHECKED_MAX_COUNT) {
+            let _slice = Slice::begin(Party::Association(quota.owner.0)).await;
+            self.check(quota)?;
         }
+        self.checked += CHECKED_MAX_COUNT;
+        if self.checked >= watched.len() {
+            self.checked = 0;
+        }
+        self.measure().await
     }
 
     /// Returns true if this shard has the files of an association.
@@ -238,29 +247,6 @@ impl QuotaEvents {
             self.measured.0 = Some(key);
         }
         Ok(())
-    }
-}
-
-impl Job for QuotaEvents {
-    const NAME: &'static str = "watch of quotas";
-
-    fn pause(&self) -> Duration {
-        PAUSE
-    }
-
-    async fn run(&mut self) -> Result<(), Error> {
-        self.save().await?;
-        self.follow_registry()?;
-        let watched = Rc::clone(&self.watched);
-        for quota in watched.iter().skip(self.checked).take(CHECKED_MAX_COUNT) {
-            let _slice = Slice::begin(Party::Association(quota.owner.0)).await;
-            self.check(quota)?;
-        }
-        self.checked += CHECKED_MAX_COUNT;
-        if self.checked >= watched.len() {
-            self.checked = 0;
-        }
-        self.measure().await
     }
 }
 

@@ -5,7 +5,7 @@
 //! | cluster, relay, ACME, ports of the live node | the settings here |
 //! | writes at storage targets | `targets/read_only.rs` |
 //! | webhooks, mirrors, retention, recovery, backups | `node.rs`, which does not let their threads begin |
-//! | removal of old entries of the bin, and of blobs | `shard.rs`, which does not start these jobs |
+//! | removal of old entries of the bin, and of blobs | `background/mod.rs`, which does not start these tasks |
 
 use std::path::{Path, PathBuf};
 

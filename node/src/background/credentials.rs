@@ -1,0 +1,40 @@
+//! Replaces signing keys and password hashes in the registry. One shard of the node does it.
+
+use filegrid_auth as auth;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_cluster::metadata::MetadataConfig;
+
+use super::{Background, MINUTE, SECOND};
+
+/// Replaces the keys that sign tokens once they are older than `key_rotation_days`.
+pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
+    let (config, registrar) = (&shard.context.config, &shard.context.registrar);
+    let step = async || {
+        let age_s = config.raw.key_rotation_days * 86_400;
+        let token_s = config.raw.token_lifetime_s;
+        if matches!(config.metadata, MetadataConfig::Members { .. }) {
+            // The node may have started without contact to the cluster.
+            auth::publish_check_value(registrar, clock::now_s()).await?;
+            // A node with another secrets key must not rotate: its own signing key would hide the difference.
+            auth::check_secrets_key(&registrar.current(), registrar.secrets()).map_err(Error::Internal)?;
+        }
+        registrar.rotate_keys(clock::now_s(), age_s, token_s).await
+    };
+    // The pause is short enough: a new key is published long before the old one is removed.
+    shard.repeat("rotation of signing keys", MINUTE, step).await
+}
+
+/// Submits the hashes that logins have computed for imported accounts, which had those of other servers.
+pub(super) async fn replace_imported_hashes(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        // After a failure the remaining ones are lost, and later logins compute them again.
+        for replace in shard.context.login.take_new_hashes() {
+            shard.context.registrar.submit(replace).await?;
+        }
+        Ok(())
+    };
+    shard
+        .repeat("new hashes of imported passwords", SECOND, step)
+        .await
+}

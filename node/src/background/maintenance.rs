@@ -1,0 +1,62 @@
+//! Maintenance of a shard's store: garbage collection, IDs, and verification of content.
+
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::uring;
+use filegrid_store::scrub::{Scrub, ScrubStep};
+
+use super::{Background, MINUTE, SHORT_PAUSE};
+use crate::limits::{SCRUB_LOOK_PAUSE_MS, SCRUB_PAUSE_MS};
+
+/// Frees the space of deleted files: removes unused blobs, purges directories and recycles segments.
+pub(super) async fn collect_garbage(shard: &Background) -> Result<(), Error> {
+    let mut run = 0;
+    let step = async || {
+        run += 1;
+        let mut done = Ok(());
+        for (_, committer) in shard.committers.iter() {
+            done = done.and(filegrid_store::collect_garbage(committer, run).await);
+        }
+        Ok(done?)
+    };
+    shard.repeat("garbage collection", SHORT_PAUSE, step).await
+}
+
+/// Claims a further start number for ID generators that run low. Their remaining IDs last for hours.
+pub(super) async fn claim_ids(shard: &Background) -> Result<(), Error> {
+    let step = async || Ok(shard.store.extend_ids().await?);
+    shard.repeat("claim of further IDs", MINUTE, step).await
+}
+
+/// Verifies content again in which a reader has found damage.
+pub(super) async fn recheck(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        for recheck in shard.store.due_rechecks() {
+            let store = shard.store.clone();
+            // A slow target must not delay other associations.
+            uring::spawn(async move { store.recheck(recheck).await });
+        }
+        Ok(())
+    };
+    shard.repeat("recheck", SHORT_PAUSE, step).await
+}
+
+/// Verifies large blobs at a limited speed.
+pub(super) async fn scrub(shard: &Background) -> Result<(), Error> {
+    let config = &shard.context.config;
+    let bytes_per_s = (u64::from(config.raw.scrub_mib_s) << 20) / u64::from(config.shards).max(1);
+    let mut scrub = Scrub::default();
+    let step = async |pause: &mut Duration| {
+        // Also applies after an error.
+        *pause = Duration::from_millis(SCRUB_PAUSE_MS);
+        if let ScrubStep::Bytes(read) = shard.store.scrub_step(&mut scrub).await? {
+            *pause = Duration::from_millis(match read {
+                0 => SCRUB_LOOK_PAUSE_MS,
+                read => read * 1000 / bytes_per_s.max(1),
+            });
+        }
+        Ok(())
+    };
+    shard.repeat_paced("scrub", Duration::ZERO, step).await
+}
