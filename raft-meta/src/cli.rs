@@ -15,15 +15,8 @@ pub struct Cli {
     /// raft-meta/filegrid-meta.toml shows every key.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Directory for the Raft log and the state [default: filegrid-meta-data].
-    #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
-    /// Number of this member, which must never change [default: 1].
-    #[arg(long, value_name = "N")]
-    id: Option<u64>,
-    /// Address to listen on for members, nodes and operators [default: 127.0.0.1:8090].
-    #[arg(long, value_name = "ADDR")]
-    listen: Option<String>,
+    #[command(flatten)]
+    overrides: Overrides,
 }
 
 impl Cli {
@@ -33,17 +26,12 @@ impl Cli {
     ///
     /// Describes the invalid setting.
     pub fn config(self) -> Result<Config, String> {
-        let options = Overrides {
-            data: self.data,
-            id: self.id,
-            listen: self.listen,
-        };
         let file = self
             .config
             .or_else(|| config_loader::installed("member/filegrid-meta"));
         for warning in config_loader::mistyped_variables::<config::Raw>(config::VARIABLE_PREFIX) {
             tracing::warn!("{warning}");
         }
-        config::load(file.as_deref(), config_loader::variables(), options)
+        config::load(file.as_deref(), config_loader::variables(), self.overrides)
     }
 }

@@ -90,13 +90,16 @@ impl Default for Raw {
 }
 
 /// Command-line options that override the configuration.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Overrides {
-    /// `--data`.
+    /// Directory for the Raft log and the state [default: filegrid-meta-data].
+    #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// `--id`.
+    /// Number of this member, which must never change [default: 1].
+    #[arg(long, value_name = "N")]
     pub id: Option<u64>,
-    /// `--listen`.
+    /// Address to listen on for members, nodes and operators [default: 127.0.0.1:8090].
+    #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
 }
 

@@ -30,37 +30,8 @@ pub struct Cli {
     /// node/filegrid.toml documents every key.
     #[arg(long, value_name = "FILE", global = true)]
     config: Option<PathBuf>,
-    /// Directory for all data of the node [default: filegrid-data].
-    #[arg(long, value_name = "DIR", global = true)]
-    data: Option<PathBuf>,
-    /// Address of the REST API [default: 127.0.0.1:8080].
-    #[arg(long, value_name = "ADDR")]
-    listen: Option<String>,
-    /// Address of the REST API over TLS, or "off" [default: 127.0.0.1:8443].
-    #[arg(long, value_name = "ADDR")]
-    listen_tls: Option<String>,
-    /// Address of the operator's API [default: 127.0.0.1:8081].
-    #[arg(long, value_name = "ADDR")]
-    admin: Option<String>,
-    /// Address of /metrics, /livez and /readyz, or "off" [default: 127.0.0.1:9100].
-    #[arg(long, value_name = "ADDR")]
-    metrics: Option<String>,
-    /// Address of FTP with explicit TLS (AUTH TLS), or "off" [default: 127.0.0.1:2121].
-    #[arg(long, value_name = "ADDR")]
-    ftp: Option<String>,
-    /// Address of FTPS with implicit TLS, or "off" [default: 127.0.0.1:2990].
-    #[arg(long, value_name = "ADDR")]
-    ftps: Option<String>,
-    /// Address of SFTP and SCP, or "off" [default: 127.0.0.1:2222].
-    #[arg(long, value_name = "ADDR")]
-    sftp: Option<String>,
-    /// Number of shards (threads that serve clients); 0 means one per core [default: 0].
-    #[arg(long, value_name = "N")]
-    shards: Option<u32>,
-    /// Serves a copy of a backup with no effect outside: no mirrors, webhooks, retention or cluster.
-    /// Reads no installed configuration, and listens only on 127.0.0.1:8180 or the addresses of the options.
-    #[arg(long, requires = "data")]
-    passive: bool,
+    #[command(flatten)]
+    overrides: Overrides,
     /// Command to run instead of the server.
     #[command(subcommand)]
     pub command: Option<Command>,
@@ -106,23 +77,11 @@ impl Cli {
         if matches!(self.command, Some(Command::Init(_))) {
             return config::load(None, std::iter::empty(), Overrides::default());
         }
-        let options = Overrides {
-            data: self.data.clone(),
-            listen: self.listen.clone(),
-            listen_tls: self.listen_tls.clone(),
-            admin: self.admin.clone(),
-            metrics: self.metrics.clone(),
-            ftp: self.ftp.clone(),
-            ftps: self.ftps.clone(),
-            sftp: self.sftp.clone(),
-            shards: self.shards,
-            is_passive: self.passive,
-        };
         let file = self
             .config
             .clone()
-            .or_else(|| installed("filegrid").filter(|_| !self.passive));
-        config::load(file.as_deref(), variables(), options)
+            .or_else(|| installed("filegrid").filter(|_| !self.overrides.is_passive));
+        config::load(file.as_deref(), variables(), self.overrides.clone())
     }
 }
 

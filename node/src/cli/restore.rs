@@ -47,6 +47,7 @@ pub struct Restore {
 /// # Errors
 ///
 /// Describes why the backup cannot be restored.
+#[allow(clippy::print_stdout, reason = "the output of the command")]
 pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
     if let MetadataConfig::Members { .. } = config.metadata {
         return Err(
@@ -70,26 +71,17 @@ pub fn restore(config: &Config, options: &Restore) -> Result<(), String> {
         };
         recovery::restore(&options).await
     })?;
-    print_restored(
-        &config.data.display().to_string(),
-        restored.node,
-        restored.taken_ms,
-        &restored.skipped,
-    );
-    Ok(())
-}
-
-#[allow(clippy::print_stdout, reason = "the output of the command")]
-fn print_restored(data: &str, node: u64, taken_ms: i64, skipped: &[String]) {
-    for backup in skipped {
+    for backup in &restored.skipped {
         println!("Skipped the newer backup {backup}.");
     }
+    let (node, data) = (restored.node, config.data.display());
     println!(
         "Restored accounts, keys and directory tree of the node {node:016x} in {data}, as of {}.\n\
          Changes of accounts after that time are lost: repeat them.\n\
          Start the node now. It recovers all files that its mirrors have, and logs how many are missing.",
-        rfc3339(taken_ms)
+        rfc3339(restored.taken_ms)
     );
+    Ok(())
 }
 
 fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String> {

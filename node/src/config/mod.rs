@@ -246,17 +246,15 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
 }
 
 fn check_ranges(raw: &RawConfig) -> Result<(), String> {
-    if !(8..=1024).contains(&raw.log_segment_mib) {
-        return Err("log_segment_mib: out of range; expected 8 to 1024".to_owned());
-    }
-    if !(1..=600).contains(&raw.metadata_cut_off_s) {
-        return Err("metadata_cut_off_s: out of range; expected 1 to 600".to_owned());
-    }
-    if !(1..=3650).contains(&raw.events_keep_days) {
-        return Err("events_keep_days: out of range; expected 1 to 3650".to_owned());
-    }
-    if !(1..=3600).contains(&raw.relay_answer_s) {
-        return Err("relay_answer_s: out of range; expected 1 to 3600".to_owned());
+    for (key, value, min, max) in [
+        ("log_segment_mib", raw.log_segment_mib.into(), 8, 1024),
+        ("metadata_cut_off_s", raw.metadata_cut_off_s, 1, 600),
+        ("events_keep_days", raw.events_keep_days.into(), 1, 3650),
+        ("relay_answer_s", raw.relay_answer_s, 1, 3600),
+    ] {
+        if !(min..=max).contains(&value) {
+            return Err(format!("{key}: out of range; expected {min} to {max}"));
+        }
     }
     if raw.log_reserve_segments < 2 {
         return Err("log_reserve_segments: expected at least 2, for deletes and compaction".to_owned());

@@ -240,26 +240,37 @@ impl Default for RawConfig {
 }
 
 /// Options of the command line, which override the other sources.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Overrides {
-    /// `--data`.
+    /// Directory for all data of the node [default: filegrid-data].
+    #[arg(long, value_name = "DIR", global = true)]
     pub data: Option<PathBuf>,
-    /// `--listen`.
+    /// Address of the REST API [default: 127.0.0.1:8080].
+    #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// `--listen-tls`.
+    /// Address of the REST API over TLS, or "off" [default: 127.0.0.1:8443].
+    #[arg(long, value_name = "ADDR")]
     pub listen_tls: Option<String>,
-    /// `--admin`.
+    /// Address of the operator's API [default: 127.0.0.1:8081].
+    #[arg(long, value_name = "ADDR")]
     pub admin: Option<String>,
-    /// `--metrics`.
+    /// Address of /metrics, /livez and /readyz, or "off" [default: 127.0.0.1:9100].
+    #[arg(long, value_name = "ADDR")]
     pub metrics: Option<String>,
-    /// `--ftp`.
+    /// Address of FTP with explicit TLS (AUTH TLS), or "off" [default: 127.0.0.1:2121].
+    #[arg(long, value_name = "ADDR")]
     pub ftp: Option<String>,
-    /// `--ftps`.
+    /// Address of FTPS with implicit TLS, or "off" [default: 127.0.0.1:2990].
+    #[arg(long, value_name = "ADDR")]
     pub ftps: Option<String>,
-    /// `--sftp`.
+    /// Address of SFTP and SCP, or "off" [default: 127.0.0.1:2222].
+    #[arg(long, value_name = "ADDR")]
     pub sftp: Option<String>,
-    /// `--shards`.
+    /// Number of shards (threads that serve clients); 0 means one per core [default: 0].
+    #[arg(long, value_name = "N")]
     pub shards: Option<u32>,
-    /// `--passive`.
+    /// Serves a copy of a backup with no effect outside: no mirrors, webhooks, retention or cluster.
+    /// Reads no installed configuration, and listens only on 127.0.0.1:8180 or the addresses of the options.
+    #[arg(long = "passive", requires = "data")]
     pub is_passive: bool,
 }

@@ -73,7 +73,7 @@ pub fn init(cli: &Cli, options: &Init) -> Result<(), String> {
     }
     let is_installed = file.starts_with(INSTALLED) && machine::has_service_user();
     let answers = questions::read_answers(options)?;
-    let data = match &cli.data {
+    let data = match &cli.overrides.data {
         Some(data) => data.clone(),
         None if is_installed => PathBuf::from("/var/lib/filegrid"),
         None => PathBuf::from("filegrid-data"),
