@@ -198,17 +198,9 @@ pub fn record_header<K: Kind>(
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut header = [0; RECORD_HEADER_BYTES];
     let (front, rest) = header.split_at_mut(8);
-    let mut at = rest.iter_mut();
-    let fields = [kind.number(), VERSION, 0, 0, 0, 0, 0, 0];
-    for byte in fields
-        .into_iter()
-        .chain(generation.to_le_bytes())
-        .chain(sequence.to_le_bytes())
-    {
-        if let Some(to) = at.next() {
-            *to = byte;
-        }
-    }
+    rest[..2].copy_from_slice(&[kind.number(), VERSION]);
+    rest[8..16].copy_from_slice(&generation.to_le_bytes());
+    rest[16..].copy_from_slice(&sequence.to_le_bytes());
     let mut sum = crc32fast::Hasher::new();
     sum.update(rest);
     parts.iter().for_each(|part| sum.update(part));

@@ -10,9 +10,9 @@
 
 use std::ops::ControlFlow;
 
+use crate::walk::read_row;
 use crate::{
-    Actor, AssociationId, DirId, ROOTS, Row, RowRef, TreeError, View, keys, list_dir, list_dir_back,
-    root_name,
+    Actor, AssociationId, DirId, ROOTS, Row, RowRef, TreeError, View, list_dir, list_dir_back, root_name,
 };
 
 /// Kinds of entries that go to the bin. All others are removed for good.
@@ -113,11 +113,8 @@ impl Bin {
     ///
     /// Returns an error if rows cannot be read.
     pub fn find(view: &dyn View, association: AssociationId) -> Result<Option<Self>, TreeError> {
-        let mut row = Ok(None);
-        view.get(&keys::row(ROOTS, &bin_name(association)), &mut |bytes| {
-            row = Row::decode(bytes).map(Some);
-        })?;
-        Ok(row?.as_ref().and_then(Self::of))
+        let row = read_row(view, ROOTS, &bin_name(association))?;
+        Ok(row.as_ref().and_then(Self::of))
     }
 
     /// Returns the bin with a row; `None` for the row of a file.
@@ -135,11 +132,7 @@ impl Bin {
     ///
     /// Returns an error if rows cannot be read.
     pub fn entry(&self, view: &dyn View, id: &str) -> Result<Option<BinEntry>, TreeError> {
-        let mut row = Ok(None);
-        view.get(&keys::row(self.directory, id), &mut |bytes| {
-            row = Row::decode(bytes).map(Some);
-        })?;
-        Ok(row?.map(|row| BinEntry::new(id, row)))
+        Ok(read_row(view, self.directory, id)?.map(|row| BinEntry::new(id, row)))
     }
 
     /// Returns the oldest entries after the one with the ID `after`, at most `max`, the oldest first.

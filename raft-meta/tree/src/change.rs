@@ -111,6 +111,18 @@ impl Op {
         }
     }
 
+    /// Creates a `Put` that refers to all blobs of its row, and releases none.
+    pub(crate) fn put_linked(directory: DirId, name: &str, row: Row) -> Self {
+        Self::Put {
+            directory,
+            name: name.to_owned(),
+            released: Vec::new(),
+            linked: row.blobs(),
+            row,
+            was_unsummed: false,
+        }
+    }
+
     /// Creates the operation that removes an entry for good.
     pub(crate) fn removal(directory: DirId, name: &str, row: &Row) -> Self {
         let name = name.to_owned();

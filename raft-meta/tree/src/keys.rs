@@ -49,17 +49,13 @@ pub fn detached(directory: DirId) -> Vec<u8> {
 /// Returns the key of the sequence of an association's last event.
 #[must_use]
 pub fn last_event(association: AssociationId) -> Vec<u8> {
-    let mut key = vec![b'e'];
-    key.extend_from_slice(association.as_bytes());
-    key
+    named(b'e', Id(*association.as_bytes()), "")
 }
 
 /// Returns the key that marks an association whose events are stored.
 #[must_use]
 pub fn stores_events(association: AssociationId) -> Vec<u8> {
-    let mut key = vec![b'f'];
-    key.extend_from_slice(association.as_bytes());
-    key
+    named(b'f', Id(*association.as_bytes()), "")
 }
 
 /// Returns the key range of all rows in a directory after a name. The end is exclusive.

@@ -21,7 +21,7 @@ pub fn lookup(
     path: &TreePath,
 ) -> Result<Option<Row>, TreeError> {
     let Some((name, above)) = path.components().split_last() else {
-        return row(view, ROOTS, &root_name(association));
+        return read_row(view, ROOTS, &root_name(association));
     };
     let Some(mut at) = directory(view, ROOTS, &root_name(association))? else {
         return Ok(None);
@@ -32,10 +32,11 @@ pub fn lookup(
         };
         at = next;
     }
-    row(view, at, name)
+    read_row(view, at, name)
 }
 
-fn row(view: &dyn View, directory: DirId, name: &str) -> Result<Option<Row>, TreeError> {
+/// Returns the row of a name in a directory.
+pub(crate) fn read_row(view: &dyn View, directory: DirId, name: &str) -> Result<Option<Row>, TreeError> {
     let mut row = Ok(None);
     view.get(&keys::row(directory, name), &mut |bytes| {
         row = Row::decode(bytes).map(Some)

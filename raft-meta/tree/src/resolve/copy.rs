@@ -170,7 +170,7 @@ impl Resolver<'_> {
                         EventKind::FileCreated
                     };
                     let copy = self.copy_of_file(row);
-                    self.put_copy(directory, name, copy, Some(event));
+                    self.push(Op::put_linked(directory, name, copy), Some(event));
                 }
                 (Row::Dir(row), None) => {
                     let (original, copy) = (row.id, self.copy_of_directory(row)?);
@@ -184,7 +184,7 @@ impl Resolver<'_> {
                     } else {
                         EventKind::DirectoryCreated
                     };
-                    self.put_copy(directory, name, Row::Dir(copy), Some(event));
+                    self.push(Op::put_linked(directory, name, Row::Dir(copy)), Some(event));
                 }
                 (Row::Dir(row), Some(staging)) => {
                     let from_name = staged_name(index, row.id);
@@ -257,7 +257,10 @@ impl Resolver<'_> {
             copy: copy.id,
             after: None,
         };
-        self.put_copy(directory, &staged_name(index, original), Row::Dir(copy), None);
+        self.push(
+            Op::put_linked(directory, &staged_name(index, original), Row::Dir(copy)),
+            None,
+        );
         Ok(Some(open))
     }
 
@@ -317,7 +320,7 @@ impl Resolver<'_> {
                     Row::Dir(copy)
                 }
             };
-            self.put_copy(directory.copy, &name, copy, None);
+            self.push(Op::put_linked(directory.copy, &name, copy), None);
         }
         Ok(())
     }
@@ -343,18 +346,6 @@ impl Resolver<'_> {
             protocol: self.stamp.protocol,
             ..original
         })
-    }
-
-    fn put_copy(&mut self, directory: DirId, name: &str, row: Row, event: Option<EventKind>) {
-        let put = Op::Put {
-            directory,
-            name: name.to_owned(),
-            released: Vec::new(),
-            linked: row.blobs(),
-            row,
-            was_unsummed: false,
-        };
-        self.push(put, event);
     }
 }
 

@@ -17,9 +17,10 @@ mod set_attributes;
 use std::collections::HashMap;
 
 pub use self::copy::{StagedCopy, copy_step};
+use crate::walk::read_row;
 use crate::{
     AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind,
-    Fields, Id, IdGenerator, Op, Origin, Protocol, ROOTS, Row, TreeError, TreePath, View, keys, root_name,
+    Fields, Id, IdGenerator, Op, Origin, Protocol, ROOTS, Row, TreeError, TreePath, View, root_name,
 };
 
 /// Values that the committer sets once for a change.
@@ -191,11 +192,7 @@ impl<'a> Resolver<'a> {
         {
             return Ok(row.clone());
         }
-        let mut row = Ok(None);
-        self.view.get(&keys::row(directory, name), &mut |bytes| {
-            row = Row::decode(bytes).map(Some)
-        })?;
-        row
+        read_row(self.view, directory, name)
     }
 
     /// Adds an operation, with the event that clients see.

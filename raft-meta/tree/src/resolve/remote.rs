@@ -55,16 +55,7 @@ impl Resolver<'_> {
         row.sha256 = row.sha256.or(content.sha256);
         row.set_crc32(Some(content.crc32));
         row.set_remote(None);
-        let row = Row::File(row);
-        let put = Op::Put {
-            directory,
-            name: name.to_owned(),
-            released: Vec::new(),
-            linked: row.blobs(),
-            row,
-            was_unsummed: false,
-        };
-        self.push(put, None);
+        self.push(Op::put_linked(directory, name, Row::File(row)), None);
         Ok(())
     }
 
