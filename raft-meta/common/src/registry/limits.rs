@@ -112,10 +112,11 @@ impl Limits {
                 return Err(RegistryError::invalid(field, reason));
             }
         }
-        if self.allowed_networks.len() > ALLOWED_NETWORKS_MAX_COUNT {
-            let reason = format!("more than {ALLOWED_NETWORKS_MAX_COUNT} entries");
-            return Err(RegistryError::invalid("allowedNetworks", reason));
-        }
+        check_count(
+            "allowedNetworks",
+            self.allowed_networks.len(),
+            ALLOWED_NETWORKS_MAX_COUNT,
+        )?;
         for text in &mut self.allowed_networks {
             let network = parse_network(text);
             *text = network
@@ -124,6 +125,15 @@ impl Limits {
         }
         Ok(self)
     }
+}
+
+/// Checks the number of entries in a list.
+pub(super) fn check_count(field: &str, count: usize, max_count: usize) -> Result<(), RegistryError> {
+    if count > max_count {
+        let reason = format!("more than {max_count} entries");
+        return Err(RegistryError::invalid(field, reason));
+    }
+    Ok(())
 }
 
 /// Parses a network such as `10.0.0.0/8`, or a single address.

@@ -2,7 +2,10 @@
 
 use filegrid_tree::AssociationId;
 
-use super::{Outcome, ResolvedCommand, check_hash, check_text, done, parse_root, replaced};
+use super::{
+    Outcome, ResolvedCommand, check_hash, check_room, check_text, done, exists_already, parse_root, replaced,
+    set,
+};
 use crate::limits::{ACCOUNT_KEYS_MAX_COUNT, ACCOUNTS_MAX_COUNT, HASH_MAX_BYTES, USERNAME_MAX_BYTES};
 use crate::registry::{
     Account, AccountChange, AssociationState, Edit, NewAccount, Registry, RegistryError, Row, RowChange,
@@ -36,11 +39,12 @@ impl Registry {
         };
         check(&account)?;
         check_free(tenant, &account)?;
-        if tenant.accounts().len() >= ACCOUNTS_MAX_COUNT {
-            return Err(RegistryError::Conflict(format!(
-                "the association has {ACCOUNTS_MAX_COUNT} FTP accounts, the maximum; delete one first"
-            )));
-        }
+        check_room(
+            "association",
+            tenant.accounts().len(),
+            ACCOUNTS_MAX_COUNT,
+            "FTP accounts",
+        )?;
         parent.next_account += 1;
         Ok(ResolvedCommand {
             rows: vec![
@@ -60,15 +64,11 @@ impl Registry {
         let tenant = self.require_association(association)?;
         let old = self.account_or_refuse(association, id)?;
         let mut new = old.clone();
-        if let Some(username) = &change.username {
-            new.username.clone_from(username);
-        }
+        set(&mut new.username, change.username.as_ref());
         if let Some(chroot) = &change.chroot {
             new.chroot = parse_root("Chroot", chroot)?;
         }
-        if let Some(description) = &change.description {
-            new.description.clone_from(description);
-        }
+        set(&mut new.description, change.description.as_ref());
         new.access = change.access.unwrap_or(old.access);
         new.enabled = change.enabled.unwrap_or(old.enabled);
         new.publish_unconfirmed = change.publish_unconfirmed.unwrap_or(old.publish_unconfirmed);
@@ -166,10 +166,7 @@ fn check_username(name: &str) -> Result<(), RegistryError> {
 /// Checks that no other account of the association has the name.
 fn check_free(tenant: &AssociationState, account: &Account) -> Result<(), RegistryError> {
     match tenant.account_named(&account.username) {
-        Some(other) if other.id != account.id => Err(RegistryError::Conflict(format!(
-            "the FTP account {} exists already",
-            account.username
-        ))),
+        Some(other) if other.id != account.id => Err(exists_already("FTP account", &account.username)),
         _ => Ok(()),
     }
 }

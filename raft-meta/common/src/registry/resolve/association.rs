@@ -2,10 +2,11 @@
 
 use filegrid_tree::AssociationId;
 
-use super::{ResolvedCommand, check_text, done, replaced};
+use super::{ResolvedCommand, check_room, check_text, done, exists_already, replaced};
 use crate::limits::{
     ASSOCIATIONS_MAX_COUNT, BIN_DAYS_MAX, CORS_ORIGINS_MAX_COUNT, HANDLE_MAX_BYTES, HANDLE_MIN_BYTES,
 };
+use crate::registry::limits::check_count;
 use crate::registry::{
     Association, AssociationChange, AssociationState, Home, Limits, Registry, RegistryError, Row, RowChange,
     RowKey, is_origin,
@@ -34,15 +35,14 @@ impl Registry {
             ));
         }
         if self.association_state(key).is_some() {
-            return Err(RegistryError::Conflict(format!(
-                "the association {key} exists already"
-            )));
+            return Err(exists_already("association", key));
         }
-        if self.associations().len() >= ASSOCIATIONS_MAX_COUNT {
-            return Err(RegistryError::Conflict(format!(
-                "the cluster has {ASSOCIATIONS_MAX_COUNT} associations, the maximum; delete one first"
-            )));
-        }
+        check_room(
+            "cluster",
+            self.associations().len(),
+            ASSOCIATIONS_MAX_COUNT,
+            "associations",
+        )?;
         node.map_or(Ok(()), |node| self.check_not_drained(node))?;
         Ok(done(vec![RowChange::Put(Row::Association(Association {
             key,
@@ -205,10 +205,7 @@ impl Registry {
 
 /// Checks the origins of web pages. They are compared with those that browsers send (RFC 6454).
 fn check_origins(origins: &[String]) -> Result<(), RegistryError> {
-    if origins.len() > CORS_ORIGINS_MAX_COUNT {
-        let reason = format!("more than {CORS_ORIGINS_MAX_COUNT} entries");
-        return Err(RegistryError::invalid("corsOrigins", reason));
-    }
+    check_count("corsOrigins", origins.len(), CORS_ORIGINS_MAX_COUNT)?;
     match origins.iter().find(|origin| !is_origin(origin)) {
         Some(origin) => Err(RegistryError::invalid(
             "corsOrigins",

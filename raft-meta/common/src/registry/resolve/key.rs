@@ -1,6 +1,6 @@
 //! Rules of signing keys: published before first use, kept until their last token has expired.
 
-use super::{ResolvedCommand, done};
+use super::{ResolvedCommand, done, exists_already};
 use crate::limits::{CLOCK_SKEW_MAX_S, KEY_AHEAD_S, KEYS_MAX_COUNT};
 use crate::registry::{Registry, RegistryError, Row, RowChange, RowKey, SigningKey};
 
@@ -17,10 +17,7 @@ impl Registry {
 
     pub(super) fn publish_key(&self, key: &SigningKey, now_s: u64) -> Result<ResolvedCommand, RegistryError> {
         if self.keys().iter().any(|known| known.kid == key.kid) {
-            return Err(RegistryError::Conflict(format!(
-                "the signing key {} exists already",
-                key.kid
-            )));
+            return Err(exists_already("signing key", &key.kid));
         }
         if self.keys().len() >= KEYS_MAX_COUNT {
             return Err(RegistryError::Conflict(format!(

@@ -10,6 +10,8 @@ mod resource;
 mod user;
 mod webhook;
 
+use std::fmt::Display;
+
 use serde::{Deserialize, Serialize};
 
 use super::{AssociationChange, Registry, RegistryCommand, RegistryError, Row, RowChange};
@@ -152,9 +154,7 @@ impl Registry {
         applied.rows.iter().cloned().for_each(|row| self.put(row));
         Ok(applied)
     }
-}
 
-impl Registry {
     fn compare(&self, node: u64) -> Result<ResolvedCommand, RegistryError> {
         if !self.is_taken_over(node) {
             return Err(RegistryError::NotFound(format!("the node {node:016x}")));
@@ -189,17 +189,34 @@ fn set<T: Clone>(field: &mut T, value: Option<&T>) {
     }
 }
 
-fn check_text(field: &str, text: &str) -> Result<(), RegistryError> {
-    if text.len() > DESCRIPTION_MAX_BYTES {
-        Err(RegistryError::invalid(
-            field,
-            format!("longer than {DESCRIPTION_MAX_BYTES} bytes"),
-        ))
-    } else if text.contains(char::is_control) {
-        Err(RegistryError::invalid(field, "contains a control character"))
-    } else {
-        Ok(())
+/// Checks that the cluster or an association, which has `count` objects of a kind, may have one more.
+fn check_room(owner: &str, count: usize, max_count: usize, objects: &str) -> Result<(), RegistryError> {
+    if count >= max_count {
+        return Err(RegistryError::Conflict(format!(
+            "the {owner} has {max_count} {objects}, the maximum; delete one first"
+        )));
     }
+    Ok(())
+}
+
+fn exists_already(kind: &str, name: impl Display) -> RegistryError {
+    RegistryError::Conflict(format!("the {kind} {name} exists already"))
+}
+
+fn check_length(field: &str, text: &str, max_bytes: usize) -> Result<(), RegistryError> {
+    if text.len() > max_bytes {
+        let reason = format!("longer than {max_bytes} bytes");
+        return Err(RegistryError::invalid(field, reason));
+    }
+    Ok(())
+}
+
+fn check_text(field: &str, text: &str) -> Result<(), RegistryError> {
+    check_length(field, text, DESCRIPTION_MAX_BYTES)?;
+    if text.contains(char::is_control) {
+        return Err(RegistryError::invalid(field, "contains a control character"));
+    }
+    Ok(())
 }
 
 fn check_hash(field: &str, hash: &str) -> Result<(), RegistryError> {

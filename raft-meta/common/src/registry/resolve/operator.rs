@@ -1,6 +1,6 @@
 //! Rules of operators and their tokens.
 
-use super::{ResolvedCommand, check_text, done};
+use super::{ResolvedCommand, check_room, check_text, done, exists_already};
 use crate::limits::{NAMED_OPERATORS_MAX_COUNT, OPERATOR_NAME_MAX_BYTES};
 use crate::registry::{FIRST_OPERATOR, NamedOperator, Registry, RegistryError, Row, RowChange, RowKey};
 
@@ -26,15 +26,14 @@ impl Registry {
         check_token_hash(&operator.token_sha256)?;
         check_text("createdBy", &operator.created_by)?;
         if name == FIRST_OPERATOR || self.named_operator(name).is_some() {
-            return Err(RegistryError::Conflict(format!(
-                "the operator {name} exists already"
-            )));
+            return Err(exists_already("operator", name));
         }
-        if self.named_operators().len() >= NAMED_OPERATORS_MAX_COUNT {
-            return Err(RegistryError::Conflict(format!(
-                "the cluster has {NAMED_OPERATORS_MAX_COUNT} operators, the maximum; delete one first"
-            )));
-        }
+        check_room(
+            "cluster",
+            self.named_operators().len(),
+            NAMED_OPERATORS_MAX_COUNT,
+            "operators",
+        )?;
         Ok(done(vec![RowChange::Put(Row::NamedOperator(operator.clone()))]))
     }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
-use super::{ResolvedCommand, check_text, done, parse_root, replaced, set};
+use super::{ResolvedCommand, check_length, check_text, done, exists_already, parse_root, replaced, set};
 use crate::limits::{DESCRIPTION_MAX_BYTES, RESOURCE_SEALED_MAX_BYTES, RESOURCE_SETTINGS_MAX_BYTES};
+use crate::registry::limits::check_count;
 use crate::registry::{
     Registry, RegistryError, Resource, ResourceChange, ResourceKind, Row, RowChange, RowKey,
 };
@@ -16,7 +17,7 @@ impl Registry {
         let (association, id, name) = (resource.association, resource.id, resource.kind.name());
         self.require_resource_owner(association)?;
         if self.usable_resource(association, id).is_some() {
-            return Err(RegistryError::Conflict(format!("the {name} {id} exists already")));
+            return Err(exists_already(name, id));
         }
         if !self.has_room_for(resource) {
             let max_count = resource.kind.max_count();
@@ -131,24 +132,9 @@ impl Registry {
 
 /// Checks a resource, and returns it in the form in which it is stored.
 fn checked(mut resource: Resource) -> Result<Resource, RegistryError> {
-    for (field, text, max_bytes) in [
-        ("settings", &resource.settings, RESOURCE_SETTINGS_MAX_BYTES),
-        ("credentials", &resource.sealed, RESOURCE_SEALED_MAX_BYTES),
-    ] {
-        if text.len() > max_bytes {
-            return Err(RegistryError::invalid(
-                field,
-                format!("longer than {max_bytes} bytes"),
-            ));
-        }
-    }
-    let max_count = resource.kind.uses_max_count();
-    if resource.uses.len() > max_count {
-        return Err(RegistryError::invalid(
-            "target",
-            format!("more than {max_count} entries"),
-        ));
-    }
+    check_length("settings", &resource.settings, RESOURCE_SETTINGS_MAX_BYTES)?;
+    check_length("credentials", &resource.sealed, RESOURCE_SEALED_MAX_BYTES)?;
+    check_count("target", resource.uses.len(), resource.kind.uses_max_count())?;
     check_text("createdBy", &resource.created_by)?;
     resource.root = parse_root("root", &resource.root)?;
     // The nodes must be able to disable a resource for any reason, so a long one is cut and not refused.

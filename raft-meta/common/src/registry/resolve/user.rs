@@ -2,7 +2,9 @@
 
 use filegrid_tree::AssociationId;
 
-use super::{ResolvedCommand, check_hash, check_text, done, parse_root, replaced};
+use super::{
+    ResolvedCommand, check_hash, check_room, check_text, done, exists_already, parse_root, replaced,
+};
 use crate::credentials::is_fast;
 use crate::limits::{ACCESS_KEY_MAX_BYTES, HASH_MAX_BYTES, USERS_MAX_COUNT};
 use crate::registry::{ApiUser, NewUser, Registry, RegistryError, Row, RowChange, RowKey, UserChange};
@@ -23,15 +25,9 @@ impl Registry {
             return Err(RegistryError::invalid("AccessKey", reason));
         }
         if self.user(association, key).is_some() {
-            return Err(RegistryError::Conflict(format!(
-                "the API user {key} exists already"
-            )));
+            return Err(exists_already("API user", key));
         }
-        if tenant.users().len() >= USERS_MAX_COUNT {
-            return Err(RegistryError::Conflict(format!(
-                "the association has {USERS_MAX_COUNT} API users, the maximum; delete one first"
-            )));
-        }
+        check_room("association", tenant.users().len(), USERS_MAX_COUNT, "API users")?;
         check_key_hash(&user.secret_hash)?;
         check_text("Description", &user.description)?;
         Ok(done(vec![RowChange::Put(Row::User(ApiUser {

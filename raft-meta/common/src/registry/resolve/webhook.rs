@@ -5,12 +5,13 @@ use std::net::Ipv6Addr;
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
-use super::{ResolvedCommand, check_text, done, parse_root, replaced, set};
+use super::{ResolvedCommand, check_room, check_text, done, exists_already, parse_root, replaced, set};
 use crate::limits::{
     DESCRIPTION_MAX_BYTES, WEBHOOK_PATTERN_MAX_BYTES, WEBHOOK_PATTERNS_MAX_COUNT, WEBHOOK_SECRET_MAX_BYTES,
     WEBHOOK_SECRETS_MAX_COUNT, WEBHOOK_TYPE_MAX_BYTES, WEBHOOK_TYPES_MAX_COUNT, WEBHOOK_URL_MAX_BYTES,
     WEBHOOKS_MAX_COUNT,
 };
+use crate::registry::limits::check_count;
 use crate::registry::{Registry, RegistryError, Row, RowChange, RowKey, Webhook, WebhookChange};
 
 /// Longest host name (RFC 1035, section 2.3.4).
@@ -20,16 +21,14 @@ impl Registry {
     pub(super) fn create_webhook(&self, webhook: &Webhook) -> Result<ResolvedCommand, RegistryError> {
         let tenant = self.require_association(webhook.association)?;
         if self.webhook(webhook.association, webhook.id).is_some() {
-            return Err(RegistryError::Conflict(format!(
-                "the webhook {} exists already",
-                webhook.id
-            )));
+            return Err(exists_already("webhook", webhook.id));
         }
-        if tenant.webhooks().len() >= WEBHOOKS_MAX_COUNT {
-            return Err(RegistryError::Conflict(format!(
-                "the association has {WEBHOOKS_MAX_COUNT} webhooks, the maximum; delete one first"
-            )));
-        }
+        check_room(
+            "association",
+            tenant.webhooks().len(),
+            WEBHOOKS_MAX_COUNT,
+            "webhooks",
+        )?;
         let webhook = checked(webhook.clone())?;
         Ok(done(vec![RowChange::Put(Row::Webhook(Box::new(webhook)))]))
     }
@@ -118,19 +117,12 @@ fn check_list<'a>(
     (max_count, max_bytes): (usize, usize),
     mut entries: impl ExactSizeIterator<Item = &'a String>,
 ) -> Result<(), RegistryError> {
-    if entries.len() > max_count {
-        Err(RegistryError::invalid(
-            field,
-            format!("more than {max_count} entries"),
-        ))
-    } else if entries.any(|entry| entry.len() > max_bytes) {
-        Err(RegistryError::invalid(
-            field,
-            format!("an entry is longer than {max_bytes} bytes"),
-        ))
-    } else {
-        Ok(())
+    check_count(field, entries.len(), max_count)?;
+    if entries.any(|entry| entry.len() > max_bytes) {
+        let reason = format!("an entry is longer than {max_bytes} bytes");
+        return Err(RegistryError::invalid(field, reason));
     }
+    Ok(())
 }
 
 /// Checks an absolute URL (RFC 3986). The nodes check its address before each connection.
