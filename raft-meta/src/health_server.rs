@@ -23,6 +23,8 @@ use crate::store::ProducerInfo;
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const NOT_ALLOWED: &str = "405 Method Not Allowed";
+const HEAD_TOO_LARGE: &str = "431 Request Header Fields Too Large";
 /// Time without replies from a quorum after which a leader counts as cut off.
 const QUORUM_SILENT_MAX_MS: u64 = 5000;
 
@@ -87,17 +89,11 @@ impl HealthServer {
 
 async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Result<()> {
     let mut head = Vec::new();
-    let (code, kind, body, allow, bodiless) = loop {
+    let (code, kind, body, bodiless) = loop {
         match route(&head, seen) {
             Some(answer) => break answer,
             None if head.len() >= PROBE_HEAD_MAX_BYTES => {
-                break (
-                    "431 Request Header Fields Too Large",
-                    PLAIN,
-                    String::new(),
-                    false,
-                    false,
-                );
+                break (HEAD_TOO_LARGE, PLAIN, String::new(), false);
             }
             None => {}
         }
@@ -106,7 +102,11 @@ async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Res
             return Ok(());
         }
     };
-    let allow = if allow { "Allow: GET, HEAD\r\n" } else { "" };
+    let allow = if code == NOT_ALLOWED {
+        "Allow: GET, HEAD\r\n"
+    } else {
+        ""
+    };
     let length = body.len();
     let mut all = format!(
         "HTTP/1.1 {code}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nCache-Control: no-store\r\n\
@@ -119,8 +119,8 @@ async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Res
     stream.shutdown().await
 }
 
-/// Status line, content type, body, true to send `Allow`, true to omit the body.
-type Answer = (&'static str, &'static str, String, bool, bool);
+/// Status line, content type, body, true to omit the body.
+type Answer = (&'static str, &'static str, String, bool);
 
 /// Returns the response to a request, or `None` while its head is incomplete.
 fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
@@ -129,7 +129,7 @@ fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
     match request.parse(head) {
         Ok(httparse::Status::Partial) => return None,
         Ok(httparse::Status::Complete(_)) => {}
-        Err(_) => return Some(("400 Bad Request", PLAIN, "malformed\n".to_owned(), false, false)),
+        Err(_) => return Some(("400 Bad Request", PLAIN, "malformed\n".to_owned(), false)),
     }
     let bodiless = request.method == Some("HEAD");
     let path = request.path.unwrap_or_default();
@@ -137,10 +137,10 @@ fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
     let path = path.strip_suffix('/').unwrap_or(path);
     if !matches!(path, "/metrics" | "/livez" | "/readyz") {
         let body = "not found; use /livez, /readyz or /metrics\n".to_owned();
-        return Some(("404 Not Found", PLAIN, body, false, bodiless));
+        return Some(("404 Not Found", PLAIN, body, bodiless));
     }
     if !matches!(request.method, Some("GET" | "HEAD")) {
-        return Some(("405 Method Not Allowed", PLAIN, String::new(), true, false));
+        return Some((NOT_ALLOWED, PLAIN, String::new(), false));
     }
     let seen = seen();
     let (code, kind, body) = match path {
@@ -154,7 +154,7 @@ fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
             Some(why) => ("503 Service Unavailable", PLAIN, format!("{why}\n")),
         },
     };
-    Some((code, kind, body, false, bodiless))
+    Some((code, kind, body, bodiless))
 }
 
 /// Returns the reason why the member is not ready.

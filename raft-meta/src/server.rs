@@ -184,6 +184,7 @@ mod tests {
 
     use super::*;
     use crate::config::Listen;
+    use crate::raft::MembersChange;
     use crate::raft::tests::Nothing;
     use crate::raft::tests::machine::MemoryMachine;
 
@@ -238,8 +239,12 @@ mod tests {
         let others = MemoryMachine::default();
         let second = start(&other, &others).await.unwrap();
         let address = format!("127.0.0.1:{}", second.port().unwrap());
-        first.member().add_learner(2, &address).await.unwrap();
-        first.member().promote(2).await.unwrap();
+        first
+            .member()
+            .change(MembersChange::AddLearner(2, address))
+            .await
+            .unwrap();
+        first.member().change(MembersChange::Promote(2)).await.unwrap();
         // The second member forwards the command: it has learnt the address of the first.
         let answered = second.member().propose(b"together").await.unwrap();
         second.member().wait_applied(answered.index + 1).await.unwrap();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::admin_client::{AdminClient, PAGES, changed_fields, read};
 use crate::limits::{LimitsInfo, edited, limit_fields};
 use crate::nodes::parse_node;
-use crate::output::CommandOutput;
+use crate::output::{CommandOutput, home_node};
 
 /// Longest wait of one request in seconds, shorter than its timeout.
 const WAIT_MAX_S: u64 = 10;
@@ -115,9 +115,7 @@ impl AdminClient {
     ///
     /// Message with the cause, if the node does not reply or refuses the token.
     pub fn list_associations(&self) -> Result<CommandOutput, String> {
-        let all = self.list(&format!("/admin/associations?{PAGES}"))?;
-        let all = all.iter().map(read::<AssociationInfo>);
-        let all = all.collect::<Result<Vec<_>, _>>()?;
+        let all = self.request_associations()?;
         Ok(CommandOutput::new(all.iter().map(line).collect(), json!(all)))
     }
 
@@ -130,9 +128,12 @@ impl AdminClient {
         if let Some(key) = named.and_then(|named| named.parse::<AssociationId>().ok()) {
             return Ok(key);
         }
+        choose(&self.request_associations()?, named)
+    }
+
+    fn request_associations(&self) -> Result<Vec<AssociationInfo>, String> {
         let all = self.list(&format!("/admin/associations?{PAGES}"))?;
-        let all = all.iter().map(read::<AssociationInfo>);
-        choose(&all.collect::<Result<Vec<_>, _>>()?, named)
+        all.iter().map(read).collect()
     }
 
     /// Returns the text that follows `Username` in logins; empty if the name alone works.
@@ -272,12 +273,9 @@ fn line(association: &AssociationInfo) -> String {
         (false, true) => "enabled",
         (false, false) => "disabled",
     };
-    let mut text = format!("{} {state}", association.association_key);
+    let home = home_node(association.home.as_deref());
+    let mut text = format!("{} {state}, {home}", association.association_key);
     // Writing to a String cannot fail.
-    let _ = match &association.home {
-        Some(home) => write!(text, ", home node {home}"),
-        None => write!(text, ", no home node"),
-    };
     if let Some(handle) = &association.handle {
         let _ = write!(text, ", handle {handle}");
     }

@@ -5,17 +5,16 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufReader, BufWriter};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{Destination, Method};
-use filegrid_common::{calendar, chunk};
+use filegrid_common::{atomic_file, calendar, chunk};
 use filegrid_meta::backup::{self, BackupError, BackupReader, BackupWriter, Header};
 use filegrid_meta::config;
 use filegrid_meta::operator_api::{BACKUP_BEGIN, BACKUP_ROWS, BackupChunkRequest, StartedBackup};
 use serde_json::json;
 
-use crate::client::{OperatorClient, unreadable};
+use crate::client::{OperatorClient, reply_within, unreadable};
 use crate::output::CommandOutput;
 
 /// Maximum time in which a member must return a chunk of a backup, in seconds.
@@ -100,12 +99,7 @@ impl OperatorClient {
         method: Method,
         body: Bytes,
     ) -> Result<Bytes, String> {
-        let patience = Duration::from_secs(CHUNK_TIMEOUT_S);
-        let asked = self.client.call_member(member, method, body);
-        match tokio::time::timeout(patience, asked).await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err("no reply in time".to_owned()),
-        }
+        reply_within(CHUNK_TIMEOUT_S, self.client.call_member(member, method, body)).await
     }
 }
 
@@ -113,10 +107,7 @@ impl OperatorClient {
 fn publish(part: &Path, file: &Path) -> Result<(), String> {
     read_all(part).map_err(|error| error.to_string())?;
     refuse_existing(file)?;
-    let published = std::fs::rename(part, file).and_then(|()| {
-        let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
-    });
+    let published = std::fs::rename(part, file).and_then(|()| atomic_file::sync_parent(file));
     published.map_err(|error| error.to_string())
 }
 

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError};
 use filegrid_common::rpc::{CallError, Dialer, Identity, Method, RpcError};
-use filegrid_meta::operator_api::REGISTER;
+use filegrid_meta::operator_api::{PRODUCERS, Producers, REGISTER};
 use filegrid_meta::raft::Client;
 use filegrid_meta::store::Reply;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -40,31 +39,20 @@ impl OperatorClient {
     pub(crate) async fn request<T: DeserializeOwned>(
         &self,
         method: Method,
-        request: &impl Serialize,
+        body: Vec<u8>,
     ) -> Result<T, String> {
-        let body = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         let answer = self.retry(method, body).await?;
         serde_json::from_slice(&answer).map_err(|error| unreadable(&error))
     }
 
-    /// Requests the page of a list that follows the key `after`.
-    pub(crate) async fn request_page<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        after: Vec<u8>,
-    ) -> Result<T, String> {
-        let answer = self.retry(method, after).await?;
-        serde_json::from_slice(&answer).map_err(|error| unreadable(&error))
+    /// Returns the shipping status of all logs.
+    pub(crate) async fn producers(&self) -> Result<Producers, String> {
+        self.request(PRODUCERS, b"null".to_vec()).await
     }
 
     /// Proposes a change of the registry. May propose it twice, so the command must be idempotent.
-    pub(crate) async fn change_registry(&self, command: &RegistryCommand) -> Result<Outcome, String> {
-        self.propose(command)
-            .await?
-            .map_err(|refused| refused.to_string())
-    }
-
-    /// Works like [`Self::change_registry`], with a refusal of the registry as the inner error.
+    ///
+    /// The inner error is a refusal of the registry.
     pub(crate) async fn propose(
         &self,
         command: &RegistryCommand,
@@ -118,4 +106,15 @@ impl OperatorClient {
 
 pub(crate) fn unreadable(error: &dyn std::fmt::Display) -> String {
     format!("cannot read the reply of a member: {error}")
+}
+
+/// Waits for the reply of one member, at most for `timeout_s`.
+pub(crate) async fn reply_within<T>(
+    timeout_s: u64,
+    call: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, String> {
+    let reply = tokio::time::timeout(Duration::from_secs(timeout_s), call).await;
+    reply
+        .map_err(|_| "no reply in time")?
+        .map_err(|error| error.to_string())
 }

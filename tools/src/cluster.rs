@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use filegrid_common::rpc::Destination;
-use filegrid_meta::operator_api::{PRODUCERS, Producers, REJECTED};
-use filegrid_meta::raft::{MembersError, Status};
+use filegrid_meta::operator_api::{Producers, REJECTED};
+use filegrid_meta::raft::{MembersChange, MembersError, Status};
 use filegrid_meta::store::{RejectedChange, RejectedPage};
 use futures::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::client::OperatorClient;
+use crate::client::{OperatorClient, reply_within};
 use crate::output::CommandOutput;
 
 /// Maximum time for the status of a member, in seconds, including the connection.
@@ -34,7 +34,7 @@ impl OperatorClient {
         let mut report = show(&self.settings.cluster, &view, &told);
         // The state of the members is shown even if none of them can report on the nodes.
         let patience = Duration::from_secs(STATUS_TIMEOUT_S);
-        match tokio::time::timeout(patience, self.request(PRODUCERS, &())).await {
+        match tokio::time::timeout(patience, self.producers()).await {
             Ok(Ok(producers)) => add_producers(&mut report, &producers),
             Ok(Err(why)) => add_unknown(&mut report, &why),
             Err(_) => add_unknown(&mut report, "no leader, or no reply in time"),
@@ -51,7 +51,7 @@ impl OperatorClient {
         let mut all: Vec<RejectedChange> = Vec::new();
         let mut after = Vec::new();
         loop {
-            let page: RejectedPage = self.request_page(REJECTED, after).await?;
+            let page: RejectedPage = self.request(REJECTED, after).await?;
             all.extend(page.entries);
             match page.next {
                 Some(next) => after = next,
@@ -91,8 +91,10 @@ impl OperatorClient {
             ));
         }
         let change = async {
-            self.client.add_learner(id, address).await?;
-            self.client.promote(id).await
+            self.client
+                .change(MembersChange::AddLearner(id, address.to_owned()))
+                .await?;
+            self.client.change(MembersChange::Promote(id)).await
         };
         let late = format!("member {id} has not caught up; check that it runs, then add it again");
         with_timeout(change, &late).await?;
@@ -105,7 +107,11 @@ impl OperatorClient {
     ///
     /// Message with the cause, which tells if the change may have been made.
     pub async fn remove(&self, id: u64) -> Result<CommandOutput, String> {
-        with_timeout(self.client.remove(id), "no reply in time; check cluster status").await?;
+        with_timeout(
+            self.client.change(MembersChange::Remove(id)),
+            "no reply in time; check cluster status",
+        )
+        .await?;
         Ok(done(
             format!("member {id} is removed; a running process stops by itself"),
             "removed",
@@ -119,7 +125,11 @@ impl OperatorClient {
     ///
     /// Message with the cause, which tells if the change may have been made.
     pub async fn transfer(&self, id: u64) -> Result<CommandOutput, String> {
-        with_timeout(self.client.transfer(id), "no reply in time; check cluster status").await?;
+        with_timeout(
+            self.client.change(MembersChange::Transfer(id)),
+            "no reply in time; check cluster status",
+        )
+        .await?;
         Ok(done(format!("member {id} is the leader"), "leader", id))
     }
 
@@ -150,12 +160,8 @@ impl OperatorClient {
     }
 
     async fn request_statuses(&self, members: Vec<Destination>) -> Vec<MemberStatus> {
-        let patience = Duration::from_secs(STATUS_TIMEOUT_S);
         join_all(members.into_iter().map(async |member| {
-            let status = match tokio::time::timeout(patience, self.client.status(&member)).await {
-                Ok(answer) => answer.map_err(|error| error.to_string()),
-                Err(_) => Err("no reply in time".to_owned()),
-            };
+            let status = reply_within(STATUS_TIMEOUT_S, self.client.status(&member)).await;
             (member, status)
         }))
         .await
@@ -204,15 +210,15 @@ fn show(cluster: &str, view: &Status, told: &[MemberStatus]) -> CommandOutput {
         let mut shown = json!({ "id": member.id, "address": member.address, "voter": member.voter });
         let how = match own {
             Ok(own) => {
-                put(&mut shown, "state", own.state.clone().into());
-                put(&mut shown, "term", own.term.into());
-                put(&mut shown, "entries", own.entries.into());
-                put(&mut shown, "applied", own.applied.into());
-                put(&mut shown, "persisted", own.persisted.into());
+                shown["state"] = own.state.clone().into();
+                shown["term"] = own.term.into();
+                shown["entries"] = own.entries.into();
+                shown["applied"] = own.applied.into();
+                shown["persisted"] = own.persisted.into();
                 format!("{}, {} entries, {} applied", own.state, own.entries, own.applied)
             }
             Err(why) => {
-                put(&mut shown, "error", why.clone().into());
+                shown["error"] = why.clone().into();
                 format!("unreachable: {why}")
             }
         };
@@ -262,21 +268,15 @@ fn add_producers(report: &mut CommandOutput, told: &Producers) {
     for alarm in &alarms {
         let _ = writeln!(report.text, "ALARM: {alarm}");
     }
-    put(&mut report.json, "nodes", nodes.into());
-    put(&mut report.json, "alarms", alarms.into());
+    report.json["nodes"] = nodes.into();
+    report.json["alarms"] = alarms.into();
 }
 
 fn add_unknown(report: &mut CommandOutput, why: &str) {
     let _ = writeln!(report.text, "cannot show the positions of the nodes: {why}");
-    put(&mut report.json, "nodesError", why.into());
+    report.json["nodesError"] = why.into();
 }
 
 fn seconds(ms: u64) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
-}
-
-fn put(to: &mut Value, key: &str, value: Value) {
-    if let Some(object) = to.as_object_mut() {
-        object.insert(key.to_owned(), value);
-    }
 }

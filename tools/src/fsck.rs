@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use filegrid_common::registry::{Outcome, RegistryCommand};
-use filegrid_meta::operator_api::{PRODUCERS, Producers};
 use filegrid_meta::store::ProducerInfo;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -25,7 +24,7 @@ impl OperatorClient {
     /// Message with the cause, if a node is unknown or no member replies.
     pub async fn fsck(&self, nodes: &[u64], patience: Duration) -> Result<CommandOutput, String> {
         let deadline = Instant::now() + patience;
-        let known: Producers = self.request(PRODUCERS, &()).await?;
+        let known = self.producers().await?;
         let mut nodes: BTreeSet<u64> = nodes.iter().copied().collect();
         if nodes.is_empty() {
             nodes.extend(known.producers.iter().map(|of| of.node));
@@ -35,14 +34,13 @@ impl OperatorClient {
         }
         let mut asked = BTreeMap::new();
         for node in nodes {
-            if let Outcome::Compare { number } =
-                self.change_registry(&RegistryCommand::Compare { node }).await?
-            {
+            let outcome = self.propose(&RegistryCommand::Compare { node }).await?;
+            if let Outcome::Compare { number } = outcome.map_err(|refusal| refusal.to_string())? {
                 asked.insert(node, number);
             }
         }
         loop {
-            let told: Producers = self.request(PRODUCERS, &()).await?;
+            let told = self.producers().await?;
             let logs = told
                 .producers
                 .iter()

@@ -103,11 +103,8 @@ pub fn member(
 /// Reads the operator's configuration, if it exists.
 fn operator_config(directory: &Path) -> Result<Option<toml::Table>, String> {
     let operator = directory.join(OPERATOR).join("filegridctl.toml");
-    let known = match filegrid_common::text_file::read(&operator) {
-        Ok(text) => Some(text.parse::<toml::Table>()),
-        Err(_) => None,
-    };
-    let known = known.transpose();
+    let text = filegrid_common::text_file::read(&operator).ok();
+    let known = text.map(|text| text.parse::<toml::Table>()).transpose();
     known.map_err(|error| format!("{}: {error}", operator.display()))
 }
 

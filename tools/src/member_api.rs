@@ -23,6 +23,7 @@ use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, unreadable};
+use crate::output::joined;
 use crate::settings::Settings;
 
 /// Maximum time for which a member may send nothing of the registry. Another member may be faster.
@@ -119,7 +120,7 @@ impl MemberApi {
     }
 
     fn nodes(&self) -> Result<Value, String> {
-        let request = self.operator.request_page(NODE_LIST, Vec::new());
+        let request = self.operator.request(NODE_LIST, Vec::new());
         let nodes: Vec<NodeStatus> = self.runtime.block_on(request)?;
         Ok(page(nodes.iter().map(|status| {
             let node = &status.node;
@@ -232,14 +233,6 @@ async fn pause() {
 
 fn page(items: impl Iterator<Item = Value>) -> Value {
     json!({ "items": items.collect::<Value>() })
-}
-
-/// Returns an object with the fields of another one, which replace its own.
-fn joined(mut object: Value, more: &Value) -> Value {
-    if let (Some(fields), Some(more)) = (object.as_object_mut(), more.as_object()) {
-        fields.extend(more.clone());
-    }
-    object
 }
 
 fn association_json(registry: &Registry, state: &AssociationState) -> Value {

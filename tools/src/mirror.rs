@@ -7,7 +7,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, list_output, read};
-use crate::output::CommandOutput;
+use crate::output::{CommandOutput, home_node};
 
 /// Mirror in a reply, with the fields that people see.
 #[derive(Deserialize)]
@@ -93,12 +93,12 @@ fn line(mirror: &MirrorInfo) -> String {
         Some(_) => "copying",
         None => "enabled",
     };
-    let mut text = format!("{} {state}, association {}", mirror.id, mirror.association_key);
+    let home = home_node(mirror.node.as_deref());
+    let mut text = format!(
+        "{} {state}, association {}, {home}",
+        mirror.id, mirror.association_key
+    );
     // Writing to a String cannot fail.
-    let _ = match &mirror.node {
-        Some(node) => write!(text, ", home node {node}"),
-        None => write!(text, ", no home node"),
-    };
     if let Some(status) = status {
         let (objects, missing, seconds) = (status.objects, status.missing, status.lag_seconds);
         let _ = write!(text, ", {objects} objects, {missing} missing, {seconds} s behind");

@@ -22,6 +22,19 @@ impl CommandOutput {
     }
 }
 
+/// Returns an object with the fields of another one, which replace its own.
+pub(crate) fn joined(mut object: Value, more: &Value) -> Value {
+    if let (Some(fields), Some(more)) = (object.as_object_mut(), more.as_object()) {
+        fields.extend(more.clone());
+    }
+    object
+}
+
+/// Returns the words for the home node of an association.
+pub(crate) fn home_node(node: Option<&str>) -> String {
+    node.map_or("no home node".to_owned(), |node| format!("home node {node}"))
+}
+
 /// Returns a size with a unit, such as `1.5 GiB`.
 #[allow(clippy::cast_precision_loss, reason = "one decimal is shown")]
 pub(crate) fn size(bytes: u64) -> String {

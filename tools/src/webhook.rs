@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::admin_client::{AdminClient, Page, list_output, read};
-use crate::output::CommandOutput;
+use crate::output::{CommandOutput, home_node, joined};
 
 /// Webhook in a reply, with the fields that people see.
 #[derive(Deserialize)]
@@ -65,7 +65,7 @@ impl AdminClient {
     ///
     /// The same as of [`Self::list_webhooks`], and if the webhook does not exist.
     pub fn show_webhook(&self, id: Uuid, state: Option<&str>) -> Result<CommandOutput, String> {
-        let mut json = self.get(&format!("/admin/webhooks/{id}"))?;
+        let json = self.get(&format!("/admin/webhooks/{id}"))?;
         let webhook: WebhookInfo = read(&json)?;
         let mut text = line(&webhook);
         let mut deliveries = Value::Null;
@@ -85,9 +85,7 @@ impl AdminClient {
                 None => "it sends nothing, because the association has no home node\n".to_owned(),
             };
         }
-        if let Some(object) = json.as_object_mut() {
-            object.insert("deliveries".to_owned(), deliveries);
-        }
+        let json = joined(json, &json!({ "deliveries": deliveries }));
         Ok(CommandOutput::new(text, json))
     }
 
@@ -113,12 +111,12 @@ fn line(webhook: &WebhookInfo) -> String {
         Some(status) if status.failing_since.is_some() => "failing",
         _ => "enabled",
     };
-    let mut text = format!("{} {state}, association {}", webhook.id, webhook.association_key);
+    let home = home_node(webhook.node.as_deref());
+    let mut text = format!(
+        "{} {state}, association {}, {home}",
+        webhook.id, webhook.association_key
+    );
     // Writing to a String cannot fail.
-    let _ = match &webhook.node {
-        Some(node) => write!(text, ", home node {node}"),
-        None => write!(text, ", no home node"),
-    };
     if let Some(status) = status {
         let _ = write!(text, ", {} pending, {} events behind", status.pending, status.lag);
     }

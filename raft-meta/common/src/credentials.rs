@@ -26,6 +26,10 @@ pub struct UserKeys {
     pub secret_key: String,
 }
 
+fn fill(random: &mut [u8]) -> Result<(), String> {
+    rand::fill(random).map_err(|_| "cannot generate random bytes: the system returned none".to_owned())
+}
+
 /// Returns URL-safe text of `bytes` random bytes.
 ///
 /// # Errors
@@ -33,8 +37,7 @@ pub struct UserKeys {
 /// If the system returns no random bytes.
 pub fn random_text(bytes: usize) -> Result<String, String> {
     let mut random = vec![0; bytes];
-    rand::fill(&mut random)
-        .map_err(|_| "cannot generate random bytes: the system returned none".to_owned())?;
+    fill(&mut random)?;
     Ok(URL_SAFE_NO_PAD.encode(random))
 }
 
@@ -45,8 +48,7 @@ pub fn random_text(bytes: usize) -> Result<String, String> {
 /// If the system returns no random bytes.
 pub fn random_node() -> Result<u64, String> {
     let mut random = [0; 8];
-    rand::fill(&mut random)
-        .map_err(|_| "cannot generate random bytes: the system returned none".to_owned())?;
+    fill(&mut random)?;
     Ok(u64::from_be_bytes(random).max(1))
 }
 
@@ -59,8 +61,7 @@ pub fn random_node() -> Result<u64, String> {
 /// If the system returns no random bytes.
 pub fn new_secrets_key() -> Result<String, String> {
     let mut random = [0; 32];
-    rand::fill(&mut random)
-        .map_err(|_| "cannot generate random bytes: the system returned none".to_owned())?;
+    fill(&mut random)?;
     let digits = random.iter().map(|byte| format!("{byte:02x}"));
     Ok(digits.chain(["\n".to_owned()]).collect())
 }

@@ -43,11 +43,7 @@ pub fn lock_data_dir(data: &Path) -> Result<File, String> {
         .mode(0o700)
         .create(data)
         .map_err(failed)?;
-    if let Some(parent) = data.canonicalize().map_err(failed)?.parent() {
-        File::open(parent)
-            .and_then(|parent| parent.sync_all())
-            .map_err(failed)?;
-    }
+    atomic_file::sync_parent(&data.canonicalize().map_err(failed)?).map_err(failed)?;
     let mut options = File::options();
     let lock = options
         .create(true)

@@ -18,9 +18,11 @@ mod restore;
 mod tests;
 mod write;
 
+use filegrid_common::clock;
 use serde::{Deserialize, Serialize};
 
-use crate::state_machine::MachineError;
+use crate::raft::applied_of;
+use crate::state_machine::{MachineError, MachineSnapshot};
 
 pub use self::read::BackupReader;
 pub use self::restore::restore;
@@ -31,7 +33,7 @@ const MAGIC: &[u8; 8] = b"FGBACKUP";
 pub const FORMAT: u32 = 1;
 
 /// Header of a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// Name of the cluster.
     pub cluster: String,
@@ -39,6 +41,17 @@ pub struct Header {
     pub applied: u64,
     /// Time when the backup began, in Unix milliseconds by the clock of the member.
     pub taken_ms: i64,
+}
+
+impl Header {
+    /// Returns the header for a backup of a snapshot that begins now; `None` if its mark is invalid.
+    pub(crate) fn of(cluster: &str, rows: &dyn MachineSnapshot) -> Option<Self> {
+        Some(Self {
+            cluster: cluster.to_owned(),
+            applied: applied_of(rows.mark())?,
+            taken_ms: clock::now_ms(),
+        })
+    }
 }
 
 /// Reason why a backup cannot be written, read or restored.

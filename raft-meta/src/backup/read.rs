@@ -29,11 +29,7 @@ impl<R: Read> BackupReader<R> {
         let mut reader = Self {
             from,
             sum: Hasher::new(),
-            header: Header {
-                cluster: String::new(),
-                applied: 0,
-                taken_ms: 0,
-            },
+            header: Header::default(),
             rows: 0,
             last: Vec::new(),
             ended: false,

@@ -8,6 +8,7 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::data_dir::open_data_dir;
 
 use super::{BackupError, BackupReader, Header};
@@ -57,10 +58,7 @@ pub fn restore(file: &Path, data: &Path, members: &BTreeMap<u64, String>) -> Res
     drop(lock);
     File::open(&fresh)?.sync_all()?;
     std::fs::rename(&fresh, data)?;
-    let parent = data.canonicalize()?;
-    if let Some(parent) = parent.parent() {
-        File::open(parent)?.sync_all()?;
-    }
+    sync_parent(&data.canonicalize()?)?;
     Ok(header)
 }
 

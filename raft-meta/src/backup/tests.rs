@@ -10,6 +10,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::config::{Config, Listen};
+use crate::raft::MembersChange;
 use crate::server::MemberServer;
 use crate::store::{Reply, Start, StoreCommand};
 
@@ -184,8 +185,16 @@ async fn members_restored_alike_go_on_together_and_take_one_more() {
         security: Security::Plain,
     });
     let third = MemberServer::start(&config).await.unwrap();
-    running[0].member().add_learner(3, &at.to_string()).await.unwrap();
-    running[0].member().promote(3).await.unwrap();
+    running[0]
+        .member()
+        .change(MembersChange::AddLearner(3, at.to_string()))
+        .await
+        .unwrap();
+    running[0]
+        .member()
+        .change(MembersChange::Promote(3))
+        .await
+        .unwrap();
     third.member().read_barrier().await.unwrap();
     assert_eq!(third.nodes().store().registry().associations().len(), 2);
     third.stop().await;

@@ -5,7 +5,6 @@ use std::io::Write;
 use bytes::{BufMut, BytesMut};
 use crc32fast::Hasher;
 use filegrid_common::chunk::{self, Chunk};
-use filegrid_common::clock;
 
 use super::{BackupError, FORMAT, Header, MAGIC};
 use crate::limits::SNAPSHOT_CHUNK_MAX_BYTES;
@@ -19,9 +18,11 @@ use crate::store::MetadataStore;
 ///
 /// If the number cannot be read.
 pub fn applied_entries(store: &MetadataStore) -> Result<u64, BackupError> {
-    let mark = store.applied()?;
-    let applied = mark.map_or(Some(0), |mark| applied_of(&mark));
-    applied.ok_or_else(|| BackupError::Damaged("the applied position is invalid".to_owned()))
+    applied_of(store.applied()?.as_deref()).ok_or_else(invalid_mark)
+}
+
+fn invalid_mark() -> BackupError {
+    BackupError::Damaged("the applied position is invalid".to_owned())
 }
 
 /// Writes a backup of a member in this process, as of now, and returns its header with `to`. Blocks.
@@ -35,12 +36,7 @@ pub fn write_store<W: Write>(
     to: W,
 ) -> Result<(Header, W), BackupError> {
     let mut view = store.snapshot()?;
-    let applied = view.mark().map_or(Some(0), applied_of);
-    let header = Header {
-        cluster: cluster.to_owned(),
-        applied: applied.ok_or_else(|| BackupError::Damaged("the applied position is invalid".to_owned()))?,
-        taken_ms: clock::now_ms(),
-    };
+    let header = Header::of(cluster, &*view).ok_or_else(invalid_mark)?;
     let mut writer = BackupWriter::begin(to, &header)?;
     while let Some(rows) = view.next(SNAPSHOT_CHUNK_MAX_BYTES)? {
         writer.put(&rows)?;

@@ -149,21 +149,17 @@ impl Index {
 
     /// Removes the entries from an index on.
     pub(super) fn truncate(&mut self, from: u64) {
-        while self.slots.back().is_some_and(|slot| slot.id.index >= from) {
-            if let Some(slot) = self.slots.pop_back() {
-                self.cached_bytes -= slot.payload.map_or(0, |payload| payload.len());
-            }
+        while let Some(slot) = self.slots.pop_back_if(|slot| slot.id.index >= from) {
+            self.cached_bytes -= slot.payload.map_or(0, |payload| payload.len());
         }
         self.evicted = self.evicted.min(self.slots.len());
     }
 
     /// Removes the entries up to `upto`.
     pub(super) fn purge(&mut self, upto: EntryId) {
-        while self.slots.front().is_some_and(|slot| slot.id.index <= upto.index) {
-            if let Some(slot) = self.slots.pop_front() {
-                self.cached_bytes -= slot.payload.map_or(0, |payload| payload.len());
-                self.evicted = self.evicted.saturating_sub(1);
-            }
+        while let Some(slot) = self.slots.pop_front_if(|slot| slot.id.index <= upto.index) {
+            self.cached_bytes -= slot.payload.map_or(0, |payload| payload.len());
+            self.evicted = self.evicted.saturating_sub(1);
         }
         self.state.purged = self.state.purged.max(Some(upto));
     }

@@ -88,20 +88,12 @@ impl Shared {
         }
     }
 
-    fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock()
-    }
-
-    fn segments(&self) -> MutexGuard<'_, BTreeMap<u32, Segment>> {
-        self.segments.lock()
-    }
-
     fn add_segment(&self, segment: &Segment) {
-        self.segments().insert(segment.number, segment.clone());
+        self.segments.lock().insert(segment.number, segment.clone());
     }
 
     fn drop_segment(&self, number: u32) {
-        self.segments().remove(&number);
+        self.segments.lock().remove(&number);
     }
 }
 
@@ -121,7 +113,7 @@ impl Log {
     ///
     /// [`LogError::Gap`] if they do not follow the last one; [`LogError::Closed`]. `done` is not called then.
     pub fn append(&self, mut entries: Vec<Entry>, done: WriteCallback) -> Result<(), LogError> {
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         if let Some(purged) = index.state.purged {
             entries.retain(|entry| entry.id.index > purged.index);
         }
@@ -141,7 +133,7 @@ impl Log {
     ///
     /// [`LogError::Closed`].
     pub fn truncate(&self, from: u64) -> Result<(), LogError> {
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         index.truncate(from);
         self.send(&index, Job::Cut(from))
     }
@@ -152,7 +144,7 @@ impl Log {
     ///
     /// [`LogError::Closed`]. `done` is not called then.
     pub fn purge(&self, upto: EntryId, done: WriteCallback) -> Result<(), LogError> {
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         index.purge(upto);
         self.send(&index, Job::Save(index.state, done))
     }
@@ -163,38 +155,38 @@ impl Log {
     ///
     /// [`LogError::Closed`]. `done` is not called then.
     pub fn vote(&self, vote: Vote, done: WriteCallback) -> Result<(), LogError> {
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         index.state.vote = Some(vote);
         self.send(&index, Job::Save(index.state, done))
     }
 
     /// Records the last committed entry. It is written together with the next record.
     pub fn set_committed(&self, id: Option<EntryId>) {
-        self.shared.index().state.committed = id;
+        self.shared.index.lock().state.committed = id;
     }
 
     /// Returns the vote, the last committed entry and the last purged one.
     #[must_use]
     pub fn state(&self) -> State {
-        self.shared.index().state
+        self.shared.index.lock().state
     }
 
     /// Returns the ID of the last entry, even if it was purged.
     #[must_use]
     pub fn last(&self) -> Option<EntryId> {
-        self.shared.index().last()
+        self.shared.index.lock().last()
     }
 
     /// Returns the ID of an entry, unless it was purged or does not exist yet.
     #[must_use]
     pub fn id(&self, index: u64) -> Option<EntryId> {
-        self.shared.index().id(index)
+        self.shared.index.lock().id(index)
     }
 
     /// Returns the total payload in bytes of the entries from an index on.
     #[must_use]
     pub fn bytes_from(&self, index: u64) -> u64 {
-        self.shared.index().bytes_from(index)
+        self.shared.index.lock().bytes_from(index)
     }
 
     /// Returns the index of the first entry to keep, or `None` if not even the last entry fits.
@@ -202,13 +194,13 @@ impl Log {
     /// Keeps the newest ones: at most `entries`, with at most `bytes` of payload.
     #[must_use]
     pub fn keep_from(&self, entries: u64, bytes: u64) -> Option<u64> {
-        self.shared.index().keep_from(entries, bytes)
+        self.shared.index.lock().keep_from(entries, bytes)
     }
 
     /// Returns the bytes of the segments that contain entries.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
-        self.shared.segments().len() as u64 * u64::from(self.shared.segment_bytes)
+        self.shared.segments.lock().len() as u64 * u64::from(self.shared.segment_bytes)
     }
 
     /// Returns entries from `start` up to `end`, exclusive, if all of them are in memory. Never blocks.
@@ -216,7 +208,7 @@ impl Log {
     /// Returns at least one entry, and at most `max_bytes` of payload.
     #[must_use]
     pub fn read_cached(&self, start: u64, end: u64, max_bytes: usize) -> Option<Vec<Entry>> {
-        let found = self.shared.index().get(start, end, max_bytes);
+        let found = self.shared.index.lock().get(start, end, max_bytes);
         found
             .into_iter()
             .map(|entry| match entry {
@@ -234,7 +226,7 @@ impl Log {
     ///
     /// [`LogError::Disk`], [`LogError::Damaged`].
     pub fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
-        let found = self.shared.index().get(start, end, max_bytes);
+        let found = self.shared.index.lock().get(start, end, max_bytes);
         let mut entries = Vec::with_capacity(found.len());
         for entry in found {
             match entry {
@@ -252,7 +244,7 @@ impl Log {
                 place.segment, place.offset
             ))
         };
-        let segment = self.shared.segments().get(&place.segment).cloned();
+        let segment = self.shared.segments.lock().get(&place.segment).cloned();
         let segment = segment.ok_or_else(|| damaged("the segment was removed".to_owned()))?;
         let before = place.offset as usize % BLOCK_BYTES;
         let bytes = (before + RECORD_HEADER_BYTES + place.length as usize).next_multiple_of(BLOCK_BYTES);

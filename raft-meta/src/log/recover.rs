@@ -216,14 +216,14 @@ impl Recovery {
         Ok(())
     }
 
+    fn segments(&self) -> impl Iterator<Item = &Segment> {
+        let sealed = self.sealed.iter().map(|sealed| &sealed.segment);
+        sealed.chain(&self.blank)
+    }
+
     /// Syncs all segments. Without it, a power cut could undo a vote that the member relies on from now on.
     fn sync(&self) -> Result<(), LogError> {
-        let segments = self
-            .sealed
-            .iter()
-            .map(|sealed| &sealed.segment)
-            .chain(&self.blank);
-        for segment in segments {
+        for segment in self.segments() {
             let synced = segment.file.sync();
             synced.map_err(|error| {
                 LogError::Disk(format!(
@@ -242,12 +242,7 @@ impl Recovery {
         options: LogOptions,
     ) -> Result<(Log, LogWriter), LogError> {
         self.index.state.member = options.member;
-        let segments = self
-            .sealed
-            .iter()
-            .map(|sealed| &sealed.segment)
-            .chain(&self.blank);
-        let mut highest_segment = segments.map(|segment| segment.number).max().unwrap_or(0);
+        let mut highest_segment = self.segments().map(|segment| segment.number).max().unwrap_or(0);
         // Segments of another length were created under another configuration and are not recycled.
         self.blank
             .retain(|segment| segment.bytes == options.segment_bytes);

@@ -142,7 +142,7 @@ impl LogWriter {
 
     /// Adds the last committed entry. It does not wake the writer by itself.
     fn add_committed(&mut self) -> Result<(), LogError> {
-        let committed = self.shared.index().state.committed;
+        let committed = self.shared.index.lock().state.committed;
         self.add_state(State {
             committed,
             ..self.tail.state
@@ -216,7 +216,7 @@ impl LogWriter {
         tail.offset += header.padded();
         tail.sequence += u64::from(tail.records);
         tail.begin_batch();
-        let mut index = self.shared.index();
+        let mut index = self.shared.index.lock();
         for (id, place) in tail.places.drain(..) {
             index.written(id, place);
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::credentials::LoginReport;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{LOGIN_REPORTS_KEPT_MAX_COUNT, LOGIN_REPORTS_KEPT_S, LOGIN_REPORTS_SENT_MAX_COUNT};
@@ -104,7 +104,7 @@ impl Board {
 
     /// Adds the outcomes of a node, and returns those of other nodes after the position that it knows.
     pub(super) fn exchange(&self, node: &str, from: &LoginReports, now: Instant) -> LoginReports {
-        let mut kept = self.kept();
+        let mut kept = self.kept.lock();
         for guess in &from.reports {
             let at = now.checked_sub(Duration::from_secs(guess.age_s.into()));
             kept.notes.push_back(Note {
@@ -139,10 +139,6 @@ impl Board {
             }
         }
         told
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock()
     }
 }
 
@@ -231,7 +227,7 @@ mod tests {
             board.exchange("a", &many(LOGIN_REPORTS_SENT_MAX_COUNT), now);
             posted += LOGIN_REPORTS_SENT_MAX_COUNT;
         }
-        assert_eq!(board.kept().notes.len(), LOGIN_REPORTS_KEPT_MAX_COUNT);
+        assert_eq!(board.kept.lock().notes.len(), LOGIN_REPORTS_KEPT_MAX_COUNT);
         let mut told = LoginReports::default();
         let mut count = 0;
         loop {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use filegrid_common::clock;
 use filegrid_common::registry::Node;
 use filegrid_common::rpc::RpcError;
@@ -71,9 +70,4 @@ impl NodeService {
         }
         Ok(nodes.into_values().collect())
     }
-}
-
-pub(super) fn write_node_list(nodes: &[NodeStatus]) -> Bytes {
-    // The type always serialises to JSON.
-    serde_json::to_vec(nodes).unwrap_or_default().into()
 }

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::registry::RegistryPosition;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking, write_json};
 use filegrid_tree::TreePath;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::login_throttle::Board;
-use super::node_list::write_node_list;
 use super::{
     COMPARE, ChangeId, CompareRequest, Digest, LIST, LOGIN_REPORTS, LOST, ListRequest, LoginReports,
     NODE_LIST, REGISTRY, ROWS, RegistryItem, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_position,
@@ -244,9 +243,8 @@ impl Service for NodeService {
         Box::pin(async move {
             match method {
                 LIST => {
-                    let unreadable =
-                        || RpcError::BadRequest("malformed request for a page of the tree".to_owned());
-                    let request = ListRequest::read(&body).ok_or_else(unreadable)?;
+                    let request = serde_json::from_slice(&body)
+                        .map_err(|_| malformed("request for a page of the tree"))?;
                     nodes.list(request).await.map(|page| page.write())
                 }
                 COMPARE => {
@@ -259,8 +257,7 @@ impl Service for NodeService {
                     .map(|page| page.write()),
                 LOST => nodes.lost(body.to_vec()).await.map(|page| page.write()),
                 TREE_ROWS => {
-                    let unreadable = || RpcError::BadRequest("malformed request for rows".to_owned());
-                    let request = TreeRowsRequest::read(&body).ok_or_else(unreadable)?;
+                    let request = serde_json::from_slice(&body).map_err(|_| malformed("request for rows"))?;
                     nodes.tree_rows(request).await.map(|page| page.write())
                 }
                 LOGIN_REPORTS if from.role != Role::Node => Err(RpcError::Forbidden(format!(
@@ -269,12 +266,11 @@ impl Service for NodeService {
                 ))),
                 LOGIN_REPORTS => {
                     nodes.member.check_leader().map_err(RpcError::NotLeader)?;
-                    let unreadable = || RpcError::BadRequest("malformed login outcomes".to_owned());
-                    let guesses = LoginReports::read(body).ok_or_else(unreadable)?;
+                    let guesses = LoginReports::read(body).ok_or_else(|| malformed("login outcomes"))?;
                     let told = nodes.board.exchange(&from.name, &guesses, Instant::now());
                     Ok(told.write())
                 }
-                NODE_LIST => nodes.node_list().await.map(|nodes| write_node_list(&nodes)),
+                NODE_LIST => write_json(&nodes.node_list().await?),
                 other => Err(unknown(other)),
             }
         })
@@ -312,8 +308,8 @@ impl Service for NodeService {
                     format!("method {} is reserved for nodes and operators", method.0),
                 )),
                 REGISTRY => {
-                    let unreadable = || RpcError::BadRequest("malformed position of the registry".to_owned());
-                    let position = read_position(body).ok_or_else(unreadable)?;
+                    let position =
+                        read_position(body).ok_or_else(|| malformed("position of the registry"))?;
                     nodes.stream_registry(position, to).await
                 }
                 other => Err(unknown(other)),
@@ -323,8 +319,11 @@ impl Service for NodeService {
 }
 
 fn read_compare_request(body: &[u8]) -> Result<CompareRequest, RpcError> {
-    let unreadable = || RpcError::BadRequest("malformed request for row ranges".to_owned());
-    CompareRequest::read(body).ok_or_else(unreadable)
+    CompareRequest::read(body).ok_or_else(|| malformed("request for row ranges"))
+}
+
+fn malformed(what: &str) -> RpcError {
+    RpcError::BadRequest(format!("malformed {what}"))
 }
 
 fn unknown(method: Method) -> RpcError {

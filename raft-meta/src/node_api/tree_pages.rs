@@ -106,12 +106,6 @@ impl ListRequest {
         // The type always serialises to JSON, and an empty request would be rejected.
         serde_json::to_vec(self).unwrap_or_default().into()
     }
-
-    /// Decodes a request; `None` if it is malformed.
-    #[must_use]
-    pub fn read(from: &[u8]) -> Option<Self> {
-        serde_json::from_slice(from).ok()
-    }
 }
 
 impl TreePage {

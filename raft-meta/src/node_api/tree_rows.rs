@@ -32,12 +32,6 @@ impl TreeRowsRequest {
         serde_json::to_vec(self).unwrap_or_default().into()
     }
 
-    /// Decodes a request; `None` if it is malformed.
-    #[must_use]
-    pub fn read(from: &[u8]) -> Option<Self> {
-        serde_json::from_slice(from).ok()
-    }
-
     /// Returns the next rows, limited to the size of a page.
     ///
     /// # Errors

@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::chunk::{self, Chunk};
-use filegrid_common::clock;
 use filegrid_common::rpc::{RpcError, blocking};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::backup::Header;
 use crate::limits::{BACKUP_IDLE_TIMEOUT_S, BACKUPS_MAX_COUNT, SNAPSHOT_CHUNK_MAX_BYTES};
 use crate::node_api::NodeService;
-use crate::raft::applied_of;
 use crate::state_machine::{MachineSnapshot, StateMachine as _};
 
 /// Reply to [`BACKUP_BEGIN`](super::BACKUP_BEGIN).
@@ -84,13 +82,8 @@ impl Backups {
         let store = Arc::clone(nodes.store());
         let view = blocking(move || store.snapshot()).await?;
         let unreadable = || RpcError::Failed("cannot read the applied position of the rows".to_owned());
-        let applied = view.mark().map_or(Some(0), applied_of).ok_or_else(unreadable)?;
-        let header = Header {
-            cluster: cluster.to_owned(),
-            applied,
-            taken_ms: clock::now_ms(),
-        };
-        let mut running = self.running();
+        let header = Header::of(cluster, &*view).ok_or_else(unreadable)?;
+        let mut running = self.0.lock();
         if running.all.len() >= BACKUPS_MAX_COUNT {
             let why = format!("{BACKUPS_MAX_COUNT} backups are in progress on this member; retry later");
             return Err(RpcError::NotNow(why));
@@ -113,7 +106,7 @@ impl Backups {
         let unreadable = || RpcError::BadRequest("malformed request for a chunk of a backup".to_owned());
         let BackupChunkRequest { number, piece } = BackupChunkRequest::read(body).ok_or_else(unreadable)?;
         let mut view = {
-            let mut running = self.running();
+            let mut running = self.0.lock();
             let backup = running.all.iter_mut().find(|of| of.number == number);
             let backup = backup.filter(|of| of.next == piece);
             let view = backup.and_then(|of| of.view.take());
@@ -123,7 +116,7 @@ impl Backups {
         };
         let read = blocking(move || view.next(SNAPSHOT_CHUNK_MAX_BYTES).map(|rows| (view, rows)));
         let read = read.await;
-        let mut running = self.running();
+        let mut running = self.0.lock();
         let rows = match read {
             Ok((view, Some(rows))) => {
                 if let Some(backup) = running.all.iter_mut().find(|of| of.number == number) {
@@ -142,10 +135,6 @@ impl Backups {
         let mut answer = BytesMut::with_capacity(chunk::length_of(&rows));
         chunk::put(&mut answer, &rows);
         Ok(answer.freeze())
-    }
-
-    fn running(&self) -> MutexGuard<'_, Running> {
-        self.0.lock()
     }
 }
 

@@ -6,10 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::clock;
 use filegrid_common::registry::RegistryCommand;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking};
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking, write_json};
 use futures::future::BoxFuture;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::backup::Backups;
 use super::{BACKUP_BEGIN, BACKUP_ROWS, LAST, PRODUCERS, Producers, REGISTER, REJECTED};
@@ -45,10 +43,14 @@ impl OperatorService {
 
     async fn answer(&self, method: Method, body: Bytes) -> Result<Bytes, RpcError> {
         match method {
-            REGISTER => self.register(read(&body)?).await,
+            REGISTER => {
+                let malformed = |error| RpcError::BadRequest(format!("cannot parse the request: {error}"));
+                self.register(serde_json::from_slice(&body).map_err(malformed)?)
+                    .await
+            }
             PRODUCERS => {
                 self.nodes.catch_up().await?;
-                write(&Producers {
+                write_json(&Producers {
                     now_ms: clock::now_ms(),
                     producers: self.nodes.store().producers(),
                 })
@@ -56,9 +58,9 @@ impl OperatorService {
             REJECTED => {
                 self.nodes.catch_up().await?;
                 let view = self.nodes.store().view();
-                write(&blocking(move || RejectedPage::of(&view, &body)).await?)
+                write_json(&blocking(move || RejectedPage::of(&view, &body)).await?)
             }
-            BACKUP_BEGIN => write(&self.backups.begin(&self.nodes, &self.cluster).await?),
+            BACKUP_BEGIN => write_json(&self.backups.begin(&self.nodes, &self.cluster).await?),
             BACKUP_ROWS => self.backups.piece(&body).await,
             other => Err(RpcError::BadRequest(format!("unknown method {}", other.0))),
         }
@@ -101,10 +103,6 @@ fn is_operator_command(command: &RegistryCommand) -> bool {
     )
 }
 
-fn is_operator_method(method: Method) -> bool {
-    (REGISTER..=LAST).contains(&method)
-}
-
 impl Service for OperatorService {
     fn call(
         &self,
@@ -112,7 +110,7 @@ impl Service for OperatorService {
         method: Method,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
-        if !is_operator_method(method) {
+        if !(REGISTER..=LAST).contains(&method) {
             return self.nodes.call(from, method, body);
         }
         let (operators, role) = (self.clone(), from.role);
@@ -140,15 +138,4 @@ impl Service for OperatorService {
     ) -> BoxFuture<'static, Result<(), RpcError>> {
         self.nodes.watch(from, method, body, to)
     }
-}
-
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, RpcError> {
-    serde_json::from_slice(body)
-        .map_err(|error| RpcError::BadRequest(format!("cannot parse the request: {error}")))
-}
-
-fn write(answer: &impl Serialize) -> Result<Bytes, RpcError> {
-    let json = serde_json::to_vec(answer);
-    json.map(Bytes::from)
-        .map_err(|error| RpcError::Failed(error.to_string()))
 }

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
-    AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError, StorageIOError,
+    AnyError, Entry, EntryPayload, LogId, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder, Snapshot,
+    SnapshotMeta, StorageError, StorageIOError,
 };
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -51,10 +51,6 @@ fn mark_of(bytes: Option<&[u8]>) -> Result<Mark, MachineError> {
     )
 }
 
-fn behind(id: Option<&LogId<u64>>) -> u64 {
-    id.map_or(0, |id| id.index + 1)
-}
-
 /// Runs blocking work on a thread where it delays nobody.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
@@ -97,7 +93,7 @@ impl Applier {
         .await?;
         let mark = mark_of(applied.as_deref()).map_err(|error| read_failed(&error))?;
         self.persisted
-            .fetch_max(behind(mark.applied.as_ref()), Ordering::AcqRel);
+            .fetch_max(mark.applied.next_index(), Ordering::AcqRel);
         Ok(())
     }
 
@@ -240,7 +236,7 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
         drop(turn);
         self.applier
             .persisted
-            .fetch_max(behind(mark.applied.as_ref()), Ordering::AcqRel);
+            .fetch_max(mark.applied.next_index(), Ordering::AcqRel);
         self.mark = mark;
         Ok(())
     }

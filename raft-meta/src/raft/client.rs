@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::membership::{Change, MembersError};
+use super::membership::{MembersChange, MembersError};
 use super::proposer::{Batch, ProposalResult, ProposeError};
 use super::retry::{AttemptError, retry};
 use super::status::Status;
@@ -63,13 +63,9 @@ impl<C: Transport> Client<C> {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock()
-    }
-
     /// Returns the member for requests that any member can serve.
     fn any(&self) -> Result<Destination, CallError> {
-        let known = self.known();
+        let known = self.known.lock();
         let member = known.members.get(known.next % known.members.len().max(1));
         member.cloned().ok_or_else(|| {
             CallError::Unreachable("no member of the metadata cluster is configured".to_owned())
@@ -78,7 +74,7 @@ impl<C: Transport> Client<C> {
 
     /// Makes further requests avoid a member whose stream ended or that is unreachable.
     pub fn avoid_member(&self, member: &Destination) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         known.leader.take_if(|leader| leader == member);
         if known.members.get(known.next % known.members.len().max(1)) == Some(member) {
             known.next += 1;
@@ -87,7 +83,7 @@ impl<C: Transport> Client<C> {
 
     /// Makes [`Self::call`] use the next member, for example if the current one cannot serve the request.
     pub fn use_next_member(&self) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         known.next = known.next.wrapping_add(1);
     }
 
@@ -99,7 +95,7 @@ impl<C: Transport> Client<C> {
     ///
     /// The error of the last attempt.
     pub async fn call(&self, method: Method, body: Bytes) -> Result<Bytes, CallError> {
-        let attempts = self.known().members.len().max(1);
+        let attempts = self.known.lock().members.len().max(1);
         let mut last = CallError::Unreachable("no member of the metadata cluster is configured".to_owned());
         for _ in 0..attempts {
             let member = self.any()?;
@@ -168,17 +164,17 @@ impl<C: Transport> Client<C> {
         body: Bytes,
         answer_max: Duration,
     ) -> Result<Bytes, AttemptError<CallError>> {
-        let leader = self.known().leader.clone();
+        let leader = self.known.lock().leader.clone();
         let member = leader.map_or_else(|| self.any(), Ok);
         let member = member.map_err(AttemptError::Final)?;
         let why = match self.call_with_timeout(&member, method, body, answer_max).await {
             Ok(answer) => {
-                self.known().leader = Some(member);
+                self.known.lock().leader = Some(member);
                 return Ok(answer);
             }
             Err(CallError::Refused(RpcError::NotLeader(Some(leader)))) => {
                 let why = format!("member {} should lead but does not", leader.member);
-                self.known().leader = Some(leader);
+                self.known.lock().leader = Some(leader);
                 return Err(AttemptError::NotNow(why));
             }
             Err(CallError::Refused(RpcError::NotLeader(None))) => "no member leads".to_owned(),
@@ -201,15 +197,8 @@ impl<C: Transport> Client<C> {
         let unknown = |why: &str| ProposeError::Unknown(why.to_owned());
         match self.call_leader(Method::PROPOSE, Commands::one(command).0).await {
             Ok(answer) => {
-                let mut batch = Batch::read(answer).ok_or_else(|| unknown("cannot decode the reply"))?;
-                Ok(ProposalResult {
-                    index: batch.index,
-                    answer: batch
-                        .answers
-                        .0
-                        .pop()
-                        .ok_or_else(|| unknown("the reply is empty"))?,
-                })
+                let batch = Batch::read(answer).ok_or_else(|| unknown("cannot decode the reply"))?;
+                batch.into_result().ok_or_else(|| unknown("the reply is empty"))
             }
             Err(CallError::Unreachable(why)) => Err(ProposeError::Unavailable(why)),
             Err(error) => Err(unknown(&error.to_string())),
@@ -240,43 +229,12 @@ impl<C: Transport> Client<C> {
         Status::read(answer).ok_or_else(|| CallError::Lost("cannot decode the status".to_owned()))
     }
 
-    /// Adds a learner, which receives all entries and does not vote.
+    /// Has the leader apply a change of the members.
     ///
     /// # Errors
     ///
     /// [`MembersError`].
-    pub async fn add_learner(&self, id: u64, address: &str) -> Result<(), MembersError> {
-        self.change(Change::AddLearner(id, address.to_owned())).await
-    }
-
-    /// Gives a learner a vote, once it has caught up.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn promote(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Promote(id)).await
-    }
-
-    /// Removes a member.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn remove(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Remove(id)).await
-    }
-
-    /// Transfers leadership to a member.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn transfer(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Transfer(id)).await
-    }
-
-    async fn change(&self, change: Change) -> Result<(), MembersError> {
+    pub async fn change(&self, change: MembersChange) -> Result<(), MembersError> {
         let answer = self
             .call_leader_with_timeout(Method::MEMBERS, change.write(), CHANGE_MAX)
             .await;
@@ -322,7 +280,7 @@ mod tests {
             address: member.to_string(),
         };
         let client = Client::new(Mute, (1..=3).map(to).collect());
-        client.known().leader = Some(to(1));
+        client.known.lock().leader = Some(to(1));
         let lost = client.propose(b"x").await;
         assert!(
             matches!(lost, Err(ProposeError::Unknown(_))),

@@ -1,6 +1,5 @@
 //! A running member.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use tokio::sync::watch;
 
 use super::applier::{Applier, OpenraftAdapter};
 use super::log_compaction;
-use super::membership::Change;
+use super::membership::MembersChange;
 use super::network::Network;
 use super::options::{MemberOptions, StartError, config};
 use super::proposer::{Batch, EntryProposer, ProposalResult, ProposeError, Proposer, destination};
@@ -20,7 +19,7 @@ use super::retry::{AttemptError, retry};
 use super::rpc_handler::RaftHandler;
 use super::status::Status;
 use super::store::LogStore;
-use super::type_config::{Commands, MemberAddress, Raft};
+use super::type_config::{Commands, Raft, addresses_of};
 use crate::limits::COMMAND_MAX_BYTES;
 use crate::log::Log;
 use crate::state_machine::StateMachine;
@@ -115,37 +114,19 @@ impl Member {
     /// Initialises a new cluster if needed. A member without others starts its election at once.
     async fn initialize(&self) -> Result<(), StartError> {
         let Inner { raft, options, .. } = &*self.inner;
-        let failed = |error: String| StartError::Raft(error);
-        let made = raft
-            .is_initialized()
-            .await
-            .map_err(|error| failed(error.to_string()))?;
-        match &options.first_members {
-            Some(members) if !made => {
-                let members: BTreeMap<_, _> = members
-                    .iter()
-                    .map(|(id, address)| {
-                        (
-                            *id,
-                            MemberAddress {
-                                address: address.clone(),
-                            },
-                        )
-                    })
-                    .collect();
-                raft.initialize(members)
-                    .await
-                    .map_err(|error| failed(error.to_string()))
-            }
-            _ => {
-                let alone = self.status().members.iter().filter(|member| member.voter).count() == 1;
-                if alone && made {
-                    let elected = raft.trigger().elect().await;
-                    elected.map_err(|error| failed(error.to_string()))?;
-                }
-                Ok(())
-            }
+        let failed = |error: &dyn std::error::Error| StartError::Raft(error.to_string());
+        let made = raft.is_initialized().await.map_err(|error| failed(&error))?;
+        if let Some(members) = options.first_members.as_ref().filter(|_| !made) {
+            return raft
+                .initialize(addresses_of(members))
+                .await
+                .map_err(|error| failed(&error));
         }
+        let alone = self.status().members.iter().filter(|member| member.voter).count() == 1;
+        if alone && made {
+            self.elect().await.map_err(StartError::Raft)?;
+        }
+        Ok(())
     }
 
     /// Announces the address of this member until the cluster has it.
@@ -156,7 +137,7 @@ impl Member {
             match members.iter().find(|member| member.id == options.id) {
                 Some(member) if member.address == options.address => return,
                 Some(_) => {
-                    let change = Change::Readdress(options.id, options.address.clone());
+                    let change = MembersChange::Readdress(options.id, options.address.clone());
                     if let Err(error) = self.change(change).await {
                         tracing::info!(%error, "cannot announce the address of this member yet");
                     }
@@ -181,12 +162,9 @@ impl Member {
         if command.len() > COMMAND_MAX_BYTES {
             return Err(ProposeError::TooLong(command.len()));
         }
-        let mut batch = self.inner.proposer.propose(Commands::one(command), true).await?;
+        let batch = self.inner.proposer.propose(Commands::one(command), true).await?;
         let none = || ProposeError::Unknown("the state machine returned no reply".to_owned());
-        Ok(ProposalResult {
-            index: batch.index,
-            answer: batch.answers.0.pop().ok_or_else(none)?,
-        })
+        batch.into_result().ok_or_else(none)
     }
 
     /// Proposes commands for another member. Does not forward them if this member is not the leader.

@@ -39,19 +39,23 @@ impl From<CallError> for MembersError {
 
 /// A change of members or of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Change {
-    /// Adds a learner.
+pub enum MembersChange {
+    /// Adds a learner, which receives all entries and does not vote.
     AddLearner(u64, String),
     /// Changes the address of a member.
     Readdress(u64, String),
-    /// Gives a learner a vote.
+    /// Gives a learner a vote, once it has caught up.
     Promote(u64),
+    /// Removes a member.
     Remove(u64),
     /// Transfers leadership to a member.
+    ///
+    /// Commands wait for about `election_max_ms` meanwhile: members grant no vote as long as they have recently
+    /// heard from a leader.
     Transfer(u64),
 }
 
-impl Change {
+impl MembersChange {
     /// Encodes the change.
     ///
     /// # Layout
@@ -86,47 +90,12 @@ impl Change {
 }
 
 impl Member {
-    /// Adds a learner, which receives all entries and does not vote.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn add_learner(&self, id: u64, address: &str) -> Result<(), MembersError> {
-        self.change(Change::AddLearner(id, address.to_owned())).await
-    }
-
-    /// Gives a learner a vote, once it has caught up.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn promote(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Promote(id)).await
-    }
-
-    /// Removes a member.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn remove(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Remove(id)).await
-    }
-
-    /// Transfers leadership to a member.
-    ///
-    /// Commands wait for about `election_max_ms` meanwhile: members grant no vote as long as they have recently
-    /// heard from a leader.
-    ///
-    /// # Errors
-    ///
-    /// [`MembersError`].
-    pub async fn transfer(&self, id: u64) -> Result<(), MembersError> {
-        self.change(Change::Transfer(id)).await
-    }
-
     /// Applies a change, or forwards it to the leader.
-    pub(super) async fn change(&self, change: Change) -> Result<(), MembersError> {
+    ///
+    /// # Errors
+    ///
+    /// [`MembersError`].
+    pub async fn change(&self, change: MembersChange) -> Result<(), MembersError> {
         let leader = match self.check_leader() {
             Ok(()) => return self.change_here(change).await,
             Err(leader) => leader,
@@ -140,14 +109,14 @@ impl Member {
         answer.map(drop).map_err(MembersError::from)
     }
 
-    pub(super) async fn change_here(&self, change: Change) -> Result<(), MembersError> {
+    pub(super) async fn change_here(&self, change: MembersChange) -> Result<(), MembersError> {
         match change {
-            Change::AddLearner(id, address) => {
+            MembersChange::AddLearner(id, address) => {
                 let peer = MemberAddress { address };
                 self.set_members(ChangeMembers::AddNodes([(id, peer)].into()))
                     .await
             }
-            Change::Readdress(id, address) => {
+            MembersChange::Readdress(id, address) => {
                 if !self.status().members.iter().any(|member| member.id == id) {
                     return Err(MembersError::Refused(format!("there is no member {id}")));
                 }
@@ -156,11 +125,11 @@ impl Member {
                 self.set_members(ChangeMembers::SetNodes([(id, peer)].into()))
                     .await
             }
-            Change::Promote(id) => {
+            MembersChange::Promote(id) => {
                 self.wait_caught_up(id).await?;
                 self.set_members(ChangeMembers::AddVoterIds([id].into())).await
             }
-            Change::Remove(id) => {
+            MembersChange::Remove(id) => {
                 let status = self.status();
                 let member = status.members.iter().find(|member| member.id == id);
                 match member.map(|member| member.voter) {
@@ -169,7 +138,7 @@ impl Member {
                     None => Err(MembersError::Refused(format!("there is no member {id}"))),
                 }
             }
-            Change::Transfer(id) => self.transfer_here(id).await,
+            MembersChange::Transfer(id) => self.transfer_here(id).await,
         }
     }
 

@@ -24,7 +24,7 @@ mod type_config;
 
 pub use self::client::Client;
 pub use self::member::Member;
-pub use self::membership::MembersError;
+pub use self::membership::{MembersChange, MembersError};
 pub use self::options::{MemberOptions, Retention, StartError, Timing};
 pub use self::proposer::{ProposalResult, ProposeError};
 pub use self::service::MemberService;

@@ -14,7 +14,7 @@ use openraft::error::{ClientWriteError, ForwardToLeader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::retry::{AttemptError, retry};
-use super::type_config::{Answers, CommandList, Commands, MemberAddress, Raft};
+use super::type_config::{Answers, Commands, MemberAddress, Raft};
 use crate::limits::{
     COMMAND_MAX_BYTES, COMMANDS_QUEUED_MAX_BYTES, COMMANDS_QUEUED_MAX_COUNT, ENTRIES_IN_FLIGHT_MAX_COUNT,
     ENTRY_COMMANDS_MAX_COUNT, ENTRY_TARGET_BYTES,
@@ -61,6 +61,12 @@ impl Batch {
         to.put_u64_le(self.index);
         self.answers.write(&mut to);
         to.freeze()
+    }
+
+    /// Returns the result of a lone command; `None` if there is no reply.
+    pub(super) fn into_result(mut self) -> Option<ProposalResult> {
+        let (index, answer) = (self.index, self.answers.0.pop()?);
+        Some(ProposalResult { index, answer })
     }
 
     pub(super) fn read(mut from: Bytes) -> Option<Self> {
@@ -176,11 +182,7 @@ async fn propose_group(way: EntryProposer, lot: Vec<Proposal>) {
     let forward = lot.first().is_some_and(|first| first.forward);
     let commands = match &lot[..] {
         [only] => only.commands.clone(),
-        many => {
-            let mut list = CommandList::new();
-            many.iter().for_each(|proposal| list.push_all(&proposal.commands));
-            list.finish()
-        }
+        many => Commands::join(many.iter().map(|proposal| &proposal.commands)),
     };
     let mut outcome = retry(ProposeError::Unavailable, || {
         way.try_propose(commands.clone(), forward)
@@ -188,19 +190,13 @@ async fn propose_group(way: EntryProposer, lot: Vec<Proposal>) {
     .await;
     for proposal in lot {
         let count = proposal.commands.count() as usize;
-        let own = match &mut outcome {
-            Ok(batch) => Ok(Batch {
+        let own = outcome.as_mut().map_err(|error| error.clone()).map(|batch| {
+            let answers = &mut batch.answers.0;
+            Batch {
                 index: batch.index,
-                answers: Answers(
-                    batch
-                        .answers
-                        .0
-                        .drain(..count.min(batch.answers.0.len()))
-                        .collect(),
-                ),
-            }),
-            Err(error) => Err(error.clone()),
-        };
+                answers: Answers(answers.drain(..count.min(answers.len())).collect()),
+            }
+        });
         // An error means that the caller has stopped waiting.
         let _ = proposal.answer.send(own);
     }

@@ -1,11 +1,11 @@
 //! Handles Raft requests of other members.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use filegrid_common::chunk::Chunk;
 use filegrid_common::rpc::{Method, RpcError, blocking};
 use openraft::raft::VoteRequest;
 use openraft::{Snapshot, SnapshotMeta, Vote};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::codec;
 use super::snapshot::SnapshotData;
@@ -89,10 +89,6 @@ impl RaftHandler {
         removed.await.map_err(stopped)
     }
 
-    fn receiving(&self) -> MutexGuard<'_, Receiving> {
-        self.receiving.lock()
-    }
-
     async fn begin(&self, vote: Vote<u64>, mark: Mark) -> Result<Bytes, RpcError> {
         let mine = self
             .raft
@@ -108,7 +104,7 @@ impl RaftHandler {
         let SnapshotData::Incoming(install) = *data else {
             return Err(RpcError::NotNow("cannot receive a snapshot".to_owned()));
         };
-        let mut receiving = self.receiving();
+        let mut receiving = self.receiving.lock();
         receiving.last_number += 1;
         let number = receiving.last_number;
         receiving.current = Some(IncomingSnapshot {
@@ -118,14 +114,13 @@ impl RaftHandler {
             mark,
             install,
         });
-        let mut answer = BytesMut::with_capacity(8);
-        answer.put_u64_le(number);
-        Ok(answer.freeze())
+        Ok(Bytes::copy_from_slice(&number.to_le_bytes()))
     }
 
     /// Takes the snapshot out of the slot if its number and next chunk match.
     fn take(&self, number: u64, chunk: u32) -> Result<IncomingSnapshot, RpcError> {
-        self.receiving()
+        self.receiving
+            .lock()
             .current
             .take_if(|taking| taking.number == number && taking.next_chunk == chunk)
             .ok_or_else(|| {
@@ -138,7 +133,7 @@ impl RaftHandler {
         let put = blocking(move || taking.install.put(rows).map(|()| taking));
         let mut taking = put.await?;
         taking.next_chunk += 1;
-        let mut receiving = self.receiving();
+        let mut receiving = self.receiving.lock();
         // Another snapshot may have begun meanwhile.
         if receiving.last_number == number {
             receiving.current = Some(taking);

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service};
 use futures::future::BoxFuture;
 
 use super::member::Member;
-use super::membership::{Change, MembersError};
+use super::membership::{MembersChange, MembersError};
 use super::proposer::ProposeError;
 use super::type_config::Commands;
 
@@ -73,10 +73,7 @@ impl Service for MemberService {
                 )));
             }
             match method {
-                Method::PROPOSE => match authorized {
-                    Ok(commands) => propose(&member, commands).await,
-                    Err(refusal) => Err(refusal),
-                },
+                Method::PROPOSE => propose(&member, authorized?).await,
                 Method::STATUS => Ok(member.status().write()),
                 Method::READ_INDEX => read_index(&member).await,
                 Method::MEMBERS => change(&member, body).await,
@@ -125,11 +122,7 @@ async fn propose(member: &Member, commands: Commands) -> Result<Bytes, RpcError>
 
 async fn read_index(member: &Member) -> Result<Bytes, RpcError> {
     match member.read_index().await {
-        Ok(entries) => {
-            let mut answer = BytesMut::with_capacity(8);
-            answer.put_u64_le(entries);
-            Ok(answer.freeze())
-        }
+        Ok(entries) => Ok(Bytes::copy_from_slice(&entries.to_le_bytes())),
         Err((_, Some(leader))) => Err(RpcError::NotLeader(Some(leader))),
         Err((why, None)) => Err(RpcError::NotNow(why)),
     }
@@ -137,7 +130,7 @@ async fn read_index(member: &Member) -> Result<Bytes, RpcError> {
 
 async fn change(member: &Member, body: Bytes) -> Result<Bytes, RpcError> {
     let unreadable = || RpcError::BadRequest("cannot decode the change of members".to_owned());
-    let change = Change::read(body).ok_or_else(unreadable)?;
+    let change = MembersChange::read(body).ok_or_else(unreadable)?;
     member.check_leader().map_err(RpcError::NotLeader)?;
     match member.change_here(change).await {
         Ok(()) => Ok(Bytes::new()),

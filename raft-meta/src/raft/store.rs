@@ -49,6 +49,10 @@ impl LogStore {
     }
 }
 
+fn write_failed(error: LogError) -> Failure {
+    StorageIOError::write_logs(AnyError::new(&error)).into()
+}
+
 /// Begins a write and waits until it is durable.
 async fn durable(begin: impl FnOnce(WriteCallback) -> Result<(), LogError>) -> Result<(), LogError> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -127,21 +131,17 @@ impl RaftLogStorage<Types> for LogStore {
         let entries = entries.into_iter().map(entry_to_record).collect();
         let done: WriteCallback =
             Box::new(move |result| callback.log_io_completed(result.map_err(io::Error::other)));
-        self.log
-            .append(entries, done)
-            .map_err(|error| StorageIOError::write_logs(AnyError::new(&error)).into())
+        self.log.append(entries, done).map_err(write_failed)
     }
 
     async fn truncate(&mut self, since: LogId<u64>) -> Result<(), Failure> {
-        self.log
-            .truncate(since.index)
-            .map_err(|error| StorageIOError::write_logs(AnyError::new(&error)).into())
+        self.log.truncate(since.index).map_err(write_failed)
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), Failure> {
         self.applier.persist_upto(upto.index).await?;
         durable(|done| self.log.purge(entry_id(&upto), done))
             .await
-            .map_err(|error| StorageIOError::write_logs(AnyError::new(&error)).into())
+            .map_err(write_failed)
     }
 }

@@ -42,6 +42,14 @@ pub(crate) struct MemberAddress {
     pub(crate) address: String,
 }
 
+/// Converts members with their hosts and ports to the type of openraft.
+pub(crate) fn addresses_of(members: &BTreeMap<u64, String>) -> BTreeMap<u64, MemberAddress> {
+    let members = members.clone().into_iter();
+    members
+        .map(|(id, address)| (id, MemberAddress { address }))
+        .collect()
+}
+
 /// Commands that are proposed together, as one entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Commands(pub(crate) Bytes);
@@ -50,45 +58,19 @@ pub(crate) struct Commands(pub(crate) Bytes);
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Answers(pub(crate) Vec<Vec<u8>>);
 
-/// Encoder for a list of commands.
-pub(crate) struct CommandList {
-    bytes: BytesMut,
-    count: u32,
-}
-
-impl CommandList {
-    pub(crate) fn new() -> Self {
-        let mut bytes = BytesMut::with_capacity(1024);
-        bytes.put_u32_le(0);
-        Self { bytes, count: 0 }
-    }
-
-    pub(crate) fn push(&mut self, command: &[u8]) {
-        self.count += 1;
-        self.bytes
-            .put_u32_le(u32::try_from(command.len()).unwrap_or(u32::MAX));
-        self.bytes.put_slice(command);
-    }
-
-    /// Appends all commands of a valid list.
-    pub(crate) fn push_all(&mut self, commands: &Commands) {
-        self.count += commands.count();
-        self.bytes.put_slice(commands.0.get(4..).unwrap_or_default());
-    }
-
-    pub(crate) fn finish(mut self) -> Commands {
-        if let Some(count) = self.bytes.first_chunk_mut() {
-            *count = self.count.to_le_bytes();
-        }
-        Commands(self.bytes.freeze())
-    }
-}
-
 impl Commands {
     pub(crate) fn one(command: &[u8]) -> Self {
-        let mut list = CommandList::new();
-        list.push(command);
-        list.finish()
+        let mut bytes = Vec::with_capacity(8 + command.len());
+        put_list(&mut bytes, &[command]);
+        Self(bytes.into())
+    }
+
+    /// Joins valid lists of commands.
+    pub(crate) fn join<'c>(lists: impl Iterator<Item = &'c Self> + Clone) -> Self {
+        let mut bytes = BytesMut::with_capacity(lists.clone().map(|list| list.0.len()).sum());
+        bytes.put_u32_le(lists.clone().map(Self::count).sum());
+        lists.for_each(|list| bytes.put_slice(list.0.get(4..).unwrap_or_default()));
+        Self(bytes.freeze())
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -117,11 +99,7 @@ impl Commands {
 
 impl Answers {
     pub(crate) fn write(&self, to: &mut impl BufMut) {
-        to.put_u32_le(u32::try_from(self.0.len()).unwrap_or(u32::MAX));
-        for answer in &self.0 {
-            to.put_u32_le(u32::try_from(answer.len()).unwrap_or(u32::MAX));
-            to.put_slice(answer);
-        }
+        put_list(to, &self.0);
     }
 
     pub(crate) fn read(bytes: Bytes) -> Option<Self> {
@@ -223,6 +201,15 @@ pub(crate) fn get_members(from: &mut impl Buf) -> Option<Members> {
     Some(Membership::new(configurations, nodes))
 }
 
+/// Encodes commands, or their replies.
+fn put_list(to: &mut impl BufMut, items: &[impl AsRef<[u8]>]) {
+    put_count(to, items.len());
+    for item in items {
+        put_count(to, item.as_ref().len());
+        to.put_slice(item.as_ref());
+    }
+}
+
 fn put_count(to: &mut impl BufMut, count: usize) {
     to.put_u32_le(u32::try_from(count).unwrap_or(u32::MAX));
 }
@@ -271,12 +258,8 @@ pub fn first_mark(applied: u64, origin: u32, members: &BTreeMap<u64, String>) ->
         leader: u64::from(origin),
         index: applied.saturating_sub(1),
     });
-    let peers = members.iter().map(|(id, address)| {
-        let address = address.clone();
-        (*id, MemberAddress { address })
-    });
     let voters = members.keys().copied().collect();
-    let members = Membership::new(vec![voters], peers.collect::<BTreeMap<_, _>>());
+    let members = Membership::new(vec![voters], addresses_of(members));
     Mark {
         applied: Some(first),
         members: StoredMembership::new(Some(first), members),
@@ -284,8 +267,9 @@ pub fn first_mark(applied: u64, origin: u32, members: &BTreeMap<u64, String>) ->
     .write()
 }
 
-/// Returns the number of applied entries of a mark.
-pub(crate) fn applied_of(mark: &[u8]) -> Option<u64> {
+/// Returns the number of applied entries of a mark: 0 without one, `None` if it is invalid.
+pub(crate) fn applied_of(mark: Option<&[u8]>) -> Option<u64> {
+    let Some(mark) = mark else { return Some(0) };
     Some(Mark::read(mark)?.applied.map_or(0, |applied| applied.index + 1))
 }
 
@@ -301,12 +285,11 @@ mod tests {
             commands in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20), 1..20),
         ) {
             let (first, second) = commands.split_at(commands.len() / 2);
-            let mut list = CommandList::new();
-            first.iter().for_each(|command| list.push(command));
-            let mut rest = CommandList::new();
-            second.iter().for_each(|command| rest.push(command));
-            list.push_all(&rest.finish());
-            let joined = list.finish();
+            let [first, second] = [first, second].map(|commands| {
+                let lists: Vec<_> = commands.iter().map(|command| Commands::one(command)).collect();
+                Commands::join(lists.iter())
+            });
+            let joined = Commands::join([&first, &second].into_iter());
             prop_assert_eq!(joined.split().unwrap(), commands);
         }
 

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use filegrid_common::registry::{self, Registry, RegistryPosition, Row, RowChange};
 use filegrid_tree::{AssociationId, BlobId, Change, DirId, Op, Sink, apply, keys as tree_keys};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::database::{Live, Rows, TreeView};
 use super::keys::{self, MARK};
 use super::lost_entries::Marks;
+use super::page::read_all;
 use super::registry_changes::History;
 use super::snapshot::{StoreSnapshot, read};
 use super::snapshot_install::StoreInstall;
@@ -99,7 +100,7 @@ impl MetadataStore {
     /// Returns the changes of the registry since a position, and its current position.
     #[must_use]
     pub fn registry_since(&self, position: RegistryPosition) -> (RegistryDelta, RegistryPosition) {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let now = state.registry.position();
         let since = if position == now {
             RegistryDelta::Changes(Vec::new())
@@ -115,7 +116,7 @@ impl MetadataStore {
     /// Returns the shipping progress of a log.
     #[must_use]
     pub fn producer(&self, node: u64, log: u8) -> Option<Producer> {
-        self.0.state().producers.get(&(node, log)).copied()
+        self.0.state.lock().producers.get(&(node, log)).copied()
     }
 
     /// Returns the latest time up to which a log of a node is applied, by that node's clock.
@@ -123,7 +124,7 @@ impl MetadataStore {
     /// Returns `None` if the node has not sent anything yet.
     #[must_use]
     pub fn latest_as_of_ms(&self, node: u64) -> Option<i64> {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let logs = state.producers.range((node, 0)..=(node, u8::MAX));
         let heard = logs.map(|(_, producer)| producer.as_of_ms).max();
         heard.filter(|heard| *heard > 0)
@@ -132,7 +133,7 @@ impl MetadataStore {
     /// Returns the shipping progress of all logs, ordered by node and log.
     #[must_use]
     pub fn producers(&self) -> Vec<ProducerInfo> {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let all = state.producers.iter();
         let shown = all.map(|((node, log), known)| ProducerInfo {
             node: *node,
@@ -153,7 +154,7 @@ impl MetadataStore {
     /// Returns `None` if the association has no home node, or if that node has not sent anything yet.
     #[must_use]
     pub fn as_of_ms(&self, association: AssociationId) -> Option<i64> {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let node = state
             .registry
             .association_state(association)?
@@ -171,7 +172,7 @@ impl StateMachine for MetadataStore {
     }
 
     fn apply(&self, entries: Vec<Option<Vec<u8>>>, mark: &[u8]) -> Result<Vec<Vec<u8>>, MachineError> {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         let position = state.registry.position();
         let mut rows = Rows::new();
         let mut replies = Vec::with_capacity(entries.len());
@@ -204,14 +205,10 @@ impl StateMachine for MetadataStore {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Replaces the live rows by other ones, which are already durable.
     pub(super) fn replace(&self, fresh: &Arc<Live>) -> Result<(), MachineError> {
         let loaded = State::load(&fresh.view())?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         current_dir::point(&self.home, fresh.path())?;
         self.live.swap(Arc::clone(fresh)).retire();
         self.registry.store(Arc::new(loaded.registry.clone()));
@@ -224,18 +221,18 @@ impl Shared {
 impl State {
     fn load(view: &TreeView) -> Result<Self, MachineError> {
         let mut state = Self::default();
-        for_each(view, keys::REGISTRY, |_, value| {
+        read_all(view, keys::REGISTRY, |_, value| {
             let row: Row = serde_json::from_slice(value).map_err(|error| damaged("the registry", &error))?;
             state.registry.put(RowChange::Put(row));
             Ok(())
         })?;
-        for_each(view, keys::PRODUCERS, |key, value| {
+        read_all(view, keys::PRODUCERS, |key, value| {
             let key = keys::split_producer(key).ok_or_else(|| damaged("a producer", &"its key"))?;
             let producer = serde_json::from_slice(value).map_err(|error| damaged("a producer", &error))?;
             state.producers.insert(key, producer);
             Ok(())
         })?;
-        for_each(view, keys::LOST, |key, _| {
+        read_all(view, keys::LOST, |key, _| {
             state.lost.load(key);
             Ok(())
         })?;
@@ -532,27 +529,6 @@ impl Sink for Tree<'_> {
     fn blob_linked(&mut self, _blob: BlobId, _directory: DirId, _name: &str) {}
 
     fn blob_released(&mut self, _blob: BlobId, _directory: DirId, _name: &str) {}
-}
-
-/// Calls `with` for each row of a kind.
-fn for_each(
-    view: &TreeView,
-    kind: u8,
-    mut with: impl FnMut(&[u8], &[u8]) -> Result<(), MachineError>,
-) -> Result<(), MachineError> {
-    use filegrid_tree::View as _;
-    let (from, to) = tree_keys::all(kind);
-    let mut done = Ok(());
-    view.scan(&from, &to, &mut |key, value| {
-        done = with(key, value);
-        if done.is_ok() {
-            std::ops::ControlFlow::Continue(())
-        } else {
-            std::ops::ControlFlow::Break(())
-        }
-    })
-    .map_err(|error| MachineError::Disk(error.to_string()))?;
-    done
 }
 
 fn json(value: &impl serde::Serialize) -> Result<Vec<u8>, MachineError> {

@@ -18,6 +18,7 @@
 //!
 //! A reply is JSON.
 
+use bytes::{Buf, BufMut};
 use filegrid_common::registry::{self, Outcome, RegistryError};
 use serde::{Deserialize, Serialize};
 
@@ -196,43 +197,30 @@ impl StoreCommand {
                     .map_err(|error| MachineError::Damaged(error.to_string()))?;
             }
             Self::Ship(batch) | Self::PutRows(batch) => {
-                let is_copy = matches!(self, Self::PutRows(_));
-                out.push(if is_copy { COPY } else { SHIP });
-                out.extend_from_slice(&batch.node.to_le_bytes());
-                out.push(batch.log);
-                for number in [batch.epoch, batch.first] {
-                    out.extend_from_slice(&number.to_le_bytes());
-                }
-                out.extend_from_slice(&batch.as_of_ms.to_le_bytes());
+                let kind = if matches!(self, Self::Ship(_)) { SHIP } else { COPY };
+                put_header(&mut out, kind, batch.node, batch.log, &[batch.epoch, batch.first]);
+                out.put_i64_le(batch.as_of_ms);
                 for shipped in &batch.changes {
-                    out.extend_from_slice(&shipped.generation.to_le_bytes());
-                    let length = u32::try_from(shipped.change.len()).map_err(too_long)?;
-                    out.extend_from_slice(&length.to_le_bytes());
-                    out.extend_from_slice(&shipped.change);
+                    out.put_u64_le(shipped.generation);
+                    out.put_u32_le(u32::try_from(shipped.change.len()).map_err(too_long)?);
+                    out.put_slice(&shipped.change);
                 }
             }
-            Self::Admit { node, logs, start } => {
-                out.push(ENTER);
-                put_start(&mut out, *node, *logs, *start);
-            }
+            Self::Admit { node, logs, start } => put_start(&mut out, ENTER, *node, *logs, *start),
             Self::Compared {
                 node,
                 log,
                 epoch,
                 compared,
             } => {
-                out.push(COMPARED);
-                out.extend_from_slice(&node.to_le_bytes());
-                out.push(*log);
-                let CompareResult {
-                    number,
-                    rows,
-                    sent,
-                    lost,
-                } = *compared;
-                for number in [*epoch, number, rows, sent, lost] {
-                    out.extend_from_slice(&number.to_le_bytes());
-                }
+                let numbers = [
+                    *epoch,
+                    compared.number,
+                    compared.rows,
+                    compared.sent,
+                    compared.lost,
+                ];
+                put_header(&mut out, COMPARED, *node, *log, &numbers);
             }
             Self::Readmit {
                 node,
@@ -240,9 +228,8 @@ impl StoreCommand {
                 start,
                 epoch,
             } => {
-                out.push(RETURN);
-                put_start(&mut out, *node, *logs, *start);
-                out.extend_from_slice(&epoch.to_le_bytes());
+                put_start(&mut out, RETURN, *node, *logs, *start);
+                out.put_u64_le(*epoch);
             }
             Self::SetSequence {
                 node,
@@ -250,14 +237,7 @@ impl StoreCommand {
                 epoch,
                 from,
                 to,
-            } => {
-                out.push(JUMP);
-                out.extend_from_slice(&node.to_le_bytes());
-                out.push(*log);
-                for number in [epoch, from, to] {
-                    out.extend_from_slice(&number.to_le_bytes());
-                }
-            }
+            } => put_header(&mut out, JUMP, *node, *log, &[*epoch, *from, *to]),
             Self::Lost {
                 node,
                 log,
@@ -265,12 +245,7 @@ impl StoreCommand {
                 at,
                 entries,
             } => {
-                out.push(LOST);
-                out.extend_from_slice(&node.to_le_bytes());
-                out.push(*log);
-                for number in [epoch, at] {
-                    out.extend_from_slice(&number.to_le_bytes());
-                }
+                put_header(&mut out, LOST, *node, *log, &[*epoch, *at]);
                 serde_json::to_writer(&mut out, entries)
                     .map_err(|error| MachineError::Damaged(error.to_string()))?;
             }
@@ -324,14 +299,7 @@ impl StoreCommand {
                     ))
                 })?))
             }
-            SHIP => rest.batch().map(Self::Ship),
-            COPY => rest.batch().map(Self::PutRows),
-            ENTER => rest.enter(),
-            JUMP => rest.jump(),
-            RETURN => rest.returning(),
-            COMPARED => rest.compared(),
-            LOST => rest.lost(),
-            _ => None,
+            kind => rest.node_command(kind),
         };
         command.filter(|_| rest.0.is_empty()).ok_or_else(wrong)
     }
@@ -356,106 +324,98 @@ impl Reply {
     }
 }
 
-fn put_start(out: &mut Vec<u8>, node: u64, logs: u8, start: Start) {
-    out.extend_from_slice(&node.to_le_bytes());
-    out.push(logs);
-    out.extend_from_slice(&start.number.to_le_bytes());
-    out.extend_from_slice(&start.nonce.to_le_bytes());
+/// Encodes the fields with which the commands of a node begin, and the numbers after them.
+fn put_header(out: &mut Vec<u8>, kind: u8, node: u64, log: u8, numbers: &[u64]) {
+    out.put_u8(kind);
+    out.put_u64_le(node);
+    out.put_u8(log);
+    numbers.iter().for_each(|number| out.put_u64_le(*number));
+}
+
+fn put_start(out: &mut Vec<u8>, kind: u8, node: u64, logs: u8, start: Start) {
+    put_header(out, kind, node, logs, &[]);
+    out.put_u32_le(start.number);
+    out.put_u64_le(start.nonce);
 }
 
 /// Decoder for the remaining bytes of a command.
 struct Reader<'b>(&'b [u8]);
 
 impl Reader<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (first, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*first)
+    /// Decodes a command that begins with a node, and its log or the number of its logs.
+    fn node_command(&mut self, kind: u8) -> Option<StoreCommand> {
+        let (node, log) = (self.number()?, self.0.try_get_u8().ok()?);
+        Some(match kind {
+            SHIP => StoreCommand::Ship(self.batch(node, log)?),
+            COPY => StoreCommand::PutRows(self.batch(node, log)?),
+            ENTER => StoreCommand::Admit {
+                node,
+                logs: log,
+                start: self.start()?,
+            },
+            RETURN => StoreCommand::Readmit {
+                node,
+                logs: log,
+                start: self.start()?,
+                epoch: self.number()?,
+            },
+            JUMP => StoreCommand::SetSequence {
+                node,
+                log,
+                epoch: self.number()?,
+                from: self.number()?,
+                to: self.number()?,
+            },
+            COMPARED => StoreCommand::Compared {
+                node,
+                log,
+                epoch: self.number()?,
+                compared: CompareResult {
+                    number: self.number()?,
+                    rows: self.number()?,
+                    sent: self.number()?,
+                    lost: self.number()?,
+                },
+            },
+            LOST => StoreCommand::Lost {
+                node,
+                log,
+                epoch: self.number()?,
+                at: self.number()?,
+                entries: serde_json::from_slice(std::mem::take(&mut self.0)).ok()?,
+            },
+            _ => return None,
+        })
     }
 
     fn number(&mut self) -> Option<u64> {
-        self.take().map(u64::from_le_bytes)
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        self.take().map(|[byte]| byte)
+        self.0.try_get_u64_le().ok()
     }
 
     fn start(&mut self) -> Option<Start> {
         Some(Start {
-            number: self.take().map(u32::from_le_bytes)?,
+            number: self.0.try_get_u32_le().ok()?,
             nonce: self.number()?,
         })
     }
 
-    fn batch(&mut self) -> Option<Batch> {
+    fn batch(&mut self, node: u64, log: u8) -> Option<Batch> {
         let mut batch = Batch {
-            node: self.number()?,
-            log: self.byte()?,
+            node,
+            log,
             epoch: self.number()?,
             first: self.number()?,
-            as_of_ms: self.take().map(i64::from_le_bytes)?,
+            as_of_ms: self.0.try_get_i64_le().ok()?,
             changes: Vec::new(),
         };
         while !self.0.is_empty() {
             let generation = self.number()?;
-            let length = usize::try_from(self.take().map(u32::from_le_bytes)?).ok()?;
+            let length = usize::try_from(self.0.try_get_u32_le().ok()?).ok()?;
             let (change, rest) = self.0.split_at_checked(length)?;
             self.0 = rest;
             let change = change.to_vec();
             batch.changes.push(ShippedChange { generation, change });
         }
         Some(batch)
-    }
-
-    fn enter(&mut self) -> Option<StoreCommand> {
-        Some(StoreCommand::Admit {
-            node: self.number()?,
-            logs: self.byte()?,
-            start: self.start()?,
-        })
-    }
-
-    fn compared(&mut self) -> Option<StoreCommand> {
-        Some(StoreCommand::Compared {
-            node: self.number()?,
-            log: self.byte()?,
-            epoch: self.number()?,
-            compared: CompareResult {
-                number: self.number()?,
-                rows: self.number()?,
-                sent: self.number()?,
-                lost: self.number()?,
-            },
-        })
-    }
-
-    fn returning(&mut self) -> Option<StoreCommand> {
-        Some(StoreCommand::Readmit {
-            node: self.number()?,
-            logs: self.byte()?,
-            start: self.start()?,
-            epoch: self.number()?,
-        })
-    }
-
-    fn lost(&mut self) -> Option<StoreCommand> {
-        Some(StoreCommand::Lost {
-            node: self.number()?,
-            log: self.byte()?,
-            epoch: self.number()?,
-            at: self.number()?,
-            entries: serde_json::from_slice(std::mem::take(&mut self.0)).ok()?,
-        })
-    }
-
-    fn jump(&mut self) -> Option<StoreCommand> {
-        Some(StoreCommand::SetSequence {
-            node: self.number()?,
-            log: self.byte()?,
-            epoch: self.number()?,
-            from: self.number()?,
-            to: self.number()?,
-        })
     }
 }

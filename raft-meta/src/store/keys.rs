@@ -69,7 +69,6 @@ fn with_kind(key: &[u8], kind: u8) -> Vec<u8> {
 
 /// Returns the key of a registry row. The rows of an association follow the association itself.
 pub(super) fn registry(row: &RowKey) -> Vec<u8> {
-    let mut key = vec![REGISTRY];
     let (kind, first, second) = match row {
         RowKey::Revision => (b'0', &[][..], &[][..]),
         RowKey::Association(association) => (b'1', &association.as_bytes()[..], &[][..]),
@@ -87,8 +86,5 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Resource(association, id) => (b'd', &association.as_bytes()[..], &id.as_bytes()[..]),
         RowKey::NamedOperator(name) => (b'e', name.as_bytes(), &[][..]),
     };
-    key.push(kind);
-    key.extend_from_slice(first);
-    key.extend_from_slice(second);
-    key
+    [&[REGISTRY, kind][..], first, second].concat()
 }

@@ -118,8 +118,7 @@ impl LostPage {
                 if let Ok(row) = RowRef::new(row) {
                     shown = (row.is_dir(), row.size());
                 }
-            })
-            .map_err(|error| MachineError::Disk(error.to_string()))?;
+            })?;
             let (is_dir, size) = shown;
             entries.push(LostEntry { mark, is_dir, size });
         }

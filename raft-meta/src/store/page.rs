@@ -19,7 +19,7 @@ pub(super) fn read_page<T>(
     kind: u8,
     after: &[u8],
     max_count: usize,
-    decode: impl Fn(&[u8], &[u8]) -> Result<T, MachineError>,
+    mut decode: impl FnMut(&[u8], &[u8]) -> Result<T, MachineError>,
 ) -> Result<Page<T>, MachineError> {
     let (mut from, to) = tree_keys::all(kind);
     if !after.is_empty() {
@@ -28,7 +28,7 @@ pub(super) fn read_page<T>(
     let mut entries = Vec::new();
     let (mut last, mut next) = (Vec::new(), None);
     let mut decoded = Ok(());
-    let scanned = view.scan(&from, &to, &mut |key, value| {
+    view.scan(&from, &to, &mut |key, value| {
         if entries.len() >= max_count {
             next = Some(std::mem::take(&mut last));
             return ControlFlow::Break(());
@@ -44,7 +44,15 @@ pub(super) fn read_page<T>(
                 ControlFlow::Break(())
             }
         }
-    });
-    scanned.map_err(|error| MachineError::Disk(error.to_string()))?;
+    })?;
     decoded.map(|()| (entries, next))
+}
+
+/// Calls `with` for each row of a kind, until it fails.
+pub(super) fn read_all(
+    view: &dyn View,
+    kind: u8,
+    with: impl FnMut(&[u8], &[u8]) -> Result<(), MachineError>,
+) -> Result<(), MachineError> {
+    read_page(view, kind, &[], usize::MAX, with).map(drop)
 }

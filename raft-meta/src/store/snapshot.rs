@@ -34,7 +34,7 @@ impl MachineSnapshot for StoreSnapshot {
         let mut chunk = Chunk::new();
         let mut bytes = 0;
         // No key begins with 0xff.
-        let scanned = self.view.scan(&self.from, &[0xff], &mut |key, value| {
+        self.view.scan(&self.from, &[0xff], &mut |key, value| {
             if key == MARK {
                 return ControlFlow::Continue(());
             }
@@ -44,8 +44,7 @@ impl MachineSnapshot for StoreSnapshot {
             }
             chunk.push((key.to_vec(), value.to_vec()));
             ControlFlow::Continue(())
-        });
-        scanned.map_err(|error| MachineError::Disk(error.to_string()))?;
+        })?;
         if let Some((last, _)) = chunk.last() {
             self.from.clone_from(last);
             self.from.push(0);
@@ -57,7 +56,6 @@ impl MachineSnapshot for StoreSnapshot {
 /// Returns the value of a key.
 pub(super) fn read(view: &TreeView, key: &[u8]) -> Result<Option<Vec<u8>>, MachineError> {
     let mut value = None;
-    view.get(key, &mut |bytes| value = Some(bytes.to_vec()))
-        .map_err(|error| MachineError::Disk(error.to_string()))?;
+    view.get(key, &mut |bytes| value = Some(bytes.to_vec()))?;
     Ok(value)
 }

@@ -20,21 +20,8 @@ pub(super) enum Import {
     Files {
         /// Directory with the files.
         directory: PathBuf,
-        /// Directory here; it is created if it is missing.
-        #[arg(long, value_name = "PATH")]
-        to: String,
-        /// URL of the server that receives the files.
-        #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
-        server: String,
-        /// Compare also the content of files with equal size and time, and replace those that differ.
-        #[arg(long)]
-        verify: bool,
-        /// Delete files and directories below PATH that the directory does not have.
-        #[arg(long)]
-        delete: bool,
-        /// Show the result, and change nothing.
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        options: FileImportOptions,
         #[command(flatten)]
         association: AssociationArg,
     },
@@ -102,20 +89,8 @@ pub(super) struct AccessArg {
 
 #[derive(Debug, Args)]
 pub(super) struct AccountImport {
-    /// Directory of the other server that --to replaces.
-    /// With /srv/ftp, the home directory /srv/ftp/anna becomes the root directory /anna.
-    #[arg(long, value_name = "DIR", default_value = "/")]
-    strip: String,
-    /// Directory here with the home directories.
-    #[arg(long, value_name = "PATH", default_value = "/")]
-    to: String,
-    /// Restrictions of the other server to drop, as the notes name them, separated by commas.
-    /// An account with any other restriction that has no equivalent here is created disabled.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
-    waive: Vec<String>,
-    /// Show the accounts and what is lost, and create nothing.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    options: ImportOptions,
     #[command(flatten)]
     association: AssociationArg,
 }
@@ -134,13 +109,7 @@ impl AccountImport {
             ));
         }
         let association = client.association_key(self.association.name())?;
-        let options = ImportOptions {
-            strip: self.strip.clone(),
-            to: self.to.clone(),
-            waived: self.waive.clone(),
-            is_dry_run: self.dry_run,
-        };
-        client.import_accounts(association, accounts, &options)
+        client.import_accounts(association, accounts, &self.options)
     }
 }
 
@@ -149,23 +118,9 @@ impl Import {
         match self {
             Self::Files {
                 directory,
-                to,
-                server,
-                verify,
-                delete,
-                dry_run,
+                options,
                 association,
-            } => {
-                let association = client.association_key(association.name())?;
-                let options = FileImportOptions {
-                    to: to.clone(),
-                    server: server.clone(),
-                    verifies: *verify,
-                    deletes: *delete,
-                    is_dry_run: *dry_run,
-                };
-                client.import_files(association, directory, &options)
-            }
+            } => client.import_files(client.association_key(association.name())?, directory, options),
             Self::Vsftpd {
                 users,
                 vsftpd_conf,

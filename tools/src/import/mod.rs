@@ -70,17 +70,23 @@ pub enum OldPassword {
     Hash(String),
 }
 
-/// Root directories of imported accounts, and the kind of run.
-#[derive(Debug)]
-pub struct ImportOptions {
-    /// Directory of the other server that `to` replaces at the start of home directories.
-    pub strip: String,
-    /// Directory here that has the home directories.
-    pub to: String,
-    /// Names of restrictions that do not disable an account.
-    pub waived: Vec<String>,
-    /// Shows the result without creating an account.
-    pub is_dry_run: bool,
+// A doc comment here would replace the help text of the command.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImportOptions {
+    /// Directory of the other server that --to replaces.
+    /// With /srv/ftp, the home directory /srv/ftp/anna becomes the root directory /anna.
+    #[arg(long, value_name = "DIR", default_value = "/")]
+    strip: String,
+    /// Directory here with the home directories.
+    #[arg(long, value_name = "PATH", default_value = "/")]
+    to: String,
+    /// Restrictions of the other server to drop, as the notes name them, separated by commas.
+    /// An account with any other restriction that has no equivalent here is created disabled.
+    #[arg(long = "waive", value_name = "NAMES", value_delimiter = ',')]
+    waived: Vec<String>,
+    /// Show the accounts and what is lost, and create nothing.
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
 }
 
 /// Account in the output, with its state after the import.
@@ -269,7 +275,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the node refuses an account that follows the rules or does not reply.
-    pub fn import_accounts(
+    pub(crate) fn import_accounts(
         &self,
         association: AssociationId,
         accounts: Vec<OldAccount>,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::{Decoder, Frame, HEADER_BYTES, Kind};
 use super::tls::{Reader, Stream, Writer};
-use super::{CallError, Destination, Identity, Method, RpcError};
+use super::{CallError, Destination, Identity, Method, RpcError, get_text, put_text};
 use crate::limits::{
     FRAME_COPY_MAX_BYTES, FRAME_MAX_BYTES, FRAMES_QUEUED_MAX_COUNT, HELLO_MAX_BYTES, READ_MAX_BYTES,
     READ_MIN_BYTES, WATCH_QUEUED_MAX_COUNT,
@@ -44,13 +44,9 @@ struct Shared {
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
-    }
-
     fn close(&self, why: &str) {
         let waiters = {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             waiting.closed.get_or_insert_with(|| why.to_owned());
             std::mem::take(&mut waiting.waiters)
         };
@@ -73,7 +69,7 @@ struct PendingCall {
 
 impl Drop for PendingCall {
     fn drop(&mut self) {
-        self.shared.waiting().waiters.remove(&self.number);
+        self.shared.waiting.lock().waiters.remove(&self.number);
     }
 }
 
@@ -161,7 +157,7 @@ impl Connection {
     /// Returns true if the connection is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.shared.waiting().closed.is_some()
+        self.shared.waiting.lock().closed.is_some()
     }
 
     /// Sends a request and waits for the reply.
@@ -211,7 +207,7 @@ impl Connection {
         }
         let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
         {
-            let mut waiting = self.shared.waiting();
+            let mut waiting = self.shared.waiting.lock();
             if let Some(why) = &waiting.closed {
                 return Err(CallError::Unreachable(why.clone()));
             }
@@ -241,7 +237,7 @@ async fn read_answers(reader: &mut Reader, decoder: &mut Decoder, shared: &Share
             Ok(None) => return "the server closed the connection".to_owned(),
             Err(why) => return why,
         };
-        let mut waiting = shared.waiting();
+        let mut waiting = shared.waiting.lock();
         // If the caller has stopped waiting, the frame is dropped.
         if frame.kind == Kind::Item {
             let fell_behind = match waiting.waiters.get(&frame.number) {
@@ -327,8 +323,7 @@ pub(super) fn write_hello(cluster: &str, us: &Identity, member: u64) -> Bytes {
     let mut to = BytesMut::new();
     to.put_u64_le(member);
     to.put_u8(us.role as u8);
-    to.put_u16_le(u16::try_from(us.name.len()).unwrap_or(u16::MAX));
-    to.put_slice(us.name.as_bytes());
+    put_text(&mut to, &us.name);
     to.put_slice(cluster.as_bytes());
     to.freeze()
 }
@@ -337,11 +332,7 @@ pub(super) fn write_hello(cluster: &str, us: &Identity, member: u64) -> Bytes {
 pub(super) fn read_hello(mut from: Bytes) -> Option<(u64, Identity, String)> {
     let member = from.try_get_u64_le().ok()?;
     let role = super::Role::of(from.try_get_u8().ok()?)?;
-    let length = usize::from(from.try_get_u16_le().ok()?);
-    if length > from.len() {
-        return None;
-    }
-    let name = String::from_utf8(from.split_to(length).to_vec()).ok()?;
+    let name = get_text(&mut from)?;
     let cluster = String::from_utf8(from.to_vec()).ok()?;
     Some((member, Identity { role, name }, cluster))
 }

@@ -123,14 +123,6 @@ impl Identity {
         }
     }
 
-    /// Returns the ID of a member.
-    #[must_use]
-    pub fn member_id(&self) -> Option<u64> {
-        (self.role == Role::Member)
-            .then(|| self.name.parse().ok())
-            .flatten()
-    }
-
     /// Returns the ID of a node, whose name has 16 hexadecimal digits.
     #[must_use]
     pub fn node_id(&self) -> Option<u64> {
@@ -279,6 +271,16 @@ pub async fn blocking<T: Send + 'static, E: fmt::Display + Send + 'static>(
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.map_err(|error| RpcError::Failed(error.to_string()))?;
     done.map_err(|error| RpcError::Failed(error.to_string()))
+}
+
+/// Encodes a reply as JSON.
+///
+/// # Errors
+///
+/// [`RpcError::Failed`] if JSON cannot represent it.
+pub fn write_json(reply: &impl serde::Serialize) -> Result<Bytes, RpcError> {
+    let json = serde_json::to_vec(reply).map_err(|error| RpcError::Failed(error.to_string()))?;
+    Ok(json.into())
 }
 
 /// Reason why a request has no reply.

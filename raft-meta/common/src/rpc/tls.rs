@@ -14,7 +14,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, version};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::{CertificateAuthority, Identity, Role};
 use crate::{expiry, key_file};
@@ -222,16 +222,7 @@ impl Security {
     pub(super) async fn accept(&self, stream: TcpStream) -> std::io::Result<Stream> {
         match self {
             Self::Plain => Ok(plain(stream)),
-            Self::Tls { acceptor, .. } => {
-                let stream = acceptor.accept(stream).await?;
-                let identities = identities(stream.get_ref().1.peer_certificates());
-                let (reader, writer) = tokio::io::split(stream);
-                Ok(Stream {
-                    reader: Box::new(reader),
-                    writer: Box::new(writer),
-                    identities: Some(identities),
-                })
-            }
+            Self::Tls { acceptor, .. } => Ok(encrypted(acceptor.accept(stream).await?.into())),
         }
     }
 
@@ -240,14 +231,7 @@ impl Security {
             Self::Plain => Ok(plain(stream)),
             Self::Tls { connector, .. } => {
                 let name = ServerName::try_from(ANY_MEMBER).map_err(std::io::Error::other)?;
-                let stream = connector.connect(name, stream).await?;
-                let identities = identities(stream.get_ref().1.peer_certificates());
-                let (reader, writer) = tokio::io::split(stream);
-                Ok(Stream {
-                    reader: Box::new(reader),
-                    writer: Box::new(writer),
-                    identities: Some(identities),
-                })
+                Ok(encrypted(connector.connect(name, stream).await?.into()))
             }
         }
     }
@@ -269,6 +253,18 @@ impl Security {
     }
 }
 
+fn encrypted(stream: TlsStream<TcpStream>) -> Stream {
+    // The handshake has verified the chain.
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let identities = certificate.map(Identity::of_certificate).unwrap_or_default();
+    let (reader, writer) = tokio::io::split(stream);
+    Stream {
+        reader: Box::new(reader),
+        writer: Box::new(writer),
+        identities: Some(identities),
+    }
+}
+
 fn plain(stream: TcpStream) -> Stream {
     let (reader, writer) = stream.into_split();
     Stream {
@@ -287,10 +283,4 @@ pub fn identities_of(file: &Path) -> Result<Vec<Identity>, String> {
     let certificates = key_file::certificates(file)?;
     let mut all = certificates.iter().map(Identity::of_certificate);
     Ok(all.find(|identities| !identities.is_empty()).unwrap_or_default())
-}
-
-/// Returns the identities in the first certificate of a verified chain.
-fn identities(chain: Option<&[CertificateDer<'_>]>) -> Vec<Identity> {
-    let certificate = chain.and_then(|chain| chain.first());
-    certificate.map(Identity::of_certificate).unwrap_or_default()
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::machine::MemoryMachine;
 use crate::log::disk::RealDisk;
 use crate::log::{Log, LogOptions};
-use crate::raft::{Member, MemberOptions, MemberService, MembersError, Retention, Timing};
+use crate::raft::{Member, MemberOptions, MemberService, MembersChange, MembersError, Retention, Timing};
 
 /// An application that serves no methods.
 pub(crate) struct Nothing;
@@ -300,13 +300,29 @@ async fn members_come_and_go() {
     let other = leader % 3 + 1;
     let address = cluster.hosts[&4].address.to_string();
     // Followers forward these requests to the leader.
-    cluster.member(other).add_learner(4, &address).await.unwrap();
-    cluster.member(other).promote(4).await.unwrap();
+    cluster
+        .member(other)
+        .change(MembersChange::AddLearner(4, address))
+        .await
+        .unwrap();
+    cluster
+        .member(other)
+        .change(MembersChange::Promote(4))
+        .await
+        .unwrap();
     cluster.settled(10).await;
-    cluster.member(leader).transfer(4).await.unwrap();
+    cluster
+        .member(leader)
+        .change(MembersChange::Transfer(4))
+        .await
+        .unwrap();
     assert_eq!(cluster.leader().await, 4);
     assert_eq!(cluster.propose(leader, "by the new leader").await, 10);
-    cluster.member(4).remove(leader).await.unwrap();
+    cluster
+        .member(4)
+        .change(MembersChange::Remove(leader))
+        .await
+        .unwrap();
     let status = cluster.member(4).status();
     assert_eq!(status.members.len(), 3);
     assert!(
@@ -317,7 +333,7 @@ async fn members_come_and_go() {
     );
     cluster.kill(leader).await;
     assert_eq!(cluster.propose(other, "without it").await, 11);
-    let refused = cluster.member(4).remove(77).await;
+    let refused = cluster.member(4).change(MembersChange::Remove(77)).await;
     assert!(matches!(refused, Err(MembersError::Refused(_))), "{refused:?}");
     cluster.stop().await;
 }
@@ -328,9 +344,13 @@ async fn a_member_that_is_not_there_does_not_vote() {
     let leader = cluster.leader().await;
     let listener = cluster.add_host(2).await;
     let address = cluster.hosts[&2].address.to_string();
-    cluster.member(leader).add_learner(2, &address).await.unwrap();
+    cluster
+        .member(leader)
+        .change(MembersChange::AddLearner(2, address))
+        .await
+        .unwrap();
     {
-        let mut promoting = std::pin::pin!(cluster.member(leader).promote(2));
+        let mut promoting = std::pin::pin!(cluster.member(leader).change(MembersChange::Promote(2)));
         tokio::select! {
             biased;
             done = &mut promoting => panic!("{done:?}"),
@@ -343,7 +363,11 @@ async fn a_member_that_is_not_there_does_not_vote() {
         }
     }
     cluster.start_on(2, listener).await;
-    cluster.member(leader).promote(2).await.unwrap();
+    cluster
+        .member(leader)
+        .change(MembersChange::Promote(2))
+        .await
+        .unwrap();
     cluster.settled(20).await;
     assert!(
         cluster

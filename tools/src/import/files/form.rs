@@ -49,16 +49,9 @@ pub(super) struct LargeForm<'a> {
 }
 
 /// Failure to read a file while it is sent.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(super) struct SourceError(String);
-
-impl std::fmt::Display for SourceError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for SourceError {}
 
 impl SmallForm {
     pub(super) fn add(&mut self, file: FormFile, content: &[u8]) {

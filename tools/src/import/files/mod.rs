@@ -39,19 +39,24 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the API user of the import is extended.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Options of an import of files.
-#[derive(Debug)]
-pub struct FileImportOptions {
-    /// Directory in filegrid.
-    pub to: String,
-    /// URL of the server.
-    pub server: String,
-    /// Compares the content of files that seem to be equal.
-    pub verifies: bool,
-    /// Deletes files that only filegrid has.
-    pub deletes: bool,
-    /// Shows the result without changing anything.
-    pub is_dry_run: bool,
+// A doc comment here would replace the help text of the command.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FileImportOptions {
+    /// Directory here; it is created if it is missing.
+    #[arg(long, value_name = "PATH")]
+    to: String,
+    /// URL of the server that receives the files.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    server: String,
+    /// Compare also the content of files with equal size and time, and replace those that differ.
+    #[arg(long = "verify")]
+    verifies: bool,
+    /// Delete files and directories below PATH that the directory does not have.
+    #[arg(long = "delete")]
+    deletes: bool,
+    /// Show the result, and change nothing.
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
 }
 
 /// Import whose work several threads share.
@@ -70,7 +75,7 @@ impl AdminClient {
     /// # Errors
     ///
     /// Message with the cause, if the import ended early.
-    pub fn import_files(
+    pub(crate) fn import_files(
         &self,
         association: AssociationId,
         directory: &Path,

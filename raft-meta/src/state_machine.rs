@@ -3,10 +3,25 @@
 //! Commands, replies and marks are bytes: Raft does not know the meaning of commands, and the state machine
 //! does not know terms and members. A *mark* is the position of the last applied entry, stored with the rows.
 
-mod error;
-
-pub use self::error::MachineError;
 use filegrid_common::chunk::Chunk;
+use filegrid_tree::ViewError;
+
+/// An error of the state machine's store. Never retried: the member logs it and stops.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MachineError {
+    /// A read or a write failed.
+    #[error("metadata store: {0}")]
+    Disk(String),
+    /// The read or received bytes are damaged.
+    #[error("metadata store is damaged: {0}")]
+    Damaged(String),
+}
+
+impl From<ViewError> for MachineError {
+    fn from(error: ViewError) -> Self {
+        Self::Disk(error.to_string())
+    }
+}
 
 /// A replicated state machine.
 ///
