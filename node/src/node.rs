@@ -23,7 +23,7 @@ use filegrid_dav::LockTable;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
 use filegrid_lifecycle::Lifecycle;
-use filegrid_meta::store::Start;
+use filegrid_meta::cluster_state::Start;
 use filegrid_net::tls::{NodeTls, Tls};
 use filegrid_net::{ConnectionLimiter, Handoff};
 use filegrid_outbound::acme::CertificateRenewal;

@@ -16,10 +16,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::cluster_state::ProducerInfo;
 use crate::limits::{PROBE_HEAD_MAX_BYTES, PROBE_TIMEOUT_S, PROBES_MAX_COUNT};
 use crate::node_api::NodeService;
 use crate::raft::Status;
-use crate::store::ProducerInfo;
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -303,7 +303,7 @@ impl Collector for Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Producer;
+    use crate::cluster_state::Producer;
 
     fn leading() -> Status {
         Status {

@@ -2,12 +2,13 @@
 //!
 //! - [`raft`] replicates commands to all members, over RPC and through the Raft [`log`], and applies them
 //!   to a [`state_machine`].
-//! - [`store`] is that state machine. It has the tree, the registry and the shipping progress of each node.
+//! - [`cluster_state`] is that state machine: the tree, the registry and the shipping progress of each node.
 //! - [`node_api`] and [`operator_api`] serve nodes and operators.
 //! - [`server`] runs a member with all of these.
 
 pub mod backup;
 pub mod cli;
+pub mod cluster_state;
 pub mod config;
 pub mod health_server;
 pub mod limits;
@@ -17,4 +18,3 @@ pub mod operator_api;
 pub mod raft;
 pub mod server;
 pub mod state_machine;
-pub mod store;

@@ -10,6 +10,7 @@ use filegrid_common::threads;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
+use crate::cluster_state::MetadataStore;
 use crate::config::Config;
 use crate::limits::{LOG_BATCH_MAX_BYTES, LOG_CACHE_MAX_BYTES, LOG_SEGMENT_BYTES};
 use crate::log::disk::RealDisk;
@@ -18,7 +19,6 @@ use crate::node_api::NodeService;
 use crate::operator_api::OperatorService;
 use crate::raft::{Member, MemberOptions, MemberService};
 use crate::state_machine::StateMachine;
-use crate::store::MetadataStore;
 
 /// A running member. Use [`Self::stop`] for an orderly end; a drop only stops the listener.
 ///

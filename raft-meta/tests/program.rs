@@ -8,8 +8,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity};
+use filegrid_meta::cluster_state;
 use filegrid_meta::raft::Client;
-use filegrid_meta::store;
 use rustix::process::{Pid, Signal, kill_process};
 
 fn secret(data: &Path) -> PathBuf {
@@ -54,14 +54,14 @@ impl Program {
 
     /// Admits a node and returns the epoch of its start.
     async fn enter(&self) -> u64 {
-        let command = store::StoreCommand::Admit {
+        let command = cluster_state::StoreCommand::Admit {
             node: 7,
             logs: 1,
-            start: store::Start::default(),
+            start: cluster_state::Start::default(),
         };
         let answered = self.client.propose(&command.encode().unwrap()).await.unwrap();
-        match store::Reply::decode(&answered.answer).unwrap() {
-            store::Reply::Entered { epoch, .. } => epoch,
+        match cluster_state::Reply::decode(&answered.answer).unwrap() {
+            cluster_state::Reply::Entered { epoch, .. } => epoch,
             other => panic!("{other:?}"),
         }
     }

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use filegrid_harness::{Server, poll};
+use filegrid_meta::cluster_state::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_meta::node_api::ChangeId;
-use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_tree::{AssociationId, Change, DirRow, Fields, FileRow, Id, Op, Protocol, Row, lookup};
 use serde_json::{Value, json};
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use filegrid_common::rpc::{Credentials, Identity};
 use filegrid_harness::{Response, Server};
+use filegrid_meta::cluster_state::{MetadataStore, Reply, StoreCommand};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::health_server::HealthServer;
 use filegrid_meta::node_api::ChangeId;
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -8,7 +8,7 @@ use filegrid_auth::{SecretBox, first_registry};
 use filegrid_base::clock;
 use filegrid_common::registry::{RegistryCommand, Row};
 use filegrid_harness::{Server, poll, program};
-use filegrid_meta::store::StoreCommand;
+use filegrid_meta::cluster_state::StoreCommand;
 use serde_json::json;
 
 use crate::cluster::member::Member;

@@ -1,7 +1,7 @@
 //! Tests of log shipping: the cluster applies each change once and in order.
 
 use filegrid_harness::{Server, poll, random_bytes};
-use filegrid_meta::store::{Reply, Start, StoreCommand};
+use filegrid_meta::cluster_state::{Reply, Start, StoreCommand};
 use serde_json::json;
 
 use crate::cluster::member::{Member, event_of, store_events, tree_with};

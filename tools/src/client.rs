@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError};
 use filegrid_common::rpc::{CallError, Dialer, Identity, Method, RpcError};
+use filegrid_meta::cluster_state::Reply;
 use filegrid_meta::operator_api::{PRODUCERS, Producers, REGISTER};
 use filegrid_meta::raft::Client;
-use filegrid_meta::store::Reply;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 

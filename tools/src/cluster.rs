@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use filegrid_common::rpc::Destination;
+use filegrid_meta::cluster_state::{RejectedChange, RejectedPage};
 use filegrid_meta::operator_api::{Producers, REJECTED};
 use filegrid_meta::raft::{MembersChange, MembersError, Status};
-use filegrid_meta::store::{RejectedChange, RejectedPage};
 use futures::future::join_all;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use filegrid_common::registry::{Outcome, RegistryCommand};
-use filegrid_meta::store::ProducerInfo;
+use filegrid_meta::cluster_state::ProducerInfo;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -11,11 +11,11 @@ use filegrid_common::registry::{
 };
 use filegrid_common::rpc::{CallError, RpcError};
 use filegrid_common::threads::new_runtime;
+use filegrid_meta::cluster_state::LostPage;
 use filegrid_meta::node_api::{
     LIST, LOST, ListRequest, NODE_LIST, NodeStatus, REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate,
     TreePage, write_position,
 };
-use filegrid_meta::store::LostPage;
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use serde_json::{Value, json};

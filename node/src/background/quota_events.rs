@@ -4,7 +4,7 @@
 //!
 //! # Layout
 //!
-//! The task stores what it has reported, so that a restart repeats nothing. Key: `w`, `q`, association (16), and for the
+//! The task stores what it has reported, so a restart repeats nothing. Key: `w`, `q`, association (16), and for the
 //! limits of an account its ID (8, big endian). Value: the last reported percentages of `maxBytes` and `maxFiles` (1
 //! each), which are 0, 80 or 100.
 

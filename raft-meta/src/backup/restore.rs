@@ -12,9 +12,9 @@ use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::data_dir::open_data_dir;
 
 use super::{BackupError, BackupReader, Header};
+use crate::cluster_state::{MetadataStore, restored_row};
 use crate::raft::first_mark;
 use crate::state_machine::StateMachine as _;
-use crate::store::{MetadataStore, restored_row};
 
 /// Creates the directory `data` from the backup in `file`, for a cluster of `members`. Blocks.
 ///

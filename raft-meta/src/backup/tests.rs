@@ -9,10 +9,10 @@ use filegrid_tree::AssociationId;
 use proptest::prelude::*;
 
 use super::*;
+use crate::cluster_state::{Reply, Start, StoreCommand};
 use crate::config::{Config, Listen};
 use crate::raft::MembersChange;
 use crate::server::MemberServer;
-use crate::store::{Reply, Start, StoreCommand};
 
 fn header() -> Header {
     Header {

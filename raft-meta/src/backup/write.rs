@@ -7,10 +7,10 @@ use crc32fast::Hasher;
 use filegrid_common::chunk::{self, Chunk};
 
 use super::{BackupError, FORMAT, Header, MAGIC};
+use crate::cluster_state::MetadataStore;
 use crate::limits::SNAPSHOT_CHUNK_MAX_BYTES;
 use crate::raft::applied_of;
 use crate::state_machine::StateMachine as _;
-use crate::store::MetadataStore;
 
 /// Returns the number of entries that a member has applied. It rises with each change.
 ///

@@ -40,7 +40,7 @@ pub const ROWS: Method = Method(Method::APPLICATION.0 + 3);
 pub const NODE_LIST: Method = Method(Method::APPLICATION.0 + 48);
 /// Lists lost entries after the key of the previous page's last one.
 ///
-/// The reply is a [`LostPage`](crate::store::LostPage).
+/// The reply is a [`LostPage`](crate::cluster_state::LostPage).
 pub const LOST: Method = Method(Method::APPLICATION.0 + 4);
 /// Returns the rows of an association's tree: a [`TreeRowsRequest`], replies with a [`RowsPage`].
 pub const TREE_ROWS: Method = Method(Method::APPLICATION.0 + 5);

@@ -18,12 +18,12 @@ use super::{
     NODE_LIST, REGISTRY, ROWS, RegistryItem, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_position,
     write_digests,
 };
+use crate::cluster_state::{LostPage, MetadataStore, RegistryDelta, StoreCommand, TreeView};
 use crate::limits::{
     LIST_AFTER_TIMEOUT_MAX_MS, LOST_PAGE_MAX_COUNT, REGISTRY_BARRIER_MS, REGISTRY_HEARTBEAT_MS,
 };
 use crate::raft::Member;
 use crate::state_machine::MachineError;
-use crate::store::{LostPage, MetadataStore, RegistryDelta, StoreCommand, TreeView};
 
 /// RPC service of a member for nodes. Clones share their state.
 #[derive(Clone)]

@@ -10,10 +10,10 @@ use filegrid_tree::{
 };
 
 use super::*;
+use crate::cluster_state::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use crate::config::{Config, Listen};
 use crate::raft::Client;
 use crate::server::MemberServer;
-use crate::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 
 const NODE: u64 = 7;
 const TENANT: AssociationId = AssociationId::from_u128(1);

@@ -16,13 +16,14 @@ use filegrid_common::rpc::Method;
 
 /// Changes the registry: a [`RegistryCommand`](filegrid_common::registry::RegistryCommand).
 ///
-/// It may concern associations, API users, draining and comparisons. The reply is a [`Reply`](crate::store::Reply).
+/// It may concern associations, API users, draining and comparisons. The reply is a
+/// [`Reply`](crate::cluster_state::Reply).
 pub const REGISTER: Method = Method(Method::APPLICATION.0 + 16);
 /// Returns the shipping status of all logs: an empty request, replies with [`Producers`].
 pub const PRODUCERS: Method = Method(Method::APPLICATION.0 + 18);
 /// Lists rejected changes after the key of the previous page's last one.
 ///
-/// The reply is a [`RejectedPage`](crate::store::RejectedPage).
+/// The reply is a [`RejectedPage`](crate::cluster_state::RejectedPage).
 pub const REJECTED: Method = Method(Method::APPLICATION.0 + 19);
 /// Starts a backup of the rows on this member: an empty request, replies with a [`StartedBackup`].
 pub const BACKUP_BEGIN: Method = Method(Method::APPLICATION.0 + 20);

@@ -11,10 +11,10 @@ use futures::future::BoxFuture;
 
 use super::backup::Backups;
 use super::{BACKUP_BEGIN, BACKUP_ROWS, LAST, PRODUCERS, Producers, REGISTER, REJECTED};
+use crate::cluster_state::{self, RejectedPage};
 use crate::limits::LEADER_TIMEOUT_S;
 use crate::node_api::NodeService;
 use crate::raft::ProposeError;
-use crate::store::{self, RejectedPage};
 
 /// RPC service for nodes and operators. Clones share their state.
 #[derive(Clone)]
@@ -73,7 +73,7 @@ impl OperatorService {
                 "members do not accept this change; use the operator's API of a node".to_owned(),
             ));
         }
-        let command = store::StoreCommand::Registry(command).encode();
+        let command = cluster_state::StoreCommand::Registry(command).encode();
         let command = command.map_err(|error| RpcError::BadRequest(error.to_string()))?;
         let proposed = self.nodes.member().propose(&command);
         let timeout = Duration::from_secs(2 * LEADER_TIMEOUT_S);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::store::ProducerInfo;
+use crate::cluster_state::ProducerInfo;
 
 /// Shipping status of all logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

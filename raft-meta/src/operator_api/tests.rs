@@ -7,11 +7,11 @@ use filegrid_tree::AssociationId;
 use serde::de::DeserializeOwned;
 
 use super::*;
+use crate::cluster_state::{self, RejectedPage, Reply};
 use crate::config::{Config, Listen};
 use crate::limits::OPERATOR_PAGE_MAX_COUNT;
 use crate::raft::Client;
 use crate::server::MemberServer;
-use crate::store::{self, RejectedPage, Reply};
 
 const TENANT: AssociationId = AssociationId::from_u128(1);
 const NODE: u64 = 7;
@@ -58,7 +58,7 @@ impl World {
         serde_json::from_slice(&answer).unwrap()
     }
 
-    async fn propose(&self, command: store::StoreCommand) -> Reply {
+    async fn propose(&self, command: cluster_state::StoreCommand) -> Reply {
         let command = command.encode().unwrap();
         let answered = self.serving.member().propose(&command).await.unwrap();
         Reply::decode(&answered.answer).unwrap()
@@ -83,7 +83,7 @@ async fn comparisons_are_requested_from_known_nodes() {
         is_all: true,
         if_empty: true,
     };
-    world.propose(store::StoreCommand::Registry(joins)).await;
+    world.propose(cluster_state::StoreCommand::Registry(joins)).await;
     for number in 1..3 {
         assert_eq!(world.register(&compare).await, Ok(Outcome::Compare { number }));
     }
@@ -129,10 +129,10 @@ async fn producers_and_what_was_rejected_are_told() {
     let none: Producers = world.ask(PRODUCERS, &()).await;
     assert!(none.producers.is_empty());
     world
-        .propose(store::StoreCommand::Admit {
+        .propose(cluster_state::StoreCommand::Admit {
             node: NODE,
             logs: 2,
-            start: store::Start::default(),
+            start: cluster_state::Start::default(),
         })
         .await;
     let change = filegrid_tree::Change {
@@ -146,11 +146,11 @@ async fn producers_and_what_was_rejected_are_told() {
         }],
         fields: filegrid_tree::Fields::default(),
     };
-    let shipped = store::ShippedChange {
+    let shipped = cluster_state::ShippedChange {
         generation: 1,
         change: change.encode(),
     };
-    let batch = store::Batch {
+    let batch = cluster_state::Batch {
         node: NODE,
         log: 1,
         epoch: 1,
@@ -158,7 +158,7 @@ async fn producers_and_what_was_rejected_are_told() {
         as_of_ms: 5,
         changes: vec![shipped; OPERATOR_PAGE_MAX_COUNT],
     };
-    world.propose(store::StoreCommand::Ship(batch)).await;
+    world.propose(cluster_state::StoreCommand::Ship(batch)).await;
     let told: Producers = world.ask(PRODUCERS, &()).await;
     let shown: Vec<_> = told
         .producers

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::applier::{Applier, OpenraftAdapter};
 use super::log_compaction;
+use super::log_store::LogStore;
 use super::membership::MembersChange;
 use super::network::Network;
 use super::options::{MemberOptions, StartError, config};
@@ -18,7 +19,6 @@ use super::proposer::{Batch, EntryProposer, ProposalResult, ProposeError, Propos
 use super::retry::{AttemptError, retry};
 use super::rpc_handler::RaftHandler;
 use super::status::Status;
-use super::store::LogStore;
 use super::type_config::{Commands, Raft, addresses_of};
 use crate::limits::COMMAND_MAX_BYTES;
 use crate::log::Log;

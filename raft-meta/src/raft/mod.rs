@@ -6,6 +6,7 @@ mod applier;
 mod client;
 mod codec;
 mod log_compaction;
+mod log_store;
 mod member;
 mod membership;
 mod network;
@@ -17,7 +18,6 @@ pub(crate) mod runtime;
 mod service;
 mod snapshot;
 mod status;
-mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod type_config;

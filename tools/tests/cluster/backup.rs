@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use filegrid_common::registry::RegistryCommand;
-use filegrid_meta::store::StoreCommand;
+use filegrid_meta::cluster_state::StoreCommand;
 use filegrid_tree::AssociationId;
 
 use super::{TestCluster, ids, refusal};

@@ -5,9 +5,9 @@ use std::process;
 
 use filegrid_common::registry;
 use filegrid_common::rpc::{Destination, Dialer, Identity};
+use filegrid_meta::cluster_state::{Start, StoreCommand};
 use filegrid_meta::config;
 use filegrid_meta::raft::Client;
-use filegrid_meta::store::{Start, StoreCommand};
 
 use super::{TestCluster, call, refusal};
 

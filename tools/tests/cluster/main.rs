@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Output};
 
 use filegrid_common::registry::RegistryCommand;
+use filegrid_meta::cluster_state::{Start, StoreCommand};
 use filegrid_meta::config::{self, Overrides};
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::store::{Start, StoreCommand};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 

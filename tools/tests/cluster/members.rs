@@ -1,6 +1,6 @@
 //! Membership, state and alarms of a cluster.
 
-use filegrid_meta::store::StoreCommand;
+use filegrid_meta::cluster_state::StoreCommand;
 use filegrid_tree::AssociationId;
 use serde_json::Value;
 
@@ -82,7 +82,7 @@ fn a_member_that_is_gone_is_shown_as_such() {
 
 #[test]
 fn rejected_changes_are_an_alarm_with_reasons() {
-    use filegrid_meta::store::{Batch, ShippedChange};
+    use filegrid_meta::cluster_state::{Batch, ShippedChange};
     use filegrid_tree::{Change, Fields, Id, Op, Protocol};
 
     let world = TestCluster::start();

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use filegrid_common::registry;
 use filegrid_common::rpc::{Destination, Dialer, Identity, Security};
+use filegrid_meta::cluster_state::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::node_api::{LIST, ListRequest, TreePage};
 use filegrid_meta::raft::Client;
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::store::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_tree::{
     AssociationId, Change, DirRow, Extent, Fields, FileRow, Id, Op, Protocol, ROOTS, Row, TreePath,
     root_name, walk,

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Method, RpcError};
+use filegrid_meta::cluster_state::{LostPage, Reply, StoreCommand};
 use filegrid_meta::node_api::{
     COMPARE, ChangeId, CompareRequest, Digest, LIST, LOST, ListRequest, NODE_LIST, NodeService, NodeStatus,
     ROWS, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_digests, read_node_list,
 };
 use filegrid_meta::raft::{Client, ProposeError};
-use filegrid_meta::store::{LostPage, Reply, StoreCommand};
 
 /// Embedded member, or client of external members.
 pub(super) enum MetadataBackend {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use filegrid_base::error::Error;
+use filegrid_meta::cluster_state::{MetadataStore, Reply, StoreCommand};
 use filegrid_meta::node_api::{ListRequest, RowsPage, TreePage, TreeRowsRequest};
-use filegrid_meta::store::{MetadataStore, Reply, StoreCommand};
 use filegrid_tree::{AssociationId, TreePath};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

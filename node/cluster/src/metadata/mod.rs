@@ -31,9 +31,9 @@ use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::atomic_file;
 use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
+use filegrid_meta::cluster_state::{self, MetadataStore, Start, StoreCommand};
 use filegrid_meta::raft::Client;
 use filegrid_meta::server::MemberServer;
-use filegrid_meta::store::{self, MetadataStore, Start, StoreCommand};
 use filegrid_store::ShipProgress;
 use filegrid_tree::AssociationId;
 use futures::channel::oneshot;
@@ -302,7 +302,7 @@ impl MetadataClient {
     pub fn ship(&self, batch: Batch) -> impl Future<Output = ShipOutcome> {
         self.propose(move |session, node, epoch| {
             let changes = batch.changes.iter().map(|change| session.at_home(change.clone()));
-            StoreCommand::Ship(store::Batch {
+            StoreCommand::Ship(cluster_state::Batch {
                 node,
                 log: batch.log,
                 epoch,
@@ -317,7 +317,7 @@ impl MetadataClient {
     /// Sends current rows, to be applied after sequence `at` without advancing it.
     pub fn copy(&self, log: u8, at: u64, change: Vec<u8>) -> impl Future<Output = ShipOutcome> {
         self.propose(move |session, node, epoch| {
-            StoreCommand::PutRows(store::Batch {
+            StoreCommand::PutRows(cluster_state::Batch {
                 node,
                 log,
                 epoch,

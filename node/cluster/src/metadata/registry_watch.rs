@@ -9,10 +9,10 @@ use filegrid_auth::{RegistryBackend, waiting_changes};
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Row, RowChange};
+use filegrid_meta::cluster_state::{self, MetadataStore, Registered, RegistryDelta, Reply};
 use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use filegrid_meta::raft::Client;
-use filegrid_meta::store::{self, MetadataStore, Registered, RegistryDelta, Reply};
 use filegrid_tree::AssociationId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -184,7 +184,7 @@ impl Session {
         entered.map_err(|_| unavailable("it has not admitted this node yet"))?;
         let Registered { outcome, revision } = match self
             .backend()
-            .propose(&store::StoreCommand::Registry(command))
+            .propose(&cluster_state::StoreCommand::Registry(command))
             .await
         {
             Ok(Reply::Registry(done)) => done?,
@@ -254,7 +254,10 @@ async fn take_over_piece(
         is_all,
         if_empty,
     };
-    match way.propose(&store::StoreCommand::Registry(command)).await? {
+    match way
+        .propose(&cluster_state::StoreCommand::Registry(command))
+        .await?
+    {
         Reply::Registry(Ok(_)) => Ok(()),
         other => Err(unexpected(&other)),
     }

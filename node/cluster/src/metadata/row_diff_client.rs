@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use filegrid_base::error::Error;
+use filegrid_meta::cluster_state::{CompareResult, LostPage, LostReport, StoreCommand};
 use filegrid_meta::node_api::{ChangeId, CompareRequest, Digest, RowRange, RowsPage};
-use filegrid_meta::store::{CompareResult, LostPage, LostReport, StoreCommand};
 use futures::FutureExt as _;
 
 use super::{MetadataClient, ShipOutcome};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use filegrid_meta::store::{self, Reply, Start, StoreCommand};
+use filegrid_meta::cluster_state::{self, Reply, Start, StoreCommand};
 use filegrid_tree::{AssociationId, Change};
 use tokio::sync::{Mutex, watch};
 
@@ -129,8 +129,8 @@ impl Session {
     }
 
     /// Adds the generation of the home node to a change.
-    pub(super) fn at_home(&self, change: Vec<u8>) -> store::ShippedChange {
-        store::ShippedChange {
+    pub(super) fn at_home(&self, change: Vec<u8>) -> cluster_state::ShippedChange {
+        cluster_state::ShippedChange {
             generation: Change::association_of(&change).map_or(0, |key| self.generation_of(key)),
             change,
         }

@@ -7,11 +7,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_meta::backup::applied_entries;
+use filegrid_meta::cluster_state::{LostPage, MetadataStore, TreeView};
 use filegrid_meta::limits::LOST_PAGE_MAX_COUNT;
 use filegrid_meta::node_api::{CompareRequest, Digest, ListRequest, RowsPage, TreePage, TreeRowsRequest};
 use filegrid_meta::raft::{ProposalResult, first_mark};
 use filegrid_meta::state_machine::StateMachine as _;
-use filegrid_meta::store::{LostPage, MetadataStore, TreeView};
 use filegrid_tree::TreePath;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
+use filegrid_meta::cluster_state::{MetadataStore, TreeView};
 use filegrid_meta::node_api::{ChangeId, ListRequest, TreePage};
-use filegrid_meta::store::{MetadataStore, TreeView};
 use filegrid_tree::{AssociationId, TreePath};
 use futures::future::select;
 

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use filegrid_base::{clock, metrics};
+use filegrid_meta::cluster_state::{CompareResult, LostReport};
 use filegrid_meta::node_api::RowRange;
-use filegrid_meta::store::{CompareResult, LostReport};
 use filegrid_tree::{AssociationId, Id, Op, View};
 
 use super::full_sync::{last_event, putting};

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use filegrid_meta::cluster_state::{LostMark, LostReport};
 use filegrid_meta::node_api::{Digest, Digester, RowRange, next_name};
-use filegrid_meta::store::{LostMark, LostReport};
 use filegrid_tree::{AssociationId, DirId, Id, Op, Row, TreeError, View};
 
 use super::row_ranges::Walk;

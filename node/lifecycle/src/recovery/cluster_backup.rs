@@ -22,7 +22,7 @@ use filegrid_common::backoff::Backoff;
 use filegrid_common::registry::{Registry, RegistryPosition, ResourceKind};
 use filegrid_common::{calendar, key_file, text_file};
 use filegrid_meta::backup::{applied_entries, write_store};
-use filegrid_meta::store::MetadataStore;
+use filegrid_meta::cluster_state::MetadataStore;
 use filegrid_store::RemoteFileScan;
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::AssociationId;

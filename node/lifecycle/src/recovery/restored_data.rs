@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use filegrid_auth::SecretBox;
 use filegrid_common::atomic_file::{create, sync_parent};
 use filegrid_meta::backup;
-use filegrid_meta::store::Start;
+use filegrid_meta::cluster_state::Start;
 use filegrid_store::NodeState;
 use filegrid_targets::{OpenTarget, TargetError};
 use futures::{StreamExt as _, TryStreamExt as _};

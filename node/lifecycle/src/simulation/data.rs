@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use filegrid_cluster::metadata::SimulatedMember;
 use filegrid_common::chunk::Chunk;
+use filegrid_meta::cluster_state::MetadataStore;
 use filegrid_meta::state_machine::StateMachine as _;
-use filegrid_meta::store::MetadataStore;
 use filegrid_store::disk::sim::{Faults, Random, SimDisk};
 use filegrid_store::kv::MemoryStore;
 use filegrid_targets::OpenTarget;

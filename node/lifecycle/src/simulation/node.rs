@@ -12,7 +12,7 @@ use filegrid_base::uring;
 use filegrid_cluster::metadata::{MetadataClient, SessionContext};
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_common::registry::{NewUser, Registry, RegistryCommand, Scopes};
-use filegrid_meta::store::Start;
+use filegrid_meta::cluster_state::Start;
 use filegrid_outbound::AllowedNetworks;
 use filegrid_store::disk::Disk;
 use filegrid_store::log::{Durability, LogOptions};

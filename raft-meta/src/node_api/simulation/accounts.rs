@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::history::{Operation, OperationKind, OperationResult, is_linearizable};
 use super::store::SimStore;
+use crate::cluster_state::{Reply, StoreCommand};
 use crate::raft::Client;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
-use crate::store::{Reply, StoreCommand};
 
 /// Number of users that exist at a time.
 const USERS: u64 = 4;

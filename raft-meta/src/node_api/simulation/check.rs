@@ -11,8 +11,8 @@ use filegrid_tree::{DirId, ROOTS, RowRef, View, keys, root_name};
 use super::compare::directories;
 use super::disk::{Log, Rows};
 use super::node::{ExpectedLocation, LOGS, Node};
+use crate::cluster_state::MetadataStore;
 use crate::node_api::RowRange;
-use crate::store::MetadataStore;
 
 /// Returns all rows of a store.
 pub(super) fn rows(view: &dyn View) -> Rows {

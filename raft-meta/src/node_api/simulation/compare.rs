@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::disk::{Rows, putting};
 use super::feeder::{COPY_MAX_ROWS, Fenced, SimShipper};
+use crate::cluster_state::{LostMark, LostReport, StoreCommand};
 use crate::node_api::{COMPARE, ChangeId, CompareRequest, ROWS, RowRange, RowsPage, next_name, read_digests};
-use crate::store::{LostMark, LostReport, StoreCommand};
 
 /// Time between two comparisons.
 const EVERY: Duration = Duration::from_secs(4);

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::compare::directories;
 use super::disk::putting;
 use super::node::{Grant, Node, ShipReply};
+use crate::cluster_state::{Batch, ShippedChange, StoreCommand};
 use crate::node_api::RowRange;
-use crate::store::{Batch, ShippedChange, StoreCommand};
 
 /// Changes in a batch. Few, so that there are many batches.
 const BATCH_MAX_COUNT: usize = 5;

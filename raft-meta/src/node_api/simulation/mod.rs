@@ -32,11 +32,11 @@ use self::accounts::{Accounts, Reading};
 use self::check::Counted;
 use self::node::{LOGS, Node};
 use self::store::SimStore;
+use crate::cluster_state::{Reply, Start, StoreCommand};
 use crate::raft::Client;
 use crate::raft::runtime::seed_dice;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
-use crate::store::{Reply, Start, StoreCommand};
 
 /// IDs of the nodes.
 const NODES: [u64; 2] = [101, 102];

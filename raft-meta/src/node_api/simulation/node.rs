@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::disk::{Disk, Log, keep, noise};
 use super::feeder::{Fenced, SimShipper};
+use crate::cluster_state::{LostReport, Reply, Start, StoreCommand};
 use crate::raft::Client;
 use crate::raft::tests::net::SimTransport;
-use crate::store::{LostReport, Reply, Start, StoreCommand};
 
 /// Number of logs of a node, each with one association.
 pub(super) const LOGS: u8 = 2;

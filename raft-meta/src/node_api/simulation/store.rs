@@ -8,11 +8,11 @@ use filegrid_common::rpc::Service;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::cluster_state::MetadataStore;
 use crate::node_api::NodeService;
 use crate::raft::Member;
 use crate::raft::tests::hosts::SimMachine;
 use crate::state_machine::{MachineError, MachineInstall, MachineSnapshot, StateMachine};
-use crate::store::MetadataStore;
 
 /// All rows, with the applied position that belongs to them.
 #[derive(Clone, Default)]

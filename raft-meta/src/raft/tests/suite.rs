@@ -11,7 +11,7 @@ use super::machine::MemoryMachine;
 use crate::log::disk::sim::SimDisk;
 use crate::log::{Log, LogOptions};
 use crate::raft::applier::{Applier, OpenraftAdapter};
-use crate::raft::store::LogStore;
+use crate::raft::log_store::LogStore;
 use crate::raft::type_config::Types;
 
 struct Builder;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::*;
+use crate::cluster_state::database::Live;
 use crate::state_machine::{MachineError, StateMachine};
-use crate::store::database::Live;
 
 fn full() -> World {
     let mut world = World::with_home();
