@@ -55,6 +55,8 @@ pub struct Job<K: JobKind> {
     pub key: JobKey,
     /// Generation of the association's home node.
     pub generation: u64,
+    /// True if the registry has wanted the job since the start of the node.
+    pub is_initial: bool,
     registry: Arc<RegistryCache>,
     node: u64,
     control: Mutex<Control<K>>,
@@ -97,11 +99,17 @@ fn home_generation(registry: &Registry, key: JobKey, node: u64) -> Option<u64> {
 
 impl<K: JobKind> Job<K> {
     /// Creates a job, if the registry wants it on this node.
-    pub(crate) fn new(registry: &Arc<RegistryCache>, node: u64, key: JobKey) -> Option<Self> {
+    pub(crate) fn new(
+        registry: &Arc<RegistryCache>,
+        node: u64,
+        key: JobKey,
+        is_initial: bool,
+    ) -> Option<Self> {
         let current = registry.current();
         Some(Self {
             key,
             generation: home_generation(&current, key, node)?,
+            is_initial,
             control: Mutex::new(Control {
                 checked: None,
                 right: Right::Held,

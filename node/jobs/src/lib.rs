@@ -43,6 +43,8 @@ pub trait JobKind: Send + Sync + Sized + 'static {
     const ROWS: &'static [Consumer] = &[];
     /// True if the jobs get [`Signal::Events`] and [`Signal::Notice`].
     const READS_EVENTS: bool = false;
+    /// False if old rows are first removed an hour after the start, when the registry and the clock are surely right.
+    const CLEANS_AT_START: bool = true;
 
     /// Part of the registry whose change a job must notice.
     type Settings: Clone + PartialEq + Send;
@@ -76,7 +78,7 @@ pub trait JobKind: Send + Sync + Sized + 'static {
     /// Reports the state of all jobs to the metrics. Runs every few seconds.
     fn measure(_supervisor: &Supervisor<Self>) {}
 
-    /// Removes expired state. Runs at the start and every hour.
+    /// Removes expired state. Runs every hour.
     fn clean(&self) -> impl Future<Output = Result<(), Error>> {
         async { Ok(()) }
     }

@@ -28,6 +28,7 @@ pub struct RowBuffer {
     changed_bytes: usize,
     /// Rows that are being written.
     writing: ChangedRows,
+    writing_bytes: usize,
     write: Option<BoxFuture<'static, Result<(), StoreError>>>,
 }
 
@@ -42,6 +43,7 @@ impl RowBuffer {
             changed: ChangedRows::new(),
             changed_bytes: 0,
             writing: ChangedRows::new(),
+            writing_bytes: 0,
         }
     }
 
@@ -93,6 +95,12 @@ impl RowBuffer {
     #[must_use]
     pub fn changed_bytes(&self) -> usize {
         self.changed_bytes
+    }
+
+    /// Returns the bytes of all rows in memory.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> usize {
+        self.changed_bytes + self.writing_bytes
     }
 
     /// Returns true if so many rows wait that the job must change no further ones.
@@ -185,10 +193,12 @@ impl RowBuffer {
             self.writing.insert(key, value);
         }
         self.changed_bytes -= bytes;
+        self.writing_bytes = bytes;
         self.writing.clone().into_iter().collect()
     }
 
     fn finish(&mut self, is_written: bool) {
+        self.writing_bytes = 0;
         for (key, value) in std::mem::take(&mut self.writing) {
             if !is_written && !self.changed.contains_key(&key) {
                 self.insert(key, value);

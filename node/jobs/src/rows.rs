@@ -22,7 +22,7 @@ pub const REMOVED_ROWS_MAX_COUNT: usize = 1000;
 /// Identity of a job, or of the webhook or resource that owns some rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobKey {
-    /// AssociationKey.
+    /// Owner of the job.
     pub association: AssociationId,
     /// ID of the webhook or resource; nil for a job of the whole association.
     pub id: Uuid,

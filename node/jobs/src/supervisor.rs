@@ -53,6 +53,7 @@ struct Table<K: JobKind> {
     jobs: BTreeMap<JobKey, Arc<Job<K>>>,
     /// Jobs without a task.
     created: Vec<Arc<Job<K>>>,
+    has_synced: bool,
     is_closed: bool,
 }
 
@@ -67,6 +68,7 @@ impl<K: JobKind> Supervisor<K> {
             table: Mutex::new(Table {
                 jobs: BTreeMap::new(),
                 created: Vec::new(),
+                has_synced: false,
                 is_closed: false,
             }),
             created: Notify::new(),
@@ -81,7 +83,7 @@ impl<K: JobKind> Supervisor<K> {
     pub fn job(&self, key: JobKey) -> Option<Arc<Job<K>>> {
         let mut table = self.table.lock();
         if !table.is_closed && !table.jobs.contains_key(&key) {
-            let job = Arc::new(Job::new(&self.registry, self.node, key)?);
+            let job = Arc::new(Job::new(&self.registry, self.node, key, !table.has_synced)?);
             table.jobs.insert(key, Arc::clone(&job));
             table.created.push(job);
             self.created.notify_one();
@@ -184,6 +186,7 @@ impl<K: JobKind> Supervisor<K> {
         if std::mem::replace(synced, present) != present {
             self.jobs().iter().for_each(|job| job.refresh());
             K::keys(&self.registry.current()).for_each(|key| drop(self.job(key)));
+            self.table.lock().has_synced = true;
         }
     }
 
@@ -232,6 +235,9 @@ impl<K: JobKind> Supervisor<K> {
     }
 
     async fn clean(&self) {
+        if !K::CLEANS_AT_START {
+            sleep(CLEAN_INTERVAL).await;
+        }
         loop {
             let results = [self.remove_deleted().await, self.kind.clean().await];
             for error in results.into_iter().filter_map(Result::err).filter(needs_report) {

@@ -227,6 +227,7 @@ fn a_right_that_returns_between_two_ticks_starts_a_new_job() {
         node.place(OTHER_NODE, 1);
         node.place(NODE, 2);
         assert_eq!(node.steps(250).await, ["end", "start deaf 3"]);
+        assert!(!node.supervisor.jobs()[0].is_initial);
         assert_eq!(node.status(), 1);
     });
 }

@@ -67,12 +67,25 @@ impl State {
         }
     }
 
-    /// Removes the first waiter that the limit admits, and moves its association to the end.
-    fn pop_waiter(&mut self, limit: Limit) -> Option<(AssociationId, usize, oneshot::Sender<Turn>)> {
-        let next = self.order.iter().position(|association| {
+    /// Removes the first waiter that the limit admits after a turn of `ended`, and moves its association to the end.
+    fn pop_waiter(
+        &mut self,
+        limit: Limit,
+        ended: AssociationId,
+    ) -> Option<(AssociationId, usize, oneshot::Sender<Turn>)> {
+        let is_admitted = |association: &AssociationId| {
             let first = self.waiting.get(association).and_then(VecDeque::front);
             first.is_some_and(|(bytes, _)| self.admits(limit, *association, *bytes))
-        })?;
+        };
+        // Thousands of associations may wait, so only those are checked for which something has changed.
+        let next = match limit {
+            Limit::Fixed { all, .. } if self.all.count >= all => return None,
+            Limit::Fixed { all, .. } if self.all.count + 1 < all => {
+                let ended = Some(ended).filter(is_admitted)?;
+                self.order.iter().position(|association| *association == ended)?
+            }
+            Limit::Fixed { .. } | Limit::Shared { .. } => self.order.iter().position(is_admitted)?,
+        };
         let association = self.order.remove(next)?;
         let waiters = self.waiting.get_mut(&association)?;
         let (bytes, sender) = waiters.pop_front()?;
@@ -173,7 +186,7 @@ impl Drop for Turn {
             state.used.remove(&self.association);
         }
         let mut granted = Vec::new();
-        while let Some((association, bytes, sender)) = state.pop_waiter(self.turns.limit) {
+        while let Some((association, bytes, sender)) = state.pop_waiter(self.turns.limit, self.association) {
             if !sender.is_canceled() {
                 granted.extend(self.turns.grant(state, association, bytes).zip(Some(sender)));
             }

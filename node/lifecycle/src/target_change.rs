@@ -3,12 +3,13 @@
 //! A new address is accepted once it has each object that a file refers to. That can take longer than a request may.
 //! So the check runs by itself, and a repeated request gets its result.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource};
-use filegrid_store::{RemoteFile, RemoteFileScan};
+use filegrid_store::{RemoteFile, RemoteFileScan, log_of};
 use filegrid_targets::{ObjectPlace, OpenTarget, TargetError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::watch;
@@ -172,6 +173,12 @@ async fn check_associations(
     let users: Vec<_> = all
         .filter(|key| old.association.is_nil() || *key == old.association)
         .collect();
+    // A job that was dropped has no guard, but its commit may still be queued.
+    let logs = users.iter().map(|user| (log_of(*user, context.logs), *user));
+    for association in BTreeMap::from_iter(logs).into_values() {
+        // A full or fenced log accepts no such commit either.
+        let _ = context.events.wait_for_writes(association).await;
+    }
     let unreadable = |error: Error| {
         tracing::error!(target = %old.id, %error, "cannot find the files at a storage target");
         "the server cannot find the files at the target; its log has the reason".to_owned()

@@ -82,7 +82,7 @@ impl<'a> WebhookJob<'a> {
     /// Delivers events until the job must stop. An idle webhook has no timer.
     pub(super) async fn run(mut self) -> Result<(), Error> {
         let mut wall_clock = ClockWatch::new(clock::now_ms(), clock::monotonic());
-        let mut finished = None;
+        let (mut finished, mut memory) = (None, None);
         loop {
             self.supervisor.yield_turn(self.key.association).await;
             // New settings come first, because they decide what a result means.
@@ -101,7 +101,13 @@ impl<'a> WebhookJob<'a> {
                 self.queue.resume(clock::now_ms());
                 self.store_within(STORE_INTERVAL_MS);
             }
-            let step_at = self.advance();
+            drop(memory.take());
+            memory = self
+                .shared
+                .unwritten
+                .try_take(self.key.association, self.rows.unwritten_bytes());
+            let has_room = memory.is_some() || self.rows.is_written();
+            let step_at = if has_room { self.advance() } else { None };
             let store_at = self.store()?;
             *self.job.status() = Some(self.queue.snapshot());
             let wake_at = step_at.into_iter().chain(store_at).min();

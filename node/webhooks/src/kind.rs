@@ -9,7 +9,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::{Health, WebhookHealth};
 use filegrid_common::registry::{Registry, Webhook};
 use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, stored_keys};
-use filegrid_jobs::{Job, JobKey, JobKind, Supervisor};
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Supervisor, Turns};
 use filegrid_outbound::Connector;
 use filegrid_store::{Consumer, EventLog};
 use filegrid_tree::AssociationId;
@@ -25,12 +25,19 @@ use super::requests::UserRequest;
 use super::rows::{expired, read_created_at};
 use crate::limits::WEBHOOK_DELIVERIES_MAX_AGE_MS;
 
+/// Rows of all webhooks that are not written yet. Beyond, each webhook waits for its write after each turn.
+const UNWRITTEN_LIMIT: Limit = Limit::Shared {
+    all: usize::MAX,
+    bytes: 32 << 20,
+};
+
 /// State that all webhooks of this node share.
 pub(super) struct Webhooks {
     pub registrar: Arc<RegistryWriter>,
     pub events: EventLog,
     pub external_url: Option<String>,
     pub receivers: Mutex<Receivers>,
+    pub unwritten: Arc<Turns>,
     /// Time of the last test of each association.
     pub tests: Mutex<HashMap<AssociationId, i64>>,
     health: Arc<Health>,
@@ -50,6 +57,7 @@ impl Webhooks {
             events: options.events.clone(),
             external_url: options.external_url.clone(),
             receivers: Mutex::new(Receivers::new(connector)),
+            unwritten: Turns::new(UNWRITTEN_LIMIT),
             tests: Mutex::default(),
             health: Arc::clone(&options.health),
         }
@@ -82,6 +90,7 @@ impl JobKind for Webhooks {
         Consumer::WebhookProgress,
     ];
     const READS_EVENTS: bool = true;
+    const CLEANS_AT_START: bool = false;
 
     type Settings = WebhookSettings;
     type Request = UserRequest;

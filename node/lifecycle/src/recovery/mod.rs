@@ -93,6 +93,8 @@ pub(crate) struct Recovery {
 pub(crate) struct Findings {
     /// True if anti-entropy has found lost entries since the last look.
     has_losses: bool,
+    /// True until a search for those has succeeded. The job may be dropped before.
+    is_unsearched: bool,
 }
 
 /// Result of a search.
@@ -198,6 +200,7 @@ impl Recovery {
     /// Searches lost files after the loss of a log, when anti-entropy has found some, and on request.
     async fn recover_files(&self, job: &Job<Self>, wake: &Notify, has_searched: &Cell<bool>) -> Infallible {
         let (association, mut search) = (job.key.association, Search::default());
+        search.next = job.status().is_unsearched.then(Instant::now);
         loop {
             search.note_losses(job);
             if let Err(error) = self.find_causes(association, &mut search) {
@@ -210,6 +213,7 @@ impl Recovery {
                 // Losses that were found meanwhile do not wait for the pause after this search.
                 search.note_losses(job);
                 search.end(association, result);
+                job.status().is_unsearched &= search.next.is_some();
                 has_searched.set(true);
             }
             let _ = timeout(TICK, wake.notified()).await;
@@ -321,7 +325,9 @@ impl Default for Search {
 
 impl Search {
     fn note_losses(&mut self, job: &Job<Recovery>) {
-        if std::mem::take(&mut job.status().has_losses) {
+        let mut findings = job.status();
+        if std::mem::take(&mut findings.has_losses) {
+            findings.is_unsearched = true;
             self.next.get_or_insert(self.not_before);
         }
     }

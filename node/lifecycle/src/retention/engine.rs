@@ -2,7 +2,7 @@
 //!
 //! All rules of an association are one job, which has one run at a time. So a large run does not delay the others.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -58,6 +58,14 @@ pub(super) struct RetentionKind {
     schedules_begin: OnceLock<Instant>,
 }
 
+/// State of a job that must outlast a loss of contact to the cluster.
+#[derive(Default)]
+pub(super) struct Followed {
+    has_run: bool,
+    /// Rules whose time has come, and that wait for their turn.
+    due: BTreeSet<JobKey>,
+}
+
 /// Request of a user to run a rule now.
 pub(super) struct RunRequest {
     pub(super) key: JobKey,
@@ -96,7 +104,7 @@ impl JobKind for RetentionKind {
 
     type Settings = Vec<Arc<Resource>>;
     type Request = RunRequest;
-    type Status = ();
+    type Status = Followed;
 
     fn keys(registry: &Registry) -> impl Iterator<Item = JobKey> {
         let rules = registry
@@ -121,7 +129,7 @@ impl JobKind for RetentionKind {
             context: &kind.context,
             job,
             unread: rules,
-            has_started: false,
+            is_catching_up: std::mem::replace(&mut job.status().has_run, true) || job.is_initial,
             timers: BTreeMap::new(),
             waiting: VecDeque::new(),
         };
@@ -186,8 +194,8 @@ struct RunQueue<'c> {
     job: &'c Job<RetentionKind>,
     /// Rules that may be new or changed.
     unread: Vec<Arc<Resource>>,
-    /// True once the rules are read that the job has started with.
-    has_started: bool,
+    /// True until the rules are read whose times may have passed while the node was down or cut off.
+    is_catching_up: bool,
     timers: BTreeMap<JobKey, RuleTimer>,
     /// Runs that wait for their turn. Those of a schedule are not created yet.
     waiting: VecDeque<(JobKey, Option<StoredRun>)>,
@@ -223,6 +231,9 @@ impl<'c> RunQueue<'c> {
             Some(run) => Ok(run),
             None => self.create(key, None).await,
         };
+        if matches!(run, Ok(_) | Err(Error::Conflict(_))) {
+            self.job.status().due.remove(&key);
+        }
         match run {
             Ok(run) => return Some(RuleRun::new(self.context, key, run)),
             // The rule was stopped while it was waiting.
@@ -331,6 +342,7 @@ impl<'c> RunQueue<'c> {
         }
         drop(view);
         if stopped_rule(self.context, &timer.resource).is_none() && !self.is_open(key) {
+            self.job.status().due.insert(key);
             self.waiting.push_back((key, None));
         }
         store_state(self.context, key, &timer.state).await
@@ -355,7 +367,7 @@ impl<'c> RunQueue<'c> {
                 self.unread.push(rule);
             }
         }
-        self.has_started |= self.unread.is_empty();
+        self.is_catching_up &= !self.unread.is_empty();
     }
 
     async fn load(&mut self, resource: &Arc<Resource>) -> Result<(), Error> {
@@ -392,7 +404,8 @@ impl<'c> RunQueue<'c> {
         let mut state = stored.unwrap_or_default();
         let was_interrupted =
             state.is_running && complete_interrupted(self.context, key, state.last_run).await?;
-        state.resume(was_interrupted, !self.has_started, now_ms);
+        let was_due = self.job.status().due.contains(&key);
+        state.resume(was_interrupted || was_due, self.is_catching_up, now_ms);
         Ok(state)
     }
 }
