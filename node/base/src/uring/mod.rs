@@ -34,7 +34,7 @@ pub use simulated::{run_simulated, spawn_blocking};
 pub use socket::{Socket, notice_loss};
 pub use sockopt::{LastPacket, tick};
 #[cfg(not(feature = "simulation"))]
-pub(crate) use tokio::task::spawn_blocking;
+pub use tokio::task::spawn_blocking;
 pub use unlink::unlink;
 
 #[cfg(test)]

@@ -83,23 +83,7 @@ fn create_secret(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
         return Ok(());
     }
     let (_, key) = CertificateAuthority::generate()?;
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push(format!(".{}", std::process::id()));
-    let fresh = PathBuf::from(fresh);
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&fresh)?;
-    file.write_all(key.as_bytes())?;
-    file.sync_all()?;
-    let linked = std::fs::hard_link(&fresh, path);
-    std::fs::remove_file(&fresh)?;
-    match linked {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error.into()),
-        _ => Ok(()),
-    }
+    Ok(crate::atomic_file::create(path, key.as_bytes())?)
 }
 
 /// Checks that this process can read the secret, and other users cannot.
