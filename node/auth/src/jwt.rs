@@ -228,7 +228,7 @@ impl Principal {
 
     /// Returns the time until which the token can be renewed, in Unix seconds.
     #[must_use]
-    pub fn login_ends_s(&self) -> u64 {
+    pub(crate) fn login_ends_s(&self) -> u64 {
         (self.login_s + LOGIN_MAX_S).min(self.owner_ends_s)
     }
 

@@ -38,7 +38,7 @@ const COLLECT_TIME: Duration = Duration::from_millis(100);
 /// Capacity that a buffer keeps after its lines were written.
 const BUFFER_KEPT_BYTES: usize = 64 << 10;
 /// Target by which `FILEGRID_LOG` selects these lines, for example `info,access=off`.
-pub const TARGET: &str = "access";
+pub(crate) const TARGET: &str = "access";
 
 /// Format of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

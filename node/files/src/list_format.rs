@@ -72,7 +72,7 @@ pub enum Fact {
 }
 
 /// All supported facts, in the order in which they are sent.
-pub const FACTS: [Fact; 5] = [Fact::Type, Fact::Size, Fact::Modify, Fact::Create, Fact::Perm];
+pub(crate) const FACTS: [Fact; 5] = [Fact::Type, Fact::Size, Fact::Modify, Fact::Create, Fact::Perm];
 
 impl Fact {
     fn name(self) -> &'static str {

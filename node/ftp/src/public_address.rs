@@ -78,7 +78,7 @@ impl PublicAddresses {
 
     /// Returns the address for a client; `None` for the local address of its control connection.
     #[must_use]
-    pub fn address_for(&self, client: IpAddr) -> Option<Ipv4Addr> {
+    pub(crate) fn address_for(&self, client: IpAddr) -> Option<Ipv4Addr> {
         let rule = self.rules.iter().find(|rule| rule.network.contains(&client))?;
         match &rule.target {
             Target::Own => None,

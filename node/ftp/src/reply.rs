@@ -61,14 +61,14 @@ impl FtpReply {
 
     /// Closes the connection after this reply.
     #[must_use]
-    pub fn and_close(mut self) -> Self {
+    pub(crate) fn and_close(mut self) -> Self {
         self.last = true;
         self
     }
 
     /// Replaces the code.
     #[must_use]
-    pub fn with_code(self, code: u16) -> Self {
+    pub(crate) fn with_code(self, code: u16) -> Self {
         Self { code, ..self }
     }
 
@@ -131,7 +131,7 @@ impl FtpReply {
 
 /// Quotes a path for a reply 257 (RFC 959 appendix II).
 #[must_use]
-pub fn quoted(path: &str) -> String {
+pub(crate) fn quoted(path: &str) -> String {
     format!("\"{}\"", path.replace('"', "\"\""))
 }
 

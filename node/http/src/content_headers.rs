@@ -44,7 +44,7 @@ pub fn content_disposition(kind: Disposition, name: &str) -> String {
 
 /// Returns true if [`media_type`] needs the first bytes of a file with this name.
 #[must_use]
-pub fn needs_content(name: &str) -> bool {
+pub(crate) fn needs_content(name: &str) -> bool {
     mime_guess::from_path(name).first_raw().is_none_or(is_text)
 }
 
@@ -77,7 +77,7 @@ fn is_utf8(bytes: &[u8]) -> bool {
 ///
 /// They must not run in the origin of the API.
 #[must_use]
-pub fn is_active(media_type: &str) -> bool {
+pub(crate) fn is_active(media_type: &str) -> bool {
     let bare = media_type.split(';').next().unwrap_or_default().trim();
     bare == "text/html" || bare.contains("xml") || bare.contains("javascript") || bare == "application/pdf"
 }

@@ -49,7 +49,7 @@ impl LifecycleContext {
     /// # Errors
     ///
     /// If the log is fenced.
-    pub async fn wait_for_log(&self, association: AssociationId) -> Result<(), StoreError> {
+    pub(crate) async fn wait_for_log(&self, association: AssociationId) -> Result<(), StoreError> {
         let root = TreePath::root();
         self.client.read(association, &root, 0, 0..0).await.map(drop)
     }
@@ -59,7 +59,7 @@ impl LifecycleContext {
     /// # Errors
     ///
     /// If the log is fenced.
-    pub async fn wait_until_shipped(&self, association: AssociationId) -> Result<(), StoreError> {
+    pub(crate) async fn wait_until_shipped(&self, association: AssociationId) -> Result<(), StoreError> {
         self.wait_for_log(association).await?;
         self.cluster.wait_shipped(log_of(association, self.logs)).await;
         Ok(())

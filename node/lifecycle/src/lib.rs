@@ -15,7 +15,7 @@
 //! | `history` | periods of which `DATA` knows nothing |
 //! | `simulation` | a node with failing targets, in virtual time |
 
-pub mod context;
+mod context;
 mod history;
 mod holders;
 pub mod mirrors;

@@ -115,7 +115,7 @@ impl Stream {
     /// # Errors
     ///
     /// Fails if the connection is lost.
-    pub fn try_flush(&self) -> io::Result<bool> {
+    pub(crate) fn try_flush(&self) -> io::Result<bool> {
         match &self.session {
             None => Ok(true),
             Some(session) => flush(&self.socket, &mut session.borrow_mut()),
@@ -163,7 +163,7 @@ impl Stream {
 
     /// Returns the number of received bytes that belong to an incomplete record.
     #[must_use]
-    pub fn unopened(&self) -> usize {
+    pub(crate) fn unopened(&self) -> usize {
         self.session
             .as_ref()
             .map_or(0, |session| session.borrow().unopened())

@@ -158,7 +158,7 @@ impl ConnectionTimer {
     ///
     /// # Errors
     /// Fails if the kernel rejects the poll.
-    pub async fn readable_unless_paused(&self) -> std::io::Result<bool> {
+    pub(crate) async fn readable_unless_paused(&self) -> std::io::Result<bool> {
         let mut readable = pin!(self.socket.readable());
         let either = poll_fn(|context| {
             if let Poll::Ready(result) = readable.as_mut().poll(context) {
@@ -177,7 +177,7 @@ impl ConnectionTimer {
     ///
     /// # Errors
     /// Fails if the kernel rejects the poll.
-    pub async fn readable_within(&self, moment: Duration) -> std::io::Result<bool> {
+    pub(crate) async fn readable_within(&self, moment: Duration) -> std::io::Result<bool> {
         let (readable, over) = (pin!(self.socket.readable()), pin!(uring::sleep(moment)));
         match self.wait(select(readable, over)).await {
             Either::Left((result, _)) => result.map(|()| true),
@@ -316,7 +316,7 @@ impl TimeoutSweeper {
     }
 
     /// Closes all connections.
-    pub fn close_all(&self) {
+    pub(crate) fn close_all(&self) {
         self.each(|watch| watch.close(watch.phase()));
     }
 

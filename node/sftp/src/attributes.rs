@@ -12,7 +12,7 @@ const EXTENDED: u32 = 0x8000_0000;
 const KNOWN: u32 = SIZE | OWNER | PERMISSIONS | TIMES | EXTENDED;
 
 /// User ID and group ID of every file: files have no owners here.
-pub const OWNER_ID: u32 = 1000;
+pub(crate) const OWNER_ID: u32 = 1000;
 
 /// Attributes that a client wants to set. Modes and owners are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -157,7 +157,7 @@ impl ExtentMap {
     ///
     /// Such a file can be resumed at its end.
     #[must_use]
-    pub fn is_beginning(&self) -> bool {
+    pub(crate) fn is_beginning(&self) -> bool {
         let mut new = false;
         self.iter().all(|piece| {
             let fits = match piece.origin {

@@ -35,7 +35,7 @@ mod queued_request;
 mod raw_session;
 mod read_handle;
 mod relay;
-pub mod reply;
+mod reply;
 mod reply_timeout;
 pub mod scp;
 mod server;

@@ -28,25 +28,25 @@ impl Flags {
 
     /// Returns true if all writes go to the end of the file.
     #[must_use]
-    pub fn appends(self) -> bool {
+    pub(crate) fn appends(self) -> bool {
         self.0 & Self::APPEND != 0
     }
 
     /// Returns true if a missing file is created.
     #[must_use]
-    pub fn creates(self) -> bool {
+    pub(crate) fn creates(self) -> bool {
         self.0 & Self::CREATE != 0
     }
 
     /// Returns true if the file is truncated to length 0.
     #[must_use]
-    pub fn truncates(self) -> bool {
+    pub(crate) fn truncates(self) -> bool {
         self.0 & Self::TRUNCATE != 0
     }
 
     /// Returns true if an existing file is an error.
     #[must_use]
-    pub fn is_exclusive(self) -> bool {
+    pub(crate) fn is_exclusive(self) -> bool {
         self.0 & Self::EXCLUSIVE != 0 && self.creates()
     }
 }

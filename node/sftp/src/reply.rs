@@ -27,11 +27,11 @@ const EXTENSIONS: [(&str, &str); 13] = [
     ("check-file-handle", "1"),
 ];
 /// Offset of the data in a reply to READ.
-pub const DATA_AT: usize = 13;
+pub(crate) const DATA_AT: usize = 13;
 
 /// Status of a request (draft-ietf-secsh-filexfer-02 §7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StatusCode {
+pub(crate) enum StatusCode {
     /// Success.
     Ok = 0,
     /// End of the file or directory.
@@ -50,7 +50,7 @@ pub enum StatusCode {
 
 /// Status and text of a failed request.
 #[derive(Debug)]
-pub struct StatusError {
+pub(crate) struct StatusError {
     /// Status code.
     pub code: StatusCode,
     /// Text for the client's user.
@@ -60,7 +60,7 @@ pub struct StatusError {
 impl StatusError {
     /// Creates a status with its text.
     #[must_use]
-    pub fn new(code: StatusCode, text: impl Into<String>) -> Self {
+    pub(crate) fn new(code: StatusCode, text: impl Into<String>) -> Self {
         Self {
             code,
             text: text.into(),
@@ -69,7 +69,7 @@ impl StatusError {
 
     /// Returns the status for changes by a read-only account.
     #[must_use]
-    pub fn read_only() -> Self {
+    pub(crate) fn read_only() -> Self {
         Self::new(StatusCode::PermissionDenied, "this account is read-only")
     }
 }
@@ -78,7 +78,7 @@ impl StatusError {
 ///
 /// Returns `None` if the outcome is unknown: the connection must then be closed without a reply.
 #[must_use]
-pub fn status_of(error: &Error) -> Option<StatusError> {
+pub(crate) fn status_of(error: &Error) -> Option<StatusError> {
     let code = match error {
         Error::Fenced | Error::Disconnected => return None,
         Error::NotFound(_) => StatusCode::NoSuchFile,
@@ -93,7 +93,7 @@ pub fn status_of(error: &Error) -> Option<StatusError> {
 }
 
 /// A reply under construction. Its length field is set at the end.
-pub struct SftpReply(Vec<u8>);
+pub(crate) struct SftpReply(Vec<u8>);
 
 impl SftpReply {
     fn new(kind: u8, id: u32) -> Self {
@@ -112,7 +112,7 @@ impl SftpReply {
 
     /// Returns the reply to INIT.
     #[must_use]
-    pub fn version() -> Vec<u8> {
+    pub(crate) fn version() -> Vec<u8> {
         let mut reply = Self::new(2, VERSION);
         for (name, version) in EXTENSIONS {
             put_string(&mut reply.0, name.as_bytes());
@@ -123,7 +123,7 @@ impl SftpReply {
 
     /// Returns a STATUS reply.
     #[must_use]
-    pub fn status(id: u32, code: StatusCode, text: &str) -> Vec<u8> {
+    pub(crate) fn status(id: u32, code: StatusCode, text: &str) -> Vec<u8> {
         let mut reply = Self::new(101, id);
         put_u32(&mut reply.0, code as u32);
         put_string(&mut reply.0, text.as_bytes());
@@ -133,19 +133,19 @@ impl SftpReply {
 
     /// Returns the reply to a successful request without a result.
     #[must_use]
-    pub fn ok(id: u32) -> Vec<u8> {
+    pub(crate) fn ok(id: u32) -> Vec<u8> {
         Self::status(id, StatusCode::Ok, "done")
     }
 
     /// Returns the reply at the end of a file or directory.
     #[must_use]
-    pub fn eof(id: u32) -> Vec<u8> {
+    pub(crate) fn eof(id: u32) -> Vec<u8> {
         Self::status(id, StatusCode::Eof, "that was all")
     }
 
     /// Returns a HANDLE reply.
     #[must_use]
-    pub fn handle(id: u32, handle: HandleId) -> Vec<u8> {
+    pub(crate) fn handle(id: u32, handle: HandleId) -> Vec<u8> {
         let mut reply = Self::new(102, id);
         put_string(&mut reply.0, &handle.0.to_be_bytes());
         reply.done()
@@ -153,7 +153,7 @@ impl SftpReply {
 
     /// Returns a reply to READ with `length` zero bytes at [`DATA_AT`], for the caller to fill.
     #[must_use]
-    pub fn data(id: u32, length: usize) -> Vec<u8> {
+    pub(crate) fn data(id: u32, length: usize) -> Vec<u8> {
         let mut reply = Self::new(103, id);
         put_u32(&mut reply.0, u32::try_from(length).unwrap_or(u32::MAX));
         reply.0.resize(DATA_AT + length, 0);
@@ -162,7 +162,7 @@ impl SftpReply {
 
     /// Returns a NAME reply with one name and no attributes.
     #[must_use]
-    pub fn name(id: u32, name: &str) -> Vec<u8> {
+    pub(crate) fn name(id: u32, name: &str) -> Vec<u8> {
         let mut reply = Self::new(104, id);
         put_u32(&mut reply.0, 1);
         put_string(&mut reply.0, name.as_bytes());
@@ -173,7 +173,7 @@ impl SftpReply {
 
     /// Returns an ATTRS reply.
     #[must_use]
-    pub fn attributes(id: u32, attrs: &Attrs, writable: bool) -> Vec<u8> {
+    pub(crate) fn attributes(id: u32, attrs: &Attrs, writable: bool) -> Vec<u8> {
         let mut reply = Self::new(105, id);
         put_attrs(&mut reply.0, attrs, writable);
         reply.done()
@@ -181,7 +181,7 @@ impl SftpReply {
 
     /// Returns a reply to an extension.
     #[must_use]
-    pub fn extended(id: u32, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    pub(crate) fn extended(id: u32, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
         let mut reply = Self::new(201, id);
         write(&mut reply.0);
         reply.done()
@@ -189,7 +189,7 @@ impl SftpReply {
 }
 
 /// A NAME reply under construction.
-pub struct Names {
+pub(crate) struct Names {
     reply: SftpReply,
     count: u32,
 }
@@ -197,14 +197,14 @@ pub struct Names {
 impl Names {
     /// Starts a reply without names.
     #[must_use]
-    pub fn new(id: u32) -> Self {
+    pub(crate) fn new(id: u32) -> Self {
         let mut reply = SftpReply::new(104, id);
         put_u32(&mut reply.0, 0);
         Self { reply, count: 0 }
     }
 
     /// Adds a name and returns the length of the reply so far.
-    pub fn add(&mut self, name: &str, long: &str, attrs: &Attrs, writable: bool) -> usize {
+    pub(crate) fn add(&mut self, name: &str, long: &str, attrs: &Attrs, writable: bool) -> usize {
         let out = &mut self.reply.0;
         put_string(out, name.as_bytes());
         put_string(out, long.as_bytes());
@@ -215,7 +215,7 @@ impl Names {
 
     /// Returns the reply; `None` if it has no names.
     #[must_use]
-    pub fn done(mut self) -> Option<Vec<u8>> {
+    pub(crate) fn done(mut self) -> Option<Vec<u8>> {
         if let Some(count) = self.reply.0.get_mut(9..13) {
             count.copy_from_slice(&self.count.to_be_bytes());
         }
@@ -224,7 +224,7 @@ impl Names {
 }
 
 /// Appends the reply to statvfs@openssh.com, in blocks of 4 KiB.
-pub fn space(out: &mut Vec<u8>, space: &UserSpace, writable: bool) {
+pub(crate) fn space(out: &mut Vec<u8>, space: &UserSpace, writable: bool) {
     const BLOCK: u64 = 4096;
     const FILES: u64 = 1 << 32;
     let read_only = u64::from(!writable);

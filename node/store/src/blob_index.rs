@@ -23,7 +23,7 @@ const NAMED_MAX_COUNT: usize = 64;
 
 /// Location of a blob's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BlobLocation {
+pub(crate) enum BlobLocation {
     /// A record of the log.
     Inline(RecordLocation),
     /// A file. The extents tell its length, since the file is padded.

@@ -21,7 +21,7 @@ use crate::limits::{
 
 /// Returns the SHA-256 of bytes.
 #[must_use]
-pub fn sha256_of(bytes: &[u8]) -> [u8; 32] {
+pub(crate) fn sha256_of(bytes: &[u8]) -> [u8; 32] {
     let mut sum = [0; 32];
     sum.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
     sum

@@ -81,8 +81,9 @@ use self::kv::KvStore;
 use crate::disk::{Disk, DiskSpace};
 
 pub use self::blob::BlobWriter;
-pub use self::blob_index::BlobLocation;
-pub use self::checksums::{ChecksumCursor, sha256_of};
+pub(crate) use self::blob_index::BlobLocation;
+pub use self::checksums::ChecksumCursor;
+pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{
     BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry, ExpiredEvents, InlineBlob,
@@ -97,7 +98,7 @@ pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
-pub use self::node_state::{FORMAT, NodeState};
+pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};
 pub use self::orphan_gc::{SweepStats, clean_quarantine, sweep};
@@ -284,7 +285,7 @@ impl Store {
     /// # Errors
     ///
     /// If this start has used up its IDs.
-    pub fn blob_id(&self) -> Result<BlobId, StoreError> {
+    pub(crate) fn blob_id(&self) -> Result<BlobId, StoreError> {
         Ok(self.0.ids.borrow_mut().next_id()?)
     }
 

@@ -16,7 +16,7 @@ use crate::disk::{Disk, OpenHow};
 use crate::limits::STATE_MAX_BYTES;
 
 /// Version of the format of `DATA`. Other versions are refused.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// State of a node outside its logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ impl NodeState {
     /// # Errors
     ///
     /// If all start numbers are used up.
-    pub fn next_start(&self) -> Result<Self, StoreError> {
+    pub(crate) fn next_start(&self) -> Result<Self, StoreError> {
         Ok(Self {
             closed: None,
             ..self.raised(self.starts.saturating_add(1))?

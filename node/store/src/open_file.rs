@@ -112,7 +112,11 @@ impl Store {
     /// # Errors
     ///
     /// As for [`Store::open`].
-    pub fn pin_file(&self, association: AssociationId, path: &TreePath) -> Result<PinnedFile, StoreError> {
+    pub(crate) fn pin_file(
+        &self,
+        association: AssociationId,
+        path: &TreePath,
+    ) -> Result<PinnedFile, StoreError> {
         // The snapshot must be taken while the pins are locked.
         let find = |pin: &mut dyn FnMut(Pinned)| self.find_file(self.view().as_ref(), association, path, pin);
         let (found, pins) = self.0.pins.pin_found(find);

@@ -62,7 +62,7 @@ impl Pins {
     }
 
     /// Runs a lookup and pins the blobs that it reports. Nothing is removed in between.
-    pub fn pin_found<T>(&self, look_up: impl FnOnce(&mut dyn FnMut(Pinned)) -> T) -> (T, PinSet) {
+    pub(crate) fn pin_found<T>(&self, look_up: impl FnOnce(&mut dyn FnMut(Pinned)) -> T) -> (T, PinSet) {
         let mut table = self.table();
         let mut held = Vec::new();
         let found = look_up(&mut |what| {
@@ -89,7 +89,7 @@ impl Pins {
 
     /// Pins a new large blob, which is about to be written for a log.
     #[must_use]
-    pub fn pin_new(&self, log: u8, blob: BlobId) -> PinSet {
+    pub(crate) fn pin_new(&self, log: u8, blob: BlobId) -> PinSet {
         let mut pin = self.pin(Pinned::Large(blob));
         pin.written = Some((log, blob));
         pin
@@ -168,18 +168,18 @@ impl AllPins {
 
     /// Returns true if anybody has pinned the blob.
     #[must_use]
-    pub fn is_pinned(&self, blob: BlobId) -> bool {
+    pub(crate) fn is_pinned(&self, blob: BlobId) -> bool {
         self.0.iter().any(|pins| pins.table().pins.contains_key(&blob))
     }
 
     /// Returns true if all writes to a large blob have succeeded, so that more bytes may follow them.
     #[must_use]
-    pub fn may_continue(&self, blob: BlobId) -> bool {
+    pub(crate) fn may_continue(&self, blob: BlobId) -> bool {
         !self.0.iter().any(|pins| pins.table().unsure.contains(&blob))
     }
 
     /// Forgets the writes to a large blob that was removed.
-    pub fn forget_writes(&self, blob: BlobId) {
+    pub(crate) fn forget_writes(&self, blob: BlobId) {
         for pins in self.0.iter() {
             pins.table().unsure.remove(&blob);
         }
@@ -187,7 +187,7 @@ impl AllPins {
 
     /// Returns true if an inline blob is pinned and its record is at this location.
     #[must_use]
-    pub fn is_pinned_at(&self, blob: BlobId, place: &RecordLocation) -> bool {
+    pub(crate) fn is_pinned_at(&self, blob: BlobId, place: &RecordLocation) -> bool {
         self.0.iter().any(|pins| {
             let table = pins.table();
             let record = table.pins.get(&blob).and_then(|pin| pin.record);
@@ -209,7 +209,7 @@ impl AllPins {
     }
 
     /// Records the new location of an inline blob that compaction has copied.
-    pub fn note_copy(&self, blob: BlobId, copy: RecordLocation) {
+    pub(crate) fn note_copy(&self, blob: BlobId, copy: RecordLocation) {
         for pins in self.0.iter() {
             if let Some(pin) = pins.table().pins.get_mut(&blob)
                 && let Some((_, place)) = &mut pin.record
@@ -221,7 +221,7 @@ impl AllPins {
 
     /// Returns the large blobs of a log whose writers have ended since the last call.
     #[must_use]
-    pub fn take_written(&self, log: u8) -> Vec<BlobId> {
+    pub(crate) fn take_written(&self, log: u8) -> Vec<BlobId> {
         let mut taken = Vec::new();
         for pins in self.0.iter() {
             let of_log = |(of, _): &mut (u8, BlobId)| *of == log;

@@ -31,7 +31,7 @@ impl StartNumbers {
     /// # Errors
     ///
     /// If the disk fails, or all start numbers are used up.
-    pub async fn claim(&self, disk: &Rc<dyn Disk>) -> Result<u32, StoreError> {
+    pub(crate) async fn claim(&self, disk: &Rc<dyn Disk>) -> Result<u32, StoreError> {
         let mut state = self.state.lock().await;
         let next = state.next_start()?;
         next.save(disk, &self.data).await?;

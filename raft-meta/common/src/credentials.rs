@@ -71,7 +71,7 @@ pub fn new_secrets_key() -> Result<String, String> {
 /// # Errors
 ///
 /// If the system returns no random bytes.
-pub fn new_key() -> Result<String, String> {
+pub(crate) fn new_key() -> Result<String, String> {
     Ok(format!("sk_{}", random_text(30)?))
 }
 

@@ -17,7 +17,7 @@ static KNOWN: Mutex<BTreeMap<PathBuf, i64>> = Mutex::new(BTreeMap::new());
 /// Records the certificates of a file for the metrics, and replaces those read from it earlier.
 ///
 /// Logs a warning if one of them has expired.
-pub fn note(file: &Path, certificates: &[CertificateDer<'_>]) {
+pub(crate) fn note(file: &Path, certificates: &[CertificateDer<'_>]) {
     if let Some(first) = earliest(certificates) {
         let mut known = KNOWN.lock();
         known.insert(file.to_owned(), first);

@@ -198,7 +198,7 @@ impl Health {
 
     /// Returns true if uploads are refused for lack of space.
     #[must_use]
-    pub fn is_low_on_space(&self) -> bool {
+    pub(crate) fn is_low_on_space(&self) -> bool {
         self.low_on_space.load(Ordering::Relaxed)
     }
 

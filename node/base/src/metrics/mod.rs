@@ -98,7 +98,7 @@ impl From<Protocol> for ClientProtocol {
 
 /// Outcome of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoginOutcome {
+pub(crate) enum LoginOutcome {
     /// The login succeeded.
     Accepted,
     /// The name or secret is wrong.
@@ -109,14 +109,14 @@ pub enum LoginOutcome {
 
 impl LoginOutcome {
     /// All outcomes in the order of their declaration, with their labels in metrics.
-    pub const ALL: [(Self, &'static str); 3] = [
+    pub(crate) const ALL: [(Self, &'static str); 3] = [
         (Self::Accepted, "accepted"),
         (Self::Failed, "failed"),
         (Self::Blocked, "blocked"),
     ];
 
     /// Returns the outcome for the result of a login, or `None` if it was not decided.
-    pub fn of<T>(result: &Result<T, crate::error::Error>) -> Option<Self> {
+    pub(crate) fn of<T>(result: &Result<T, crate::error::Error>) -> Option<Self> {
         match result {
             Ok(_) => Some(Self::Accepted),
             Err(crate::error::Error::Unauthorized(_)) => Some(Self::Failed),
@@ -194,7 +194,7 @@ pub struct ViaCounters {
 const REFUSALS_PAUSE_S: u64 = 600;
 
 /// Counts an upload that is refused for lack of disk space. Logs a warning when such refusals begin.
-pub fn note_refusal_for_space() {
+pub(crate) fn note_refusal_for_space() {
     static LAST_S: AtomicU64 = AtomicU64::new(0);
     mine().refused_for_space.add(1);
     let now_s = clock::now_s();
@@ -279,7 +279,7 @@ pub fn mine() -> &'static Counters {
 }
 
 /// Returns the sum of a counter over all threads.
-pub fn total(of: impl Fn(&Counters) -> u64) -> u64 {
+pub(crate) fn total(of: impl Fn(&Counters) -> u64) -> u64 {
     let all = ALL.lock();
     all.iter().fold(0, |sum, counters| sum.wrapping_add(of(counters)))
 }

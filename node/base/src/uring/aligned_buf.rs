@@ -182,7 +182,7 @@ impl AlignedBuf {
     }
 
     /// Returns all memory. Bytes that are not in use have any value.
-    pub fn full_mut(&mut self) -> &mut [u8] {
+    pub(crate) fn full_mut(&mut self) -> &mut [u8] {
         // SAFETY: the memory is ours, `capacity` bytes long and initialised since it was allocated.
         unsafe { std::slice::from_raw_parts_mut(self.memory.at.as_ptr(), self.memory.capacity) }
     }

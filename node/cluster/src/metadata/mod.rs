@@ -269,7 +269,7 @@ impl MetadataClient {
     }
 
     /// Registers the shipping progress of a log, which listings need.
-    pub fn adopt(&self, log: u8, progress: Arc<ShipProgress>) {
+    pub(crate) fn adopt(&self, log: u8, progress: Arc<ShipProgress>) {
         self.logs.lock().insert(log, progress);
     }
 
@@ -355,13 +355,13 @@ impl MetadataClient {
 
     /// Returns true if a shard recently failed to reach the node, and none has reached it since.
     #[must_use]
-    pub fn is_unreachable(&self, node: u64) -> bool {
+    pub(crate) fn is_unreachable(&self, node: u64) -> bool {
         let away = self.away.lock();
         away.get(&node).is_some_and(|until| clock::monotonic() < *until)
     }
 
     /// Sets the time before which no shard tries to reach a node; `None` if it was reached.
-    pub fn set_unreachable_until(&self, node: u64, until: Option<Instant>) {
+    pub(crate) fn set_unreachable_until(&self, node: u64, until: Option<Instant>) {
         let mut away = self.away.lock();
         match until {
             Some(until) => away.insert(node, until),

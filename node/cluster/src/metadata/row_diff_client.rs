@@ -36,7 +36,12 @@ impl MetadataClient {
     /// Marks entries as lost by this node.
     ///
     /// The cluster refuses this unless it has applied exactly the changes up to sequence `at`.
-    pub fn mark_lost(&self, log: u8, at: u64, entries: Vec<LostReport>) -> impl Future<Output = ShipOutcome> {
+    pub(crate) fn mark_lost(
+        &self,
+        log: u8,
+        at: u64,
+        entries: Vec<LostReport>,
+    ) -> impl Future<Output = ShipOutcome> {
         let associations: BTreeSet<_> = entries.iter().map(|entry| entry.mark.association).collect();
         let outcome = self.propose(move |_, node, epoch| StoreCommand::Lost {
             node,

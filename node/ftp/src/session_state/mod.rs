@@ -122,7 +122,7 @@ impl SessionState {
 
     /// Returns the path of RNFR if the previous command has set one.
     #[must_use]
-    pub fn rename_source(&self) -> Option<&TreePath> {
+    pub(crate) fn rename_source(&self) -> Option<&TreePath> {
         self.renamed.as_ref()
     }
 
@@ -133,7 +133,7 @@ impl SessionState {
     }
 
     /// Notes a failed login: the client must send USER again.
-    pub fn login_failed(&mut self) {
+    pub(crate) fn login_failed(&mut self) {
         self.login = Login::Nobody;
     }
 
@@ -156,7 +156,7 @@ impl SessionState {
 
     /// Returns the name that USER has set, until PASS is accepted or refused.
     #[must_use]
-    pub fn pending_username(&self) -> Option<&str> {
+    pub(crate) fn pending_username(&self) -> Option<&str> {
         match &self.login {
             Login::Named(name) => Some(name),
             _ => None,
@@ -177,7 +177,7 @@ impl SessionState {
 
     /// Returns the refusal of a transfer that would need TLS and does not use it.
     #[must_use]
-    pub fn check_data_protection(&self, command: &FtpCommand) -> Option<FtpReply> {
+    pub(crate) fn check_data_protection(&self, command: &FtpCommand) -> Option<FtpReply> {
         let in_the_clear = self.policy.tls == TlsPolicy::Required && !self.protected;
         (in_the_clear && command.transfer_verb().is_some()).then(|| {
             FtpReply::new(

@@ -423,7 +423,7 @@ impl ResponseHead {
 
     /// Adds all fields of another head.
     #[must_use]
-    pub fn with_fields_of(mut self, other: &Self) -> Self {
+    pub(crate) fn with_fields_of(mut self, other: &Self) -> Self {
         self.fields.extend_from_slice(&other.fields);
         self
     }

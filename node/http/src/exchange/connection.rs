@@ -179,7 +179,7 @@ async fn serve_handshake<S: Service>(
 /// Serves a connection over which another node relays requests, until it closes.
 ///
 /// `first` is the relay header that has already been read from it.
-pub async fn serve_relayed<S: Service>(
+pub(crate) async fn serve_relayed<S: Service>(
     shard: Rc<Shard>,
     service: Rc<S>,
     connection: Connection,

@@ -21,11 +21,12 @@ use futures::future::{Either, select};
 
 pub use codec::{ChunkStep, Chunks, Framing, RequestHead, ResponseHead, parse as parse_head};
 pub(crate) use connection::next_relay_header;
+pub(crate) use connection::serve_relayed;
 pub use connection::{
-    Service, Shard, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_relayed, serve_tls,
+    Service, Shard, TOO_MANY_CONNECTIONS, resume, serve_plain, serve_plain_or_tls, serve_tls,
 };
 pub use request_log::{Caller, RequestLog};
-pub use upstream_head::UpstreamHead;
+pub(crate) use upstream_head::UpstreamHead;
 
 pub(crate) use body::Body;
 use connection::Origin;
@@ -195,7 +196,7 @@ impl Exchange {
 
     /// Returns true if the client waits for `100 Continue` before it sends the body.
     #[must_use]
-    pub fn awaits_continue(&self) -> bool {
+    pub(crate) fn awaits_continue(&self) -> bool {
         self.head.expects_continue() && !self.body.is_touched()
     }
 
@@ -213,7 +214,7 @@ impl Exchange {
     ///
     /// Returns `None` for a client of HTTP/1.0, which does not know them (RFC 9110 §15.2).
     #[must_use]
-    pub fn interim_writer(&self) -> Option<StreamWriter> {
+    pub(crate) fn interim_writer(&self) -> Option<StreamWriter> {
         let is_known = self.head.is_http11();
         let Connection { stream, watch, .. } = &self.connection;
         is_known.then(|| StreamWriter::new(Rc::clone(stream), Rc::clone(watch)))

@@ -9,7 +9,7 @@ use crate::limits::{HEAD_MAX_BYTES, HEADER_MAX_COUNT};
 
 /// Status and fields of a relayed response.
 #[derive(Debug)]
-pub struct UpstreamHead {
+pub(crate) struct UpstreamHead {
     status: u16,
     fields: Vec<(String, String)>,
 }
@@ -20,7 +20,7 @@ impl UpstreamHead {
     /// # Errors
     ///
     /// Returns [`Error::Disconnected`] if the head is malformed, as nothing after it can be read either.
-    pub fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, Error> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, Error> {
         let mut fields = [const { MaybeUninit::uninit() }; HEADER_MAX_COUNT];
         let mut response = httparse::Response::new(&mut []);
         let config = httparse::ParserConfig::default();
@@ -43,12 +43,12 @@ impl UpstreamHead {
 
     /// Returns the status.
     #[must_use]
-    pub fn status(&self) -> u16 {
+    pub(crate) fn status(&self) -> u16 {
         self.status
     }
 
     /// Returns all fields.
-    pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         self.fields
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
@@ -63,7 +63,7 @@ impl UpstreamHead {
     ///
     /// The end of such a body cannot be told from a lost connection.
     #[must_use]
-    pub fn framing(&self) -> Option<Framing> {
+    pub(crate) fn framing(&self) -> Option<Framing> {
         if let Some(coding) = self.field("transfer-encoding") {
             return coding.eq_ignore_ascii_case("chunked").then_some(Framing::Chunked);
         }
@@ -75,7 +75,7 @@ impl UpstreamHead {
 
     /// Returns true if the connection stays open after this response.
     #[must_use]
-    pub fn is_keep_alive(&self) -> bool {
+    pub(crate) fn is_keep_alive(&self) -> bool {
         self.field("connection")
             .is_none_or(|value| !value.eq_ignore_ascii_case("close"))
     }

@@ -166,7 +166,7 @@ impl Mirror {
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn older_data_reason(
+pub(crate) fn older_data_reason(
     context: &LifecycleContext,
     association: AssociationId,
 ) -> Result<Option<String>, Error> {
@@ -187,7 +187,7 @@ pub fn older_data_reason(
 
 /// Returns true after a start, until the mirrors have shown if it was from a backup.
 #[must_use]
-pub fn is_checking_age(context: &LifecycleContext, association: AssociationId) -> bool {
+pub(crate) fn is_checking_age(context: &LifecycleContext, association: AssociationId) -> bool {
     let (view, started) = (context.client.view(), context.work.started);
     let is_checked = |key| {
         let progress = read_progress(view.as_ref(), key).ok().flatten();

@@ -51,8 +51,9 @@ use self::settings::stopped_reason;
 use self::status::Snapshot;
 use crate::context::LifecycleContext;
 
-pub use self::conflicts::{is_checking_age, older_data_reason};
-pub use self::rows::{ConflictKind, KnownObject, known_object};
+pub(crate) use self::conflicts::{is_checking_age, older_data_reason};
+pub use self::rows::ConflictKind;
+pub(crate) use self::rows::{KnownObject, known_object};
 pub(crate) use self::settings::find_overlap_at;
 pub use self::settings::{MIRROR_SCOPES, MirrorMode, MirrorSettings, MirroredFiles, find_overlap};
 pub use self::status::{ConflictingObject, HeldDeletes, MirrorRequest, MirrorStatus, MissingObject};

@@ -268,7 +268,7 @@ pub(super) fn read_objects(
 
 /// Knowledge of a mirror about the object of a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KnownObject {
+pub(crate) enum KnownObject {
     /// The mirror knows no object there, or another one.
     Unknown,
     /// The object is the mirror's own, or that of another owner.
@@ -282,7 +282,7 @@ pub enum KnownObject {
 /// # Errors
 ///
 /// If the tree cannot be read.
-pub fn known_object(
+pub(crate) fn known_object(
     view: &dyn View,
     files: &MirroredFiles,
     path: &str,

@@ -28,7 +28,7 @@ mod walk;
 
 pub use self::engine::RetentionEngine;
 pub use self::preview::RetentionPreview;
-pub use self::recent_reads::{expired_reads, recent_read};
+pub(crate) use self::recent_reads::{expired_reads, recent_read};
 pub use self::records::RetentionRun;
 pub use self::requests::{RetentionRunEntries, RetentionStatus};
 pub use self::settings::{AgeBasis, RetentionAction, RetentionSettings};

@@ -23,7 +23,7 @@ fn key(association: AssociationId, version: u64) -> Vec<u8> {
 
 /// Returns the row that keeps a file from being archived again.
 #[must_use]
-pub fn recent_read(association: AssociationId, version: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+pub(crate) fn recent_read(association: AssociationId, version: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     let time = clock::now_ms().to_le_bytes().to_vec();
     (key(association, version), Some(time))
 }
@@ -55,7 +55,7 @@ type AssociationRow = (AssociationId, Vec<u8>);
 /// # Errors
 ///
 /// The tree cannot be read.
-pub fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>, Error> {
+pub(crate) fn expired_reads(view: &dyn View, max: usize) -> Result<Vec<AssociationRow>, Error> {
     let mut expired = Vec::new();
     let (from, to) = Consumer::RecentRead.range();
     view.scan(&from, &to, &mut |key, value| {

@@ -32,7 +32,7 @@ pub enum TlsError {
 impl TlsError {
     /// Returns the alert that reports the error to the peer (RFC 8446 §6).
     #[must_use]
-    pub fn alert(&self) -> u8 {
+    pub(crate) fn alert(&self) -> u8 {
         match self {
             Self::Decrypt => 20,
             Self::TooLong => 22,

@@ -77,7 +77,7 @@ impl<S: TlsRole> Handshake<S> {
 
     /// Returns true if a complete record has been received.
     #[must_use]
-    pub fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.begun
     }
 
@@ -89,13 +89,13 @@ impl<S: TlsRole> Handshake<S> {
 
     /// Removes and returns the bytes that must be sent now.
     #[must_use]
-    pub fn take_outgoing(&mut self) -> Vec<u8> {
+    pub(crate) fn take_outgoing(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.outgoing)
     }
 
     /// Returns true if the peer has resumed an earlier session.
     #[must_use]
-    pub fn is_resumed(&self) -> bool {
+    pub(crate) fn is_resumed(&self) -> bool {
         self.tls.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 

@@ -87,7 +87,7 @@ impl Session {
 
     /// Returns the number of received bytes that are not read yet.
     #[must_use]
-    pub fn unopened(&self) -> usize {
+    pub(crate) fn unopened(&self) -> usize {
         self.incoming.bytes().len()
     }
 
@@ -259,7 +259,7 @@ impl Session {
 
     /// Returns the encrypted bytes that are to be sent.
     #[must_use]
-    pub fn outgoing(&self) -> &[u8] {
+    pub(crate) fn outgoing(&self) -> &[u8] {
         self.outgoing.bytes()
     }
 

@@ -118,7 +118,7 @@ impl Committer {
     /// # Errors
     ///
     /// If the tree cannot be persisted, which fences the log, or the copies cannot be written.
-    pub async fn reclaim(self: &Rc<Self>) -> Result<(), StoreError> {
+    pub(crate) async fn reclaim(self: &Rc<Self>) -> Result<(), StoreError> {
         self.check_writable(WritePriority::Reclaim)?;
         if !self.recheck_segments.replace(false) {
             return Ok(());

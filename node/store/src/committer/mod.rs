@@ -222,7 +222,7 @@ pub struct Committer {
 impl Committer {
     /// Returns the directory of the log's large blobs.
     #[must_use]
-    pub fn blobs_directory(&self) -> PathBuf {
+    pub(crate) fn blobs_directory(&self) -> PathBuf {
         self.directory.join("blobs")
     }
 
@@ -256,7 +256,7 @@ impl Committer {
 
     /// Returns a number that rises with each file that is added to the index for checksums.
     #[must_use]
-    pub fn unhashed_count(&self) -> u64 {
+    pub(crate) fn unhashed_count(&self) -> u64 {
         self.unhashed.get()
     }
 
@@ -266,7 +266,7 @@ impl Committer {
     }
 
     /// Retries to make segments after a failure.
-    pub fn retry_segments(&self) {
+    pub(crate) fn retry_segments(&self) {
         self.log.retry();
     }
 

@@ -46,7 +46,7 @@ pub struct OpenHow {
 
 impl OpenHow {
     /// Reads through the page cache.
-    pub const READ: Self = Self {
+    pub(crate) const READ: Self = Self {
         access: Access::Read,
         create_new: false,
         direct: false,
@@ -65,7 +65,7 @@ impl OpenHow {
     };
 }
 
-pub use filegrid_journal::sim::DirEntry;
+pub(crate) use filegrid_journal::sim::DirEntry;
 
 /// Space of a filesystem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

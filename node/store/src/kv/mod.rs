@@ -15,7 +15,8 @@ mod simulated;
 
 pub use self::damage::is_panic_of_damage;
 pub use self::fjall::FjallStore;
-pub use self::row_changes::{Moment, NotingView, RowChanges, RowSlot};
+pub(crate) use self::row_changes::NotingView;
+pub use self::row_changes::{Moment, RowChanges, RowSlot};
 #[cfg(any(test, feature = "simulation"))]
 pub use self::simulated::{Map, MemoryStore};
 

@@ -122,7 +122,7 @@ pub(super) fn is_entry(key: &[u8]) -> bool {
 }
 
 /// View that notes which rows of files and directories are read.
-pub struct NotingView<'v> {
+pub(crate) struct NotingView<'v> {
     view: &'v dyn View,
     changes: &'v RowChanges,
     rows: RefCell<Vec<RowSlot>>,
@@ -131,7 +131,7 @@ pub struct NotingView<'v> {
 impl<'v> NotingView<'v> {
     /// Creates a view that has noted no rows.
     #[must_use]
-    pub fn new(view: &'v dyn View, changes: &'v RowChanges) -> Self {
+    pub(crate) fn new(view: &'v dyn View, changes: &'v RowChanges) -> Self {
         Self {
             view,
             changes,
@@ -141,7 +141,7 @@ impl<'v> NotingView<'v> {
 
     /// Returns the rows that were read, missing ones included.
     #[must_use]
-    pub fn into_rows(self) -> Vec<RowSlot> {
+    pub(crate) fn into_rows(self) -> Vec<RowSlot> {
         self.rows.into_inner()
     }
 }

@@ -18,7 +18,7 @@ pub type LoggedChange = (u64, Vec<u8>);
 impl Log {
     /// Returns a cursor at the start of the oldest segment with a change after a sequence.
     #[must_use]
-    pub fn cursor_after(&self, sequence: u64) -> ChangeCursor {
+    pub(crate) fn cursor_after(&self, sequence: u64) -> ChangeCursor {
         let state = self.state.borrow();
         let later = state
             .sealed
@@ -87,13 +87,13 @@ impl Log {
 
     /// Returns the highest sequence in a full segment.
     #[must_use]
-    pub fn last_sequence(&self, segment: &SegmentInfo) -> u64 {
+    pub(crate) fn last_sequence(&self, segment: &SegmentInfo) -> u64 {
         self.state.borrow().last_of(segment.generation)
     }
 
     /// Returns the bytes of the segments with changes after a sequence.
     #[must_use]
-    pub fn bytes_after(&self, sequence: u64) -> u64 {
+    pub(crate) fn bytes_after(&self, sequence: u64) -> u64 {
         let state = self.state.borrow();
         let sealed = state.sealed.iter();
         let kept = sealed.filter(|(generation, _)| state.last_of(**generation) > sequence);

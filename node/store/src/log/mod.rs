@@ -27,13 +27,14 @@ use crate::limits::BACKLOG_MAX_BATCHES;
 
 pub use self::change_reader::{ChangeCursor, LoggedChange};
 pub(crate) use self::notify::Notify;
-pub use self::record_kind::{Record, RecordKind};
+pub use self::record_kind::RecordKind;
 pub use self::recovery::Recovered;
-pub use self::segment_scan::Replayed;
-pub use self::segments::{SegmentInfo, SegmentReader, segment_name};
-pub use filegrid_journal::codec::{
-    BATCH_HEADER_BYTES, BatchHeader, Damage, Position, RECORD_HEADER_BYTES, RecordLocation, read_record,
-    record_bytes, verify_record,
+pub(crate) use self::segment_scan::Replayed;
+pub use self::segments::SegmentInfo;
+pub(crate) use self::segments::segment_name;
+pub use filegrid_journal::codec::Position;
+pub(crate) use filegrid_journal::codec::{
+    BATCH_HEADER_BYTES, BatchHeader, RECORD_HEADER_BYTES, RecordLocation, record_bytes, verify_record,
 };
 
 /// Number of short segments that a log uses before new ones get their full length.
@@ -214,7 +215,7 @@ impl Log {
 
     /// Returns the position after a batch that [`Log::durable`] has returned.
     #[must_use]
-    pub fn position_after(&self, batch: u64) -> Position {
+    pub(crate) fn position_after(&self, batch: u64) -> Position {
         let state = self.state.borrow();
         state
             .positions
@@ -252,7 +253,7 @@ impl Log {
 
     /// Returns true if commits are not synced, so that a power cut may lose the last ones.
     #[must_use]
-    pub fn is_relaxed(&self) -> bool {
+    pub(crate) fn is_relaxed(&self) -> bool {
         self.options.durability == Durability::Relaxed
     }
 
@@ -300,7 +301,7 @@ impl Log {
     /// # Errors
     ///
     /// [`LogError::Fenced`] after a failed write.
-    pub async fn wait_for_room(&self) -> Result<(), LogError> {
+    pub(crate) async fn wait_for_room(&self) -> Result<(), LogError> {
         self.moved
             .until(|| {
                 if self.is_fenced() {

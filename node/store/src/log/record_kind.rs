@@ -35,6 +35,3 @@ impl codec::Kind for RecordKind {
         .find(|kind| *kind as u8 == number)
     }
 }
-
-/// A record that was read from the log.
-pub type Record<'a> = codec::Record<'a, RecordKind>;

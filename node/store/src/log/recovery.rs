@@ -89,7 +89,7 @@ impl Recovered {
     }
 
     /// Makes a log begin after a sequence. Returns false if the log was written before.
-    pub fn begin_after(&mut self, sequence: u64) -> bool {
+    pub(crate) fn begin_after(&mut self, sequence: u64) -> bool {
         let is_new = self.found.used.is_empty() && self.end.sequence < sequence;
         if is_new {
             self.end.sequence = sequence;

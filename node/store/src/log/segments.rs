@@ -35,7 +35,7 @@ pub struct SegmentInfo {
 
 /// Returns the file name of a segment.
 #[must_use]
-pub fn segment_name(segment: u32) -> String {
+pub(crate) fn segment_name(segment: u32) -> String {
     format!("{segment:016}.seg")
 }
 
@@ -181,7 +181,7 @@ impl Log {
     /// Waits until a segment is ready or cannot be made, or the log is fenced.
     ///
     /// Callers wait here after [`LogError::NotReady`], and then retry.
-    pub async fn wait_for_segment(&self) {
+    pub(crate) async fn wait_for_segment(&self) {
         self.made.next().await;
     }
 
@@ -280,7 +280,7 @@ impl Log {
 
     /// Returns a reader at the start of a full segment.
     #[must_use]
-    pub fn read_segment(&self, segment: &SegmentInfo) -> Option<SegmentReader> {
+    pub(crate) fn read_segment(&self, segment: &SegmentInfo) -> Option<SegmentReader> {
         let file = self
             .state
             .borrow()
@@ -296,14 +296,14 @@ impl Log {
 }
 
 /// Reads the batches of a segment in order.
-pub struct SegmentReader {
+pub(crate) struct SegmentReader {
     file: Rc<dyn DiskFile>,
     info: SegmentInfo,
     at: u32,
 }
 
 /// Records of one batch.
-pub struct Records {
+pub(crate) struct Records {
     batch: AlignedBuf,
     info: SegmentInfo,
     offset: u32,
@@ -315,7 +315,7 @@ impl SegmentReader {
     /// # Errors
     ///
     /// If the disk fails, or a batch does not match its checksum.
-    pub async fn next(&mut self) -> Result<Option<Records>, LogError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Records>, LogError> {
         let offset = self.at;
         if offset >= self.info.bytes {
             return Ok(None);
@@ -343,7 +343,7 @@ impl SegmentReader {
 
 impl Records {
     /// Returns the payloads of the blob records, with their locations.
-    pub fn blobs(&self) -> impl Iterator<Item = (RecordLocation, &[u8])> {
+    pub(crate) fn blobs(&self) -> impl Iterator<Item = (RecordLocation, &[u8])> {
         let (generation, segment) = (self.info.generation, self.info.segment);
         records::<RecordKind>(&self.batch)
             .filter_map(Result::ok)

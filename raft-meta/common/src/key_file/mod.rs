@@ -74,7 +74,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String>
 /// # Errors
 ///
 /// A message that names the file and the cause.
-pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     load(path, |bytes| {
         let blocks = blocks(bytes);
         let keys = blocks.iter().filter(|block| block.is_private_key());

@@ -481,7 +481,7 @@ impl AssociationState {
 
     /// Returns the FTP account with a `Username`.
     #[must_use]
-    pub fn account_named(&self, username: &str) -> Option<&Arc<Account>> {
+    pub(crate) fn account_named(&self, username: &str) -> Option<&Arc<Account>> {
         self.accounts.get(self.names.get(username)?)
     }
 

@@ -22,13 +22,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::Method;
 
 /// Length of a header.
-pub const HEADER_BYTES: usize = 24;
+pub(crate) const HEADER_BYTES: usize = 24;
 const VERSION: u8 = 1;
 
 /// Kind of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Identity of the client, and the member that it expects.
     Hello = 1,
     /// Confirmation of the hello.
@@ -69,7 +69,7 @@ impl Kind {
 
 /// A frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Frame {
+pub(crate) struct Frame {
     /// Kind of the frame.
     pub kind: Kind,
     /// Method of the request.
@@ -82,7 +82,7 @@ pub struct Frame {
 
 /// Reason why bytes are not a valid frame. The connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum FrameError {
+pub(crate) enum FrameError {
     /// The frame belongs to another protocol or version.
     #[error("cannot decode a frame of version {0}: this program uses version {VERSION}")]
     Version(u8),
@@ -105,7 +105,7 @@ pub enum FrameError {
 impl Frame {
     /// Creates a frame without a method.
     #[must_use]
-    pub fn new(kind: Kind, number: u64, body: Bytes) -> Self {
+    pub(crate) fn new(kind: Kind, number: u64, body: Bytes) -> Self {
         Self {
             kind,
             method: Method(0),
@@ -116,7 +116,7 @@ impl Frame {
 
     /// Encodes the header.
     #[must_use]
-    pub fn header(&self) -> [u8; HEADER_BYTES] {
+    pub(crate) fn header(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
         let (front, rest) = header.split_at_mut(8);
         let mut to = &mut *rest;
@@ -142,7 +142,7 @@ fn sum_of(rest: &[u8], body: &[u8]) -> u32 {
 
 /// Splits received bytes into frames.
 #[derive(Debug)]
-pub struct Decoder {
+pub(crate) struct Decoder {
     /// Received bytes that are not decoded yet.
     pub buffer: BytesMut,
     /// Maximum length of a body.
@@ -152,7 +152,7 @@ pub struct Decoder {
 impl Decoder {
     /// Creates a decoder with a maximum length of bodies.
     #[must_use]
-    pub fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(max_bytes: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
             max_bytes,
@@ -164,7 +164,7 @@ impl Decoder {
     /// # Errors
     ///
     /// If the bytes are not a valid frame. A body over the limit is refused as soon as its header arrives.
-    pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };

@@ -22,7 +22,6 @@ use rustls::pki_types::CertificateDer;
 pub use self::authority::{CertificateAuthority, KeyAndCertificate};
 pub use self::connection::{Connection, ItemStream};
 pub use self::dialer::Dialer;
-pub use self::frame::{Decoder, Frame, FrameError, HEADER_BYTES, Kind};
 pub use self::server::{ItemSender, Listener};
 pub use self::text::{get_text, put_text};
 pub use self::tls::{Credentials, Reader, Security, TlsFiles, Writer, identities_of};

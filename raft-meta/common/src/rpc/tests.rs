@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::connection::{put, write_hello};
+use super::frame::{Frame, HEADER_BYTES, Kind};
 use super::*;
 use crate::limits::{FRAME_MAX_BYTES, HELLO_MAX_BYTES, WATCH_QUEUED_MAX_COUNT};
 

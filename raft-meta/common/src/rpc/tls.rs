@@ -1,9 +1,8 @@
 //! Mutual TLS 1.3 with the cluster's own certificate authority. Certificates contain role and name.
 
 use std::fs::File;
-use std::io::{ErrorKind, Write as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -139,7 +138,7 @@ impl Security {
     /// # Errors
     ///
     /// A message that names the file and the cause.
-    pub fn from_files(files: &TlsFiles) -> Result<Self, String> {
+    pub(crate) fn from_files(files: &TlsFiles) -> Result<Self, String> {
         let authority = key_file::certificates(&files.authority)?;
         expiry::note(&files.authority, &authority);
         let (chain, key) = key_file::chain_and_key(&files.certificate, &files.key)?;
