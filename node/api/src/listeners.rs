@@ -19,7 +19,9 @@ use filegrid_net::{Acceptor, Handoff};
 
 use crate::Api;
 
-/// HTTP server of a shard. Each method that listens does nothing without a socket, and fails as [`Acceptor::spawn`].
+/// HTTP server of a shard.
+///
+/// Each method that listens does nothing without a socket, and fails as [`Acceptor::spawn`].
 #[derive(Clone)]
 pub struct HttpServer {
     /// State that all HTTP connections share.

@@ -31,7 +31,9 @@ impl RuntimeThread {
         })
     }
 
-    /// Starts a thread whose `main` drives the runtime itself, and can wait for blocking work by dropping it.
+    /// Starts a thread whose `main` drives the runtime itself.
+    ///
+    /// It can wait for blocking work by dropping the runtime.
     ///
     /// # Errors
     ///

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::{JobKey, JobKind};
 
-/// Age at which the settings of an active job are read again, because API users expire without a change.
+/// Age at which an active job reads its settings again: API users expire without a change.
 const SETTINGS_MAX_AGE_MS: i64 = 100;
 /// Interval at which a suspended job checks the contact. The supervisor may have missed a short loss.
 const CONTACT_POLL: Duration = Duration::from_secs(1);
@@ -257,7 +257,9 @@ impl<K: JobKind> Job<K> {
         !self.control().is_over()
     }
 
-    /// Runs the job once, and checks the right before each poll. Returns `None` if the run was dropped for lack of it.
+    /// Runs the job once, and checks the right before each poll.
+    ///
+    /// Returns `None` if the run was dropped for lack of it.
     pub(crate) async fn run_guarded(
         &self,
         run: impl AsyncFnOnce(K::Settings) -> Result<(), Error>,

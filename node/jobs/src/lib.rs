@@ -39,11 +39,15 @@ pub use self::turns::{Limit, Turn, Turns};
 pub trait JobKind: Send + Sync + Sized + 'static {
     /// Name in messages, such as `webhook`.
     const NAME: &'static str;
-    /// Rows that belong to a webhook or resource. The supervisor removes them within an hour after its deletion.
+    /// Rows that belong to a webhook or resource.
+    ///
+    /// The supervisor removes them within an hour after its deletion.
     const ROWS: &'static [Consumer] = &[];
     /// True if the jobs get [`Signal::Events`] and [`Signal::Notice`].
     const READS_EVENTS: bool = false;
-    /// False if old rows are first removed an hour after the start, when the registry and the clock are surely right.
+    /// False if old rows are first removed an hour after the start.
+    ///
+    /// The registry and the clock are surely right by then.
     const CLEANS_AT_START: bool = true;
 
     /// Part of the registry whose change a job must notice.

@@ -173,7 +173,9 @@ impl RowBuffer {
         Ok(result?)
     }
 
-    /// Writes all rows before a stop, as far as the log accepts them. The next start repeats the work of the others.
+    /// Writes all rows before a stop, as far as the log accepts them.
+    ///
+    /// The next start repeats the work of the others.
     pub async fn flush(&mut self, max_bytes: usize) {
         let writes = async {
             while (self.is_writing() || self.begin_write(max_bytes)) && self.written().await.is_ok() {}

@@ -24,7 +24,9 @@ use crate::job::needs_report;
 use crate::rows::{remove_rows, stored_keys};
 use crate::{Job, JobKey, JobKind, Limit, Signal, Turns};
 
-/// Interval at which idle jobs notice changes of the registry. Active ones notice them before each poll.
+/// Interval at which idle jobs notice changes of the registry.
+///
+/// Active ones notice them before each poll.
 const TICK: Duration = Duration::from_millis(100);
 /// Interval between two measurements for the metrics.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,7 +35,9 @@ const CLEAN_INTERVAL: Duration = Duration::from_secs(3600);
 /// Longest backoff of a failed job. A longer run begins again with the shortest one.
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(60);
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), RESTART_DELAY_MAX);
-/// Time that a stop waits for the jobs. It exceeds their timeouts for requests in flight and the last write.
+/// Time that a stop waits for the jobs.
+///
+/// It exceeds their timeouts for requests in flight and the last write.
 const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Runs the jobs of a kind on this node. All threads share it.

@@ -163,7 +163,9 @@ impl Node {
     }
 }
 
-/// Runs a test, and stops the supervisor. Returns the steps that were left, and the duration of the stop.
+/// Runs a test, and stops the supervisor.
+///
+/// Returns the steps that were left, and the duration of the stop.
 fn simulate(test: impl AsyncFnOnce(&Node)) -> (Vec<String>, Duration) {
     let data = tempfile::tempdir().unwrap();
     run_simulated(BEGIN_MS, async {

@@ -47,7 +47,9 @@ impl JobThread {
         self.thread.runtime()
     }
 
-    /// Lets the jobs begin, which a passive node never does. All logs must be recovered, because they have their state.
+    /// Lets the jobs begin, which a passive node never does.
+    ///
+    /// All logs must be recovered, because they have their state.
     pub fn begin(&self) {
         if let Some(begin) = self.begin.lock().take() {
             // After a failure of the thread there is nothing to begin.

@@ -67,7 +67,9 @@ impl State {
         }
     }
 
-    /// Removes the first waiter that the limit admits after a turn of `ended`, and moves its association to the end.
+    /// Removes the first waiter that the limit admits after a turn of `ended`.
+    ///
+    /// Its association moves to the end.
     fn pop_waiter(
         &mut self,
         limit: Limit,

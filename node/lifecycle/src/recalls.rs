@@ -29,7 +29,9 @@ use self::quota::{Room, find_room};
 use crate::context::LifecycleContext;
 use crate::retention::{expired_reads, recent_read};
 
-/// Transfers of small files at a time, which mostly wait for the target. A dead one leaves room for the others.
+/// Transfers of small files at a time, which mostly wait for the target.
+///
+/// A dead one leaves room for the others.
 const SMALL_LIMIT: Limit = Limit::Fixed {
     all: 32,
     association: 16,
@@ -49,7 +51,9 @@ const LATER_LIMIT: Limit = Limit::Fixed {
     association: usize::MAX,
 };
 
-/// State that the recalls of all associations share. The job of an association starts with its first file.
+/// State that the recalls of all associations share.
+///
+/// The job of an association starts with its first file.
 pub(crate) struct Recalls {
     context: LifecycleContext,
     small: Arc<Turns>,

@@ -25,7 +25,7 @@ pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
     shard.repeat("rotation of signing keys", MINUTE, step).await
 }
 
-/// Submits the hashes that logins have computed for imported accounts, which had those of other servers.
+/// Submits the hashes that logins have computed to replace those of imported accounts.
 pub(super) async fn replace_imported_hashes(shard: &Background) -> Result<(), Error> {
     let step = async || {
         // After a failure the remaining ones are lost, and later logins compute them again.

@@ -136,7 +136,9 @@ impl BlobRow {
     }
 }
 
-/// Appends the location of a record: generation (8), segment, offset and length (4 each), little endian.
+/// Appends the location of a record.
+///
+/// Little endian: generation (8), segment, offset and length (4 each).
 pub(super) fn put_location(out: &mut Vec<u8>, place: &RecordLocation) {
     out.extend_from_slice(&place.generation.to_le_bytes());
     out.extend_from_slice(&place.segment.to_le_bytes());

@@ -414,7 +414,9 @@ impl EventLog {
         self.client.view()
     }
 
-    /// Sets rows of a consumer durably, or removes them. Their keys are those of a [`Consumer`](super::Consumer).
+    /// Sets rows of a consumer durably, or removes them.
+    ///
+    /// Their keys are those of a [`Consumer`](super::Consumer).
     ///
     /// # Errors
     ///
@@ -428,7 +430,7 @@ impl EventLog {
         self.client.request(association, request).await
     }
 
-    /// Waits until earlier writes to the log of an association are applied, also those whose callers are gone.
+    /// Waits until earlier writes to the log of an association are applied, even if abandoned.
     ///
     /// # Errors
     ///

@@ -24,7 +24,9 @@ use super::sender::SendResult;
 
 /// Interval at which changed rows are written.
 pub(super) const STORE_INTERVAL_MS: i64 = 100;
-/// Interval at which a position is stored that has only skipped events. They may be skipped again after a crash.
+/// Interval at which a position is stored that has only skipped events.
+///
+/// They may be skipped again after a crash.
 pub(super) const SKIP_INTERVAL_MS: i64 = 5000;
 /// Rows written together: one batch of the log, so that uploads do not wait for long.
 const WRITE_MAX_BYTES: usize = 256 << 10;
@@ -184,7 +186,9 @@ impl<'a> WebhookJob<'a> {
         }
     }
 
-    /// Stores the progress at the next multiple of an interval. So all webhooks write together, and share a flush.
+    /// Stores the progress at the next multiple of an interval.
+    ///
+    /// So all webhooks write together, and share a flush.
     pub(super) fn store_within(&mut self, interval_ms: i64) {
         let next_ms = (clock::now_ms() / interval_ms + 1) * interval_ms;
         self.store_at = Some(self.store_at.map_or(next_ms, |at| at.min(next_ms)));

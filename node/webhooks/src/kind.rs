@@ -25,7 +25,9 @@ use super::requests::UserRequest;
 use super::rows::{expired, read_created_at};
 use crate::limits::WEBHOOK_DELIVERIES_MAX_AGE_MS;
 
-/// Rows of all webhooks that are not written yet. Beyond, each webhook waits for its write after each turn.
+/// Rows of all webhooks that are not written yet.
+///
+/// Beyond, each webhook waits for its write after each turn.
 const UNWRITTEN_LIMIT: Limit = Limit::Shared {
     all: usize::MAX,
     bytes: 32 << 20,

@@ -39,7 +39,9 @@ const ACTIVE_MAX_COUNT: usize = 8;
 const UNFINISHED_MAX_COUNT: usize = 5000;
 /// Failures in a row that pause the webhook.
 const PAUSE_AFTER_COUNT: u32 = 3;
-/// Pauses of a failing webhook. The longest is also the longest time until a receiver that works again gets events.
+/// Pauses of a failing webhook.
+///
+/// The longest is also the longest time until a receiver that works again gets events.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 /// Shortest time between two successes that bring retries forward, as some events may fail each time.
 const RECOVERY_INTERVAL_MS: i64 = MINUTE_MS;

@@ -96,7 +96,9 @@ pub fn listed(time_ms: i64, now_ms: i64) -> String {
     text
 }
 
-/// Formats a time by a pattern of `strftime`, in which only `%Y` may name the year. Too slow for listings.
+/// Formats a time by a pattern of `strftime`, in which only `%Y` may name the year.
+///
+/// Too slow for listings.
 #[must_use]
 pub fn strftime(time_ms: i64, pattern: &str) -> String {
     let (year, at) = civil(time_ms);
@@ -139,7 +141,7 @@ pub fn http_date(time_s: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(time_s.min(253_402_300_799)))
 }
 
-/// Parses an HTTP date in any of its three forms (RFC 9110 §5.6.7) into Unix seconds, which are not negative.
+/// Parses an HTTP date in any of its three forms (RFC 9110 §5.6.7) into Unix seconds from 0.
 #[must_use]
 pub fn parse_http_date(text: &str) -> Option<i64> {
     let time = httpdate::parse_http_date(text).ok()?;

@@ -1,4 +1,6 @@
-//! Reads the time of day. Members use it for output only, never for decisions: they must agree on those.
+//! Reads the time of day.
+//!
+//! Members use it for output only, never for decisions: they must agree on those.
 //!
 //! The node reads it through `filegrid_base::clock`, which simulations can set.
 

@@ -15,7 +15,7 @@ use crate::admin::Admin;
 use crate::router::{Route, RouteRules};
 use crate::{Api, Engines};
 
-/// Declares a kind of resource on the type of its settings, as the registry stores them and clients see them.
+/// Declares a kind of resource on the type of its settings, which the registry stores as JSON.
 ///
 /// A request with a field that the settings do not serialize is refused, so they must serialize all of them. Fields
 /// without a default are required.
@@ -125,7 +125,9 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(Fields::new())
     }
 
-    /// Returns further fields for the operator's view of one resource. Only the home node knows their values.
+    /// Returns further fields for the operator's view of one resource.
+    ///
+    /// Only the home node knows their values.
     fn details(_: &Engines, _: &Resource, _is_home_node: bool) -> Result<Fields, Error> {
         Ok(Fields::new())
     }

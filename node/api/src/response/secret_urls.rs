@@ -41,7 +41,9 @@ pub(crate) fn with_secrecy_fields(request: &RequestHead, head: ResponseHead) -> 
         .field("Cross-Origin-Resource-Policy", "cross-origin")
 }
 
-/// Replaces the error for the token of a URL's creator by that of `missing`: the client has only the URL.
+/// Replaces the error for the token of a URL's creator by that of `missing`.
+///
+/// The client has only the URL.
 pub(crate) fn without_token(error: Error, missing: fn() -> Error) -> Error {
     match error {
         Error::InvalidToken(_) => missing(),

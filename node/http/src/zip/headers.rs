@@ -124,7 +124,7 @@ fn common(out: &mut Vec<u8>, entry: &ArchiveEntry, offset: u64) {
     put16(out, extra_bytes);
 }
 
-/// Appends the name and the extra fields: the extended timestamp, and the ZIP64 field if a value needs it.
+/// Appends the name, the extended timestamp, and the ZIP64 field if a value needs it.
 fn name_and_extra(out: &mut Vec<u8>, entry: &ArchiveEntry, offset: u64) {
     out.extend_from_slice(entry.name.as_bytes());
     // The timestamp is in UTC: the DOS time has no time zone.

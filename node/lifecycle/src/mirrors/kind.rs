@@ -1,4 +1,4 @@
-//! Mirrors as a kind of job: their settings in the registry, the limits that they share, and their metrics.
+//! Mirrors as a kind of job: their settings, the limits that they share, and their metrics.
 
 use std::sync::Arc;
 

@@ -78,7 +78,9 @@ enum RecoveryError {
     Cluster(#[from] Error),
 }
 
-/// State that the recoveries of all associations share. The job of an association starts with its first loss.
+/// State that the recoveries of all associations share.
+///
+/// The job of an association starts with its first loss.
 pub(crate) struct Recovery {
     context: LifecycleContext,
     mirrors: Mirrors,

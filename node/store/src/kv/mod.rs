@@ -52,7 +52,9 @@ impl KvBatch {
     }
 }
 
-/// Reads and decodes a row; `None` if it does not exist. `what` names it in the error for an invalid one.
+/// Reads and decodes a row; `None` if it does not exist.
+///
+/// `what` names it in the error for an invalid one.
 pub(crate) fn read_decoded<T>(
     view: &dyn View,
     key: &[u8],
