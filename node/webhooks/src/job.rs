@@ -5,6 +5,7 @@
 //! 3. Changed rows are written together. After a crash, a delivery without a stored success is sent again.
 
 use std::future::ready;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use filegrid_base::clock;
@@ -19,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::clock_watch::ClockWatch;
 use super::kind::{WebhookSettings, Webhooks};
 use super::queue::{ReceiverSettings, WebhookQueue};
-use super::rows::{StoredDelivery, progress_key};
+use super::rows::{StoredDelivery, delivery_key, progress_key};
 use super::sender::SendResult;
 
 /// Interval at which changed rows are written.
@@ -30,6 +31,10 @@ pub(super) const STORE_INTERVAL_MS: i64 = 100;
 pub(super) const SKIP_INTERVAL_MS: i64 = 5000;
 /// Rows written together: one batch of the log, so that uploads do not wait for long.
 const WRITE_MAX_BYTES: usize = 256 << 10;
+/// Rows of all webhooks that are not written yet.
+///
+/// Beyond, each webhook waits for its write after each turn.
+const ALL_UNWRITTEN_MAX_BYTES: usize = 32 << 20;
 /// Longest sleep before a retry. The wall clock may be set meanwhile.
 const SLEEP_MAX_MS: i64 = 5000;
 /// Time that a stop waits for requests in flight. Others are sent again after the start.
@@ -43,6 +48,32 @@ pub(super) enum Finished {
     Tested { is_accepted: bool },
     /// The registry has disabled the webhook at the request of this node.
     Disabled,
+}
+
+/// Share of one webhook in the unwritten rows of all.
+struct UnwrittenShare<'a> {
+    all_bytes: &'a AtomicUsize,
+    bytes: usize,
+}
+
+impl<'a> UnwrittenShare<'a> {
+    fn new(all_bytes: &'a AtomicUsize) -> Self {
+        Self { all_bytes, bytes: 0 }
+    }
+
+    /// Notes the unwritten bytes of the webhook. Returns true if it may change further rows.
+    fn update(&mut self, bytes: usize) -> bool {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        self.all_bytes.fetch_sub(before, Ordering::Relaxed);
+        let others = self.all_bytes.fetch_add(bytes, Ordering::Relaxed);
+        bytes == 0 || others + bytes < ALL_UNWRITTEN_MAX_BYTES
+    }
+}
+
+impl Drop for UnwrittenShare<'_> {
+    fn drop(&mut self) {
+        self.update(0);
+    }
 }
 
 /// State of a running webhook.
@@ -84,7 +115,7 @@ impl<'a> WebhookJob<'a> {
     /// Delivers events until the job must stop. An idle webhook has no timer.
     pub(super) async fn run(mut self) -> Result<(), Error> {
         let mut wall_clock = ClockWatch::new(clock::now_ms(), clock::monotonic());
-        let (mut finished, mut memory) = (None, None);
+        let (mut finished, mut share) = (None, UnwrittenShare::new(&self.shared.unwritten_bytes));
         loop {
             self.supervisor.yield_turn(self.key.association).await;
             // New settings come first, because they decide what a result means.
@@ -103,12 +134,7 @@ impl<'a> WebhookJob<'a> {
                 self.queue.resume(clock::now_ms());
                 self.store_within(STORE_INTERVAL_MS);
             }
-            drop(memory.take());
-            memory = self
-                .shared
-                .unwritten
-                .try_take(self.key.association, self.rows.unwritten_bytes());
-            let has_room = memory.is_some() || self.rows.is_written();
+            let has_room = share.update(self.rows.unwritten_bytes());
             let step_at = if has_room { self.advance() } else { None };
             let store_at = self.store()?;
             *self.job.status() = Some(self.queue.snapshot());
@@ -207,10 +233,18 @@ impl<'a> WebhookJob<'a> {
             self.put_progress()?;
         }
         if is_due || self.rows.changed_bytes() >= WRITE_MAX_BYTES {
+            self.queue.oldest_at = self.read_oldest_at();
             self.rows.begin_write(WRITE_MAX_BYTES);
             return Ok(None);
         }
         Ok(self.store_at)
+    }
+
+    /// Reads the time at which the oldest unfinished delivery was created.
+    fn read_oldest_at(&self) -> Option<i64> {
+        let key = delivery_key(self.key, self.queue.schedule.oldest()?);
+        let row = self.rows.get(&key).ok()??;
+        Some(StoredDelivery::decode(&row).ok()?.delivery.created_at)
     }
 
     fn put_progress(&mut self) -> Result<(), Error> {
@@ -232,5 +266,33 @@ impl<'a> WebhookJob<'a> {
         }
         self.rows.flush(WRITE_MAX_BYTES).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_unwritten_rows_of_all_webhooks_are_limited() {
+        const TURN_BYTES: usize = 10_000;
+        let all_bytes = AtomicUsize::new(0);
+        let mut webhooks: Vec<_> = (0..1000).map(|_| (UnwrittenShare::new(&all_bytes), 0)).collect();
+        // The log is full, so no write succeeds.
+        for _ in 0..100 {
+            for (share, bytes) in &mut webhooks {
+                if share.update(*bytes) {
+                    *bytes += TURN_BYTES;
+                }
+            }
+        }
+        let total: usize = webhooks.iter().map(|(_, bytes)| bytes).sum();
+        let max = ALL_UNWRITTEN_MAX_BYTES + webhooks.len() * TURN_BYTES;
+        assert!((ALL_UNWRITTEN_MAX_BYTES..=max).contains(&total), "{total}");
+        assert_eq!(all_bytes.load(Ordering::Relaxed), total);
+        // A webhook whose rows are written gets a further turn.
+        assert!(webhooks[0].0.update(0) && !webhooks[0].0.update(TURN_BYTES));
+        drop(webhooks);
+        assert_eq!(all_bytes.load(Ordering::Relaxed), 0);
     }
 }

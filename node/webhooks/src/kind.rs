@@ -2,36 +2,31 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use filegrid_auth::RegistryWriter;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{Health, WebhookHealth};
 use filegrid_common::registry::{Registry, Webhook};
+use filegrid_files::events::EventCursor;
 use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, stored_keys};
-use filegrid_jobs::{Job, JobKey, JobKind, Limit, Supervisor, Turns};
+use filegrid_jobs::{Job, JobKey, JobKind, Supervisor};
 use filegrid_outbound::Connector;
 use filegrid_store::{Consumer, EventLog};
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, View};
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 
 use super::WebhookOptions;
 use super::access::stopped_reason;
 use super::job::WebhookJob;
+use super::progress::Progress;
 use super::queue::Snapshot;
 use super::receivers::Receivers;
 use super::requests::UserRequest;
-use super::rows::{expired, read_created_at};
+use super::rows::{expired, read_created_at, read_open, read_progress};
 use crate::limits::WEBHOOK_DELIVERIES_MAX_AGE_MS;
-
-/// Rows of all webhooks that are not written yet.
-///
-/// Beyond, each webhook waits for its write after each turn.
-const UNWRITTEN_LIMIT: Limit = Limit::Shared {
-    all: usize::MAX,
-    bytes: 32 << 20,
-};
 
 /// State that all webhooks of this node share.
 pub(super) struct Webhooks {
@@ -39,7 +34,8 @@ pub(super) struct Webhooks {
     pub events: EventLog,
     pub external_url: Option<String>,
     pub receivers: Mutex<Receivers>,
-    pub unwritten: Arc<Turns>,
+    /// Bytes of the rows of all webhooks that are not written yet.
+    pub unwritten_bytes: AtomicUsize,
     /// Time of the last test of each association.
     pub tests: Mutex<HashMap<AssociationId, i64>>,
     health: Arc<Health>,
@@ -59,19 +55,30 @@ impl Webhooks {
             events: options.events.clone(),
             external_url: options.external_url.clone(),
             receivers: Mutex::new(Receivers::new(connector)),
-            unwritten: Turns::new(UNWRITTEN_LIMIT),
+            unwritten_bytes: AtomicUsize::new(0),
             tests: Mutex::default(),
             health: Arc::clone(&options.health),
         }
     }
 
     /// Raises the greatest lag, in events and in time, to that of a webhook.
-    fn add_lag(&self, health: &mut WebhookHealth, key: JobKey, snapshot: &Snapshot) -> Result<(), Error> {
-        let association = key.association;
+    fn add_lag(&self, health: &mut WebhookHealth, job: &Job<Self>) -> Result<(), Error> {
+        let (key, association, registry) = (job.key, job.key.association, self.registrar.current());
+        let mut snapshot = job.status().clone();
+        // A node that has started without contact to the cluster has not run the job yet.
+        if snapshot.is_none()
+            && !job.may_run()
+            && let Some(wanted) = Self::settings(&registry, key)
+        {
+            snapshot = Some(read_snapshot(self.events.view().as_ref(), key, &wanted)?);
+        }
+        let Some(snapshot) = snapshot.filter(|snapshot| snapshot.is_busy) else {
+            return Ok(());
+        };
         let lag = self.events.last(association)?.saturating_sub(snapshot.position);
         health.lag_events = health.lag_events.max(lag);
         let oldest = match snapshot.oldest {
-            Some(number) => read_created_at(self.events.view().as_ref(), key, number)?,
+            Some(number) => read_created_at(self.events.view().as_ref(), key, number)?.or(snapshot.oldest_at),
             None if lag > 0 => {
                 let unread = self.events.after(association, snapshot.position, 1)?.events;
                 unread.first().map(|event| event.time_ms)
@@ -82,6 +89,19 @@ impl Webhooks {
         health.lag_ms = health.lag_ms.max(u64::try_from(age_ms).unwrap_or(0));
         Ok(())
     }
+}
+
+/// Reads the state with which the job of a webhook will start.
+fn read_snapshot(view: &dyn View, key: JobKey, wanted: &WebhookSettings) -> Result<Snapshot, Error> {
+    let progress = read_progress(view, key)?.unwrap_or_else(|| Progress::new(&wanted.webhook));
+    Ok(Snapshot {
+        position: progress.cursor.parse::<EventCursor>()?.sequence,
+        progress,
+        oldest: read_open(view, key)?.first().copied(),
+        oldest_at: None,
+        is_busy: wanted.stopped_reason.is_none(),
+        is_replaying: false,
+    })
 }
 
 impl JobKind for Webhooks {
@@ -124,10 +144,7 @@ impl JobKind for Webhooks {
     fn measure(supervisor: &Supervisor<Self>) {
         let (webhooks, mut health) = (&supervisor.kind, WebhookHealth::default());
         for job in supervisor.jobs() {
-            let busy = job.status().as_ref().filter(|snapshot| snapshot.is_busy).cloned();
-            if let Some(snapshot) = busy
-                && let Err(error) = webhooks.add_lag(&mut health, job.key, &snapshot)
-            {
+            if let Err(error) = webhooks.add_lag(&mut health, &job) {
                 job.report(&error);
             }
         }

@@ -76,6 +76,8 @@ pub(super) struct Snapshot {
     pub position: u64,
     /// Number of the oldest unfinished delivery.
     pub oldest: Option<u64>,
+    /// See [`WebhookQueue::oldest_at`].
+    pub oldest_at: Option<i64>,
     /// True if it is not stopped, and has deliveries or unread events.
     pub is_busy: bool,
     pub is_replaying: bool,
@@ -88,6 +90,8 @@ pub(super) struct WebhookQueue {
     pub cursor: EventCursor,
     pub progress: Progress,
     pub schedule: Schedule,
+    /// Time of the oldest unfinished delivery when the last write began. A full disk never gets its row.
+    pub oldest_at: Option<i64>,
     /// Length of the bodies of the unfinished deliveries since the start.
     unfinished_bytes: usize,
     /// Sequence of the last event that was too long to be sent.
@@ -119,6 +123,7 @@ impl WebhookQueue {
             cursor: progress.cursor.parse()?,
             progress,
             schedule: Schedule::new(webhook.ordered, open),
+            oldest_at: None,
             unfinished_bytes: 0,
             missed: 0,
             unhashed: HashMap::new(),
@@ -173,6 +178,7 @@ impl WebhookQueue {
             progress: self.current_progress(),
             position: self.cursor.sequence,
             oldest: self.schedule.oldest(),
+            oldest_at: self.oldest_at,
             is_busy: !self.is_stopped() && !self.schedule.is_idle(),
             is_replaying: self.is_replaying(),
         }
