@@ -95,7 +95,7 @@ pub(crate) struct Recovery {
 pub(crate) struct Findings {
     /// True if anti-entropy has found lost entries since the last look.
     has_losses: bool,
-    /// True until a search for those has succeeded. The job may be dropped before.
+    /// True until a search has found all of them. The job may be dropped before.
     is_unsearched: bool,
 }
 
@@ -215,7 +215,7 @@ impl Recovery {
                 // Losses that were found meanwhile do not wait for the pause after this search.
                 search.note_losses(job);
                 search.end(association, result);
-                job.status().is_unsearched &= search.next.is_some();
+                job.status().is_unsearched = search.next.is_some() || search.sources.is_some();
                 has_searched.set(true);
             }
             let _ = timeout(TICK, wake.notified()).await;
@@ -381,5 +381,38 @@ fn report(association: AssociationId, summary: &Summary, lost: Option<&LostTree>
             example = ?summary.example.as_deref().unwrap_or_default(),
             "no mirror has some lost files: see GET /admin/lost"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_base::stop_signal::StopSignal;
+
+    use super::*;
+    use crate::simulation::fixture::{ASSOCIATION, settle, with_node};
+
+    #[test]
+    fn a_search_that_waits_for_its_turn_outlasts_a_loss_of_contact() {
+        with_node(async |node| {
+            let context = &node.lifecycle.context;
+            let supervisor =
+                Recovery::supervisor(context, &node.lifecycle.mirrors, &Recalls::supervisor(context));
+            let (stop, signal) = StopSignal::channel();
+            let tested = async {
+                let turn = supervisor.kind.searches.try_take(ASSOCIATION, 0).unwrap();
+                let job = supervisor.job(JobKey::whole(ASSOCIATION)).unwrap();
+                job.status().has_losses = true;
+                settle().await;
+                assert!(!job.status().has_losses, "the job must have noted the losses");
+                node.set_cut_off(true).await;
+                drop(turn);
+                settle().await;
+                assert!(!context.work.has_searched(ASSOCIATION));
+                node.set_cut_off(false).await;
+                assert!(context.work.has_searched(ASSOCIATION));
+                stop.stop();
+            };
+            tokio::join!(supervisor.run(signal), tested);
+        });
     }
 }

@@ -10,10 +10,12 @@
 //! | `oracle`, `places` | the rules; addresses of objects |
 //! | `node`, `data` | a running node; its `DATA`, with copies and losses |
 //! | `buckets`, `memory_target` | stores with their faults; a target at one of them |
+//! | `fixture` | a node without faults, for tests of single jobs |
 
 mod actions;
 mod buckets;
 mod data;
+pub(crate) mod fixture;
 mod memory_target;
 mod node;
 mod oracle;

@@ -31,10 +31,11 @@ use crate::LifecycleJobs;
 use crate::recovery::{continue_lost_logs, include_unsearched, prepare_log};
 
 /// The only association.
-pub(super) const ASSOCIATION: AssociationId = AssociationId::from_u128(0xa);
+pub(crate) const ASSOCIATION: AssociationId = AssociationId::from_u128(0xa);
 /// AccessKey of its API user.
 pub(super) const USER: &str = "AK_simulation";
-const NODE: u64 = 1;
+/// ID of the node.
+pub(crate) const NODE: u64 = 1;
 
 const LOG_OPTIONS: LogOptions = LogOptions {
     segment_bytes: 128 << 10,
@@ -47,9 +48,9 @@ const LOG_OPTIONS: LogOptions = LogOptions {
 };
 
 /// A running node. Its tasks end with the runtime.
-pub(super) struct Node {
+pub(crate) struct Node {
     pub(super) store: Store,
-    pub(super) lifecycle: LifecycleJobs,
+    pub(crate) lifecycle: LifecycleJobs,
     committer: Rc<Committer>,
     stop: StopSender,
     tasks: JoinHandle<()>,
@@ -155,7 +156,7 @@ impl Node {
         Ok(())
     }
 
-    pub(super) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
+    pub(crate) async fn upload(&self, path: &str, bytes: &Bytes, mtime: Option<i64>, bin: BinPolicy) {
         let (content, blob) = self.store.small_content(bytes.to_vec()).unwrap();
         let file = NewFile {
             path: TreePath::from_walk(path),

@@ -12,7 +12,8 @@ use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
 
 use super::buckets::{Object, has_metadata, host_of};
-use super::node::{ASSOCIATION, Node, USER};
+use super::fixture;
+use super::node::{ASSOCIATION, Node};
 use super::places::place_of;
 use super::run::{Run, resources};
 use crate::mirrors::find_overlap;
@@ -182,19 +183,8 @@ impl Run {
 
     fn new_resource(&mut self, kind: ResourceKind, settings: &Value) -> Resource {
         let resource = Resource {
-            association: ASSOCIATION,
             id: self.next_id(),
-            kind,
-            settings: String::new(),
-            sealed: String::new(),
-            uses: Vec::new(),
-            enabled: true,
-            disabled_reason: String::new(),
-            root: "/".to_owned(),
-            created_by: USER.to_owned(),
-            account: None,
-            created_at: clock::now_ms(),
-            revision: 1,
+            ..fixture::resource(kind, settings)
         };
         with_settings(&resource, settings)
     }
