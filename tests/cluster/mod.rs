@@ -8,6 +8,7 @@ mod grow;
 mod import_accounts;
 mod import_files;
 mod interruptions;
+mod jobs;
 mod links;
 mod member;
 mod monitoring;
