@@ -434,7 +434,7 @@ impl EventLog {
     ///
     /// # Errors
     ///
-    /// If the log is full or fenced.
+    /// If the log is fenced, or full. Earlier changes of files are applied even if it is full.
     pub async fn wait_for_writes(&self, association: AssociationId) -> Result<(), StoreError> {
         // No consumer has this row, and the log applies its records in order.
         self.write(association, vec![(vec![CONSUMER], None)]).await

@@ -17,8 +17,12 @@ impl Committer {
     ///
     /// If the log is full or fenced.
     pub async fn write_consumer_rows(&self, rows: Vec<ConsumerRow>) -> Result<(), StoreError> {
-        let applied = self.when_ready(|| self.append_consumer_rows(&rows)).await?;
-        applied.await.map_err(|_| StoreError::Fenced)
+        let applied = self.when_ready(|| self.append_consumer_rows(&rows)).await;
+        if applied.is_err() {
+            // A full log still takes deletes, and `EventLog::wait_for_writes` must not pass those.
+            self.wait_applied(self.sequence.get()).await;
+        }
+        applied?.await.map_err(|_| StoreError::Fenced)
     }
 
     /// Appends rows of consumers to the current batch, and queues them. The receiver gets the end.
