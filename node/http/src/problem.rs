@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
-use http::StatusCode;
 use serde::Serialize;
 
 use super::exchange::{Exchange, Response, ResponseHead};
@@ -120,14 +119,42 @@ fn with_fields(head: ResponseHead, error: &Error) -> ResponseHead {
     }
 }
 
-/// Returns the reason phrase of a status (RFC 9110 §15).
+/// Returns the reason phrase of a status that the node sends (RFC 9110 §15); empty for any other.
 #[must_use]
 pub fn reason(status: u16) -> &'static str {
-    match StatusCode::from_u16(status) {
-        // The crate has the phrase of RFC 7231.
-        Ok(StatusCode::PAYLOAD_TOO_LARGE) => "Content Too Large",
-        // Defined by tus 1.0.0.
-        _ if status == 460 => "Checksum Mismatch",
-        code => code.ok().and_then(|code| code.canonical_reason()).unwrap_or(""),
+    match status {
+        100 => "Continue",
+        200 => "OK",
+        201 => "Created",
+        202 => "Accepted",
+        204 => "No Content",
+        206 => "Partial Content",
+        207 => "Multi-Status",
+        304 => "Not Modified",
+        307 => "Temporary Redirect",
+        400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "Not Found",
+        405 => "Method Not Allowed",
+        408 => "Request Timeout",
+        409 => "Conflict",
+        410 => "Gone",
+        411 => "Length Required",
+        412 => "Precondition Failed",
+        413 => "Content Too Large",
+        414 => "URI Too Long",
+        415 => "Unsupported Media Type",
+        416 => "Range Not Satisfiable",
+        423 => "Locked",
+        424 => "Failed Dependency",
+        429 => "Too Many Requests",
+        431 => "Request Header Fields Too Large",
+        460 => "Checksum Mismatch",
+        500 => "Internal Server Error",
+        502 => "Bad Gateway",
+        503 => "Service Unavailable",
+        507 => "Insufficient Storage",
+        _ => "",
     }
 }
