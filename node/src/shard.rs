@@ -1,5 +1,6 @@
 //! Shard: a thread with its core, its runtime, its logs and its connections.
 
+use std::cell::RefCell;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -98,6 +99,7 @@ async fn live(
         committers: Rc::clone(&committers),
         store: store.clone(),
         disk,
+        tasks: RefCell::default(),
     });
     background.measure_space().await;
     let services = Services::start(context, number, &store, ssh_sessions);
@@ -112,6 +114,7 @@ async fn live(
         committer.remove_dead_blobs().await;
         ends.push((*log, committer.close().await.map_err(|error| error.to_string())?));
     }
+    background.abort().await;
     Ok(ends)
 }
 

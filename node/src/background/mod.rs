@@ -22,6 +22,7 @@ mod orphan_gc;
 mod quota_events;
 mod space;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +32,7 @@ use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_store::disk::Disk;
 use filegrid_store::{Committer, Store};
+use futures::future::{AbortHandle, abortable};
 
 use crate::context::NodeContext;
 
@@ -50,6 +52,8 @@ pub(crate) struct Background {
     pub committers: Committers,
     pub store: Store,
     pub disk: Rc<dyn Disk>,
+    /// Tasks that may be aborted at any time.
+    pub tasks: RefCell<Vec<AbortHandle>>,
 }
 
 impl Background {
@@ -58,7 +62,7 @@ impl Background {
     /// # Errors
     ///
     /// [`Error::Fenced`] if a log is fenced.
-    pub(crate) async fn run(self: Rc<Self>) -> Result<(), Error> {
+    pub(crate) async fn run(self: &Rc<Self>) -> Result<(), Error> {
         let config = &self.context.config;
         self.spawn(checksums::compute);
         self.spawn(maintenance::recheck);
@@ -82,20 +86,28 @@ impl Background {
         }
         // These must have ended before the logs and `DATA/state` are closed.
         futures::try_join!(
-            space::check(&self),
-            maintenance::collect_garbage(&self),
-            expiry::end_resumable_uploads(&self),
-            expiry::end_upload_resources(&self),
-            maintenance::claim_ids(&self),
+            space::check(self),
+            maintenance::collect_garbage(self),
+            expiry::end_resumable_uploads(self),
+            expiry::end_upload_resources(self),
+            maintenance::claim_ids(self),
         )?;
         Ok(())
     }
 
-    /// Starts a task that may be aborted at any time. The end of the shard aborts it.
+    /// Starts a task that may be aborted at any time.
     fn spawn(self: &Rc<Self>, task: impl AsyncFnOnce(&Self) -> Result<(), Error> + 'static) {
         let shard = Rc::clone(self);
         // The space check reports a fenced log to the shard.
-        uring::spawn(async move { drop(task(&shard).await) });
+        let (task, handle) = abortable(async move { drop(task(&shard).await) });
+        self.tasks.borrow_mut().push(handle);
+        uring::spawn(async move { task.await.unwrap_or_default() });
+    }
+
+    /// Ends the remaining tasks. The runtime would leak them, and with them the state of the whole node.
+    pub(crate) async fn abort(&self) {
+        self.tasks.take().iter().for_each(AbortHandle::abort);
+        uring::yield_now().await;
     }
 
     /// Runs `step` after each `pause` until the node stops. `name` is for log messages.
