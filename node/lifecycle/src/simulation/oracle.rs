@@ -99,6 +99,7 @@ impl Oracle {
         if places != self.places {
             self.lost.iter_mut().for_each(|lost| lost.duty = Duty::None);
         }
+        self.note_new_mirrors(&places);
         self.set_places(places);
     }
 

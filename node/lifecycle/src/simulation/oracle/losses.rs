@@ -177,6 +177,32 @@ impl Oracle {
         }
     }
 
+    /// Notes that a user gives the prefix of a deleted mirror to another directory.
+    ///
+    /// Nothing tells the new mirror the path that an object was written for, so it replaces those with the names of its
+    /// own files. `docs/api/mirrors.md` warns of that.
+    pub(super) fn note_new_mirrors(&mut self, places: &Places) {
+        let (state, old) = (self.buckets.state(), &self.places);
+        for (_, mirror) in places
+            .mirrors
+            .iter()
+            .filter(|(id, _)| !old.mirrors.contains_key(id))
+        {
+            let directory = places.directory(mirror);
+            for lost in self.lost.iter_mut().filter(|lost| lost.duty == Duty::None) {
+                let is_misnamed = |address: &str| {
+                    let is_its_object =
+                        |mirror| places.object(mirror, &lost.path).as_deref() == Some(address);
+                    !address.contains("/.filegrid/") && !places.mirrors.values().any(is_its_object)
+                };
+                let mut copies = state
+                    .below(&directory)
+                    .filter(|(_, object)| object.bytes == lost.bytes);
+                lost.is_at_target &= !copies.any(|(address, _)| is_misnamed(address));
+            }
+        }
+    }
+
     /// Notes that a user lets a mirror take objects into the tree.
     pub(in crate::simulation) fn note_recover(&mut self) {
         self.loss_ms = Some(clock::now_ms());
