@@ -292,7 +292,9 @@ impl TreeRecovery<'_> {
             (None, None) => (source.is_requested || age.is_later_file(object, None)).then_some(0),
             // The file is from another source, which may have been behind.
             (None, Some(row)) => {
-                let placed_ms = if age.is_after_loss(row) {
+                // A search on request has no loss, but must not replace a later upload with an old time either.
+                let is_known_upload = source.loss.is_none() && !self.history.is_in_gap(row.version);
+                let placed_ms = if age.is_after_loss(row) || is_known_upload {
                     ms_of(row.version)
                 } else {
                     0
