@@ -256,6 +256,7 @@ impl Oracle {
     }
 
     pub(super) fn check_lost(&mut self, bin: &[Bytes], is_searching: bool) {
+        let is_remapped = self.remapped_ms > 0;
         let (files, outdated, state) = (&mut self.files, &self.outdated, self.buckets.state());
         self.lost.retain_mut(|lost| {
             let (path, bytes) = (&lost.path, &lost.bytes);
@@ -270,6 +271,9 @@ impl Oracle {
                     return false;
                 }
                 file => {
+                    // After a change of the places, the object of another path can pass for a later version.
+                    lost.is_in_cluster &=
+                        !(is_remapped && file.as_ref().is_some_and(|file| file.is_restored));
                     let found = file.map_or_else(|| "no file".to_owned(), |file| show(&file.bytes));
                     let is_due = lost.duty == Duty::Recover && !is_searching;
                     assert!(
