@@ -41,7 +41,7 @@ const LARGE_LIMIT: Limit = Limit::Fixed {
     all: 4,
     association: 2,
 };
-/// Pause after a failure, for each failure so far.
+/// Pause before the next attempt, multiplied by the number of failures of the file.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// Failures after which a file waits for its next access.
 const FAILURES_MAX_COUNT: u32 = 10;

@@ -403,7 +403,7 @@ impl<'c> RunQueue<'c> {
         Ok(())
     }
 
-    /// Reads the state of a rule that the job has not followed until now.
+    /// Reads the stored state of a rule that is new to the job.
     async fn read_state(&self, key: JobKey, now_ms: i64) -> Result<RuleState, Error> {
         let stored = read::<RuleState>(self.context.client.view().as_ref(), &state_row(key))?;
         let mut state = stored.unwrap_or_default();
