@@ -33,7 +33,7 @@ impl CurrentDir {
         let mut names: Vec<&str> = if below_home.is_some() || text.starts_with('/') {
             Vec::new()
         } else {
-            self.path.components().iter().map(String::as_str).collect()
+            self.path.names().collect()
         };
         for name in below_home.unwrap_or(text).split('/') {
             match name {
@@ -111,7 +111,7 @@ mod tests {
         #[test]
         fn no_path_leaves_the_root(text in "[a~./]{0,40}") {
             let path = current().resolve(&text).unwrap();
-            prop_assert!(!path.components().iter().any(|name| name == ".." || name == "."));
+            prop_assert!(!path.names().any(|name| name == ".." || name == "."));
         }
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn check_movable<'p>(
     moved: impl Iterator<Item = &'p TreePath> + Clone,
 ) -> Result<(), Error> {
     for kept in KeptPath::all(registry, association) {
-        let contains = |from: &&TreePath| kept.path.components().starts_with(from.components());
+        let contains = |from: &&TreePath| kept.path.starts_with(from);
         if let Some(from) = moved.clone().find(contains)
             && lookup(view().as_ref(), association, &kept.path)?.is_some()
         {

@@ -120,11 +120,7 @@ fn arguments(text: &str) {
     }
     let mut current = CurrentDir::default();
     if let Ok(path) = current.resolve(text) {
-        assert!(
-            path.components()
-                .iter()
-                .all(|name| !matches!(name.as_str(), "" | "." | ".."))
-        );
+        assert!(path.names().all(|name| !matches!(name, "" | "." | "..")));
         current.enter(path.clone());
         assert_eq!(current.resolve(".").unwrap(), path);
     }

@@ -156,10 +156,7 @@ impl HotFiles {
     pub(super) fn note_open(&self, association: AssociationId, path: &TreePath) -> bool {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(association.as_bytes());
-        for name in path.components() {
-            hasher.update(b"/");
-            hasher.update(name.as_bytes());
-        }
+        hasher.update(path.as_str().as_bytes());
         let hash = hasher.finalize();
         let seen = self.seen.get(hash as usize % SEEN_FILES_COUNT);
         seen.is_some_and(|seen| seen.replace(hash) == hash)

@@ -1,5 +1,7 @@
 //! Paths in the tree.
 
+use std::cmp::Ordering;
+
 use crate::PathError;
 
 /// Maximum length of a file or directory name, in bytes.
@@ -9,10 +11,11 @@ pub const PATH_MAX_BYTES: usize = 4096;
 
 /// An absolute path in the tree of an association.
 ///
-/// Its names are never empty, `.` or `..`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+/// Its names are never empty, `.` or `..`. Paths are ordered name by name, as [`walk`](crate::walk()) visits them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct TreePath {
-    names: Vec<String>,
+    /// A slash in front of each name, so empty for the root.
+    text: Box<str>,
 }
 
 impl TreePath {
@@ -45,17 +48,17 @@ impl TreePath {
         if text.contains('\0') {
             return Err(PathError::Nul);
         }
-        let mut names = Vec::new();
-        for name in text.split('/').filter(|name| !name.is_empty() && *name != ".") {
+        let mut path = buffer_for(text);
+        for name in names_of(text).filter(|name| *name != ".") {
             if name == ".." {
                 return Err(PathError::Parent);
             }
             if name.len() > NAME_MAX_BYTES {
                 return Err(PathError::NameTooLong);
             }
-            names.push(name.to_owned());
+            path.extend(["/", name]);
         }
-        Ok(Self { names })
+        Ok(Self { text: path.into() })
     }
 
     /// Parses the path of an account's root directory.
@@ -73,70 +76,113 @@ impl TreePath {
     /// Converts a path that [`walk`](crate::walk()) returned, without checks.
     #[must_use]
     pub fn from_walk(shown: &str) -> Self {
-        let names = shown.split('/').filter(|name| !name.is_empty());
-        Self {
-            names: names.map(str::to_owned).collect(),
-        }
+        let mut path = buffer_for(shown);
+        path.extend(names_of(shown).flat_map(|name| ["/", name]));
+        Self { text: path.into() }
+    }
+
+    /// Returns the path as it is displayed: `/` for the root, otherwise without a slash at the end.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        if self.is_root() { "/" } else { &self.text }
     }
 
     /// Returns the names from the root down.
+    pub fn names(&self) -> impl DoubleEndedIterator<Item = &str> + Clone {
+        names_of(&self.text)
+    }
+
+    /// Returns the number of names; 0 for the root.
     #[must_use]
-    pub fn components(&self) -> &[String] {
-        &self.names
+    pub fn depth(&self) -> usize {
+        self.text.bytes().filter(|byte| *byte == b'/').count()
     }
 
     /// Returns the length of the displayed path in bytes.
     #[must_use]
     pub fn text_bytes(&self) -> usize {
-        self.names.iter().map(|name| 1 + name.len()).sum::<usize>().max(1)
+        self.as_str().len()
     }
 
     /// Returns true for the root.
     #[must_use]
     pub fn is_root(&self) -> bool {
-        self.names.is_empty()
+        self.text.is_empty()
     }
 
     /// Returns the last name; `None` for the root.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        self.names.last().map(String::as_str)
+        self.split_last().map(|(_, name)| name)
     }
 
     /// Returns the parent directory; `None` for the root.
     #[must_use]
     pub fn parent(&self) -> Option<Self> {
-        let (_, above) = self.names.split_last()?;
-        Some(Self {
-            names: above.to_vec(),
-        })
+        self.split_last().map(|(above, _)| Self { text: above.into() })
+    }
+
+    /// Returns the text of the parent directory, which is empty for the root, and the last name.
+    pub(crate) fn split_last(&self) -> Option<(&str, &str)> {
+        self.text.rsplit_once('/')
     }
 
     /// Appends the names of `below` to this path.
     #[must_use]
     pub fn join(&self, below: &Self) -> Self {
         Self {
-            names: self.names.iter().chain(&below.names).cloned().collect(),
+            text: [&*self.text, &*below.text].concat().into(),
         }
+    }
+
+    /// Returns true if this path is `prefix` or inside it.
+    #[must_use]
+    pub fn starts_with(&self, prefix: &Self) -> bool {
+        self.text_below(prefix).is_some()
     }
 
     /// Returns the path relative to `prefix`; `None` if this path is not inside it.
     #[must_use]
     pub fn strip_prefix(&self, prefix: &Self) -> Option<Self> {
-        let rest = self.names.strip_prefix(prefix.names.as_slice())?;
-        Some(Self { names: rest.to_vec() })
+        self.text_below(prefix).map(|rest| Self { text: rest.into() })
+    }
+
+    fn text_below(&self, prefix: &Self) -> Option<&str> {
+        let rest = self.text.strip_prefix(&*prefix.text)?;
+        (rest.is_empty() || rest.starts_with('/')).then_some(rest)
+    }
+}
+
+/// Returns the names in the text of a path.
+pub(crate) fn names_of(text: &str) -> impl DoubleEndedIterator<Item = &str> + Clone {
+    text.split('/').filter(|name| !name.is_empty())
+}
+
+/// Returns an empty string with room for the names of `text`, each behind a slash.
+fn buffer_for(text: &str) -> String {
+    match text.trim_matches('/').len() {
+        0 => String::new(),
+        bytes => String::with_capacity(1 + bytes),
+    }
+}
+
+impl Ord for TreePath {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // The end of a name sorts before all that could continue the name.
+        let rank = |byte: u8| (byte != b'/', byte);
+        self.text.bytes().map(rank).cmp(other.text.bytes().map(rank))
+    }
+}
+
+impl PartialOrd for TreePath {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
 impl std::fmt::Display for TreePath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.names.is_empty() {
-            return f.write_str("/");
-        }
-        self.names.iter().try_for_each(|name| {
-            f.write_str("/")?;
-            f.write_str(name)
-        })
+        f.write_str(self.as_str())
     }
 }
 
@@ -170,6 +216,16 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn paths_behave_like_their_lists_of_names(one in "[ab /]{0,8}", other in "[ab /]{0,8}") {
+            let (one, other) = (TreePath::parse(&one).unwrap(), TreePath::from_walk(&other));
+            let (names, others): (Vec<_>, Vec<_>) = (one.names().collect(), other.names().collect());
+            prop_assert_eq!(one.cmp(&other), names.cmp(&others));
+            prop_assert_eq!(one.starts_with(&other), names.starts_with(&others));
+            prop_assert_eq!((one.depth(), one.name()), (names.len(), names.last().copied()));
+            prop_assert_eq!(other.join(&one).strip_prefix(&other), Some(one.clone()));
+        }
+
         #[test]
         fn a_path_reads_back_as_it_is_shown(text in "[a-c./ é]{0,40}") {
             if let Ok(path) = TreePath::parse(&text) {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::path::names_of;
 use crate::{AssociationId, DirId, ROOTS, Row, RowRef, TreeError, TreePath, View, ViewError, Visit, keys};
 
 /// Returns the name of an association's root in [`ROOTS`]: its UUID in lower case.
@@ -20,13 +21,13 @@ pub fn lookup(
     association: AssociationId,
     path: &TreePath,
 ) -> Result<Option<Row>, TreeError> {
-    let Some((name, above)) = path.components().split_last() else {
+    let Some((name, above)) = path.split_last() else {
         return read_row(view, ROOTS, &root_name(association));
     };
     let Some(mut at) = directory(view, ROOTS, &root_name(association))? else {
         return Ok(None);
     };
-    for name in above {
+    for name in names_of(above) {
         let Some(next) = directory(view, at, name)? else {
             return Ok(None);
         };
@@ -134,9 +135,9 @@ pub fn walk(
         shown.clear();
     }
     let resume = match after {
-        None => Vec::new(),
+        None => TreePath::root(),
         Some(after) => match after.strip_prefix(path) {
-            Some(rest) => rest.components().to_vec(),
+            Some(rest) => rest,
             // The cursor is outside the walked path, so nothing follows it.
             None => return Ok(true),
         },
@@ -190,12 +191,12 @@ impl Walk<'_> {
     }
 
     /// Descends to the last entry of an earlier walk. That entry was visited, but not what is below it.
-    fn resume(&mut self, names: &[String]) -> Result<(), TreeError> {
-        for name in names {
+    fn resume(&mut self, after: &TreePath) -> Result<(), TreeError> {
+        for name in after.names() {
             let Some(level) = self.levels.last_mut() else {
                 break;
             };
-            level.after = Some(name.clone());
+            level.after = Some(name.to_owned());
             let Some(id) = directory(self.view, level.id, name)? else {
                 break;
             };

@@ -88,10 +88,7 @@ impl Subtrees {
     }
 
     fn key(path: &TreePath) -> String {
-        path.components()
-            .iter()
-            .flat_map(|name| [name.as_str(), "/"])
-            .collect()
+        path.names().flat_map(|name| [name, "/"]).collect()
     }
 }
 

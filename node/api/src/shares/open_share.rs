@@ -49,13 +49,13 @@ impl OpenShare {
         if let Some(directory) = &self.directory {
             return check_length(directory.join(&below)).map(Some);
         }
-        let Some((first, rest)) = below.components().split_first() else {
+        let Some(first) = below.names().next() else {
             return Ok(None);
         };
         let mut paths = self.paths.iter();
-        let shared = paths.find(|path| path.name() == Some(first.as_str()));
+        let shared = paths.find(|path| path.name() == Some(first));
         let shared = shared.ok_or_else(missing_entry)?;
-        check_length(shared.join(&TreePath::from_walk(&rest.join("/")))).map(Some)
+        check_length(shared.parent().unwrap_or_default().join(&below)).map(Some)
     }
 
     /// Returns the link as an upload needs it.

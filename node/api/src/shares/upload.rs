@@ -44,7 +44,7 @@ impl Api {
                 path: check_length(directory.join(path))?,
                 content,
                 base: Precondition::Numbered {
-                    fixed: directory.components().len(),
+                    fixed: directory.depth(),
                 },
                 mtime: None,
             })

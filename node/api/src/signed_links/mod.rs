@@ -273,7 +273,7 @@ fn new_link(request: LinkRequest, principal: &Principal, now_ms: i64) -> Result<
 }
 
 fn is_file_name(name: &str) -> bool {
-    TreePath::parse(name).is_ok_and(|path| path.components() == [name])
+    TreePath::parse(name).is_ok_and(|path| path.name() == Some(name))
 }
 
 #[cfg(test)]

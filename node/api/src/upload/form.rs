@@ -160,7 +160,7 @@ fn parse_name(name: &str) -> Result<TreePath, Error> {
         Error::BadRequest(format!("the field meta: the name {name:?} is refused: {cause}"))
     };
     let path = TreePath::parse(name).map_err(|error| refused(&error))?;
-    if path.components() != [name] {
+    if path.name() != Some(name) {
         return Err(refused(&"it is not the name of one file"));
     }
     Ok(path)

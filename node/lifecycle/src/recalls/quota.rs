@@ -44,7 +44,7 @@ pub(super) fn find_room(context: &LifecycleContext, file: &RemoteFile) -> Result
     for account in state.accounts() {
         if let Some(max_bytes) = account.limits.max_bytes
             && let Ok(root) = TreePath::parse_chroot(&account.chroot)
-            && path.components().starts_with(root.components())
+            && path.starts_with(&root)
         {
             let used = client.usage_of(association, &root)?.bytes
                 + client.upload_bytes_of(association, account.id)?;

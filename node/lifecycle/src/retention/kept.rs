@@ -35,7 +35,7 @@ pub(super) fn spared_roots(
 }
 
 fn has_root_below(kept: &KeptPath, directory: &TreePath) -> bool {
-    kept.root != *directory && kept.root.components().starts_with(directory.components())
+    kept.root != *directory && kept.root.starts_with(directory)
 }
 
 fn find_reason(
@@ -79,8 +79,7 @@ fn may_contain(
     kept: &KeptPath,
     exists: &dyn Fn(&TreePath) -> Result<bool, Error>,
 ) -> Result<bool, Error> {
-    let is_inside = |path: &TreePath, above: &TreePath| path.components().starts_with(above.components());
-    if is_inside(&kept.path, directory) {
+    if kept.path.starts_with(directory) {
         return Ok(true);
     }
     let mut above = kept.path.parent().unwrap_or_default();
@@ -88,10 +87,10 @@ fn may_contain(
         return Ok(false);
     }
     // A directory above was renamed, or the path is a pattern: each directory beside it may be the one.
-    while !is_inside(&kept.root, &above) && !exists(&above)? {
+    while !kept.root.starts_with(&above) && !exists(&above)? {
         above = above.parent().unwrap_or_default();
     }
-    Ok(is_inside(directory, &above) && is_inside(directory, &kept.root))
+    Ok(directory.starts_with(&above) && directory.starts_with(&kept.root))
 }
 
 #[cfg(test)]

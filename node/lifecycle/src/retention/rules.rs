@@ -253,13 +253,10 @@ pub(super) mod tests {
     /// Returns true if a rule acts on a file, by the text of the contract.
     fn acts(acting: &Rule, all: &[Rule], path: &str) -> bool {
         let applying: Vec<_> = all.iter().filter(|rule| rule.applies(path)).collect();
-        let longest = applying
-            .iter()
-            .map(|rule| rule.directory.components().len())
-            .max();
+        let longest = applying.iter().map(|rule| rule.directory.depth()).max();
         let mut winning = applying
             .iter()
-            .filter(|rule| Some(rule.directory.components().len()) == longest);
+            .filter(|rule| Some(rule.directory.depth()) == longest);
         let is_winning = winning.clone().any(|rule| rule.resource.id == acting.resource.id);
         is_winning && !winning.any(|rule| rule.settings.action == RetentionAction::Keep)
     }

@@ -98,7 +98,7 @@ impl RetentionWalk {
         let directory = &self.scope.rule.directory;
         let depth = |open: Option<&OpenDirectory>| {
             let names = open.map_or(0, |open| open.path.matches('/').count());
-            names.saturating_sub(directory.components().len())
+            names.saturating_sub(directory.depth())
         };
         Some(WalkPosition {
             after: self.after.as_ref()?.strip_prefix(directory)?,
@@ -116,13 +116,7 @@ impl RetentionWalk {
             return Ok(());
         };
         let (mut at, mut path) = (top.id, directory.to_string().trim_end_matches('/').to_owned());
-        for (depth, name) in position
-            .after
-            .components()
-            .iter()
-            .enumerate()
-            .take(position.open_depth)
-        {
+        for (depth, name) in position.after.names().enumerate().take(position.open_depth) {
             let mut found = Ok(None);
             view.get(&keys::row(at, name), &mut |bytes| {
                 found = RowRef::new(bytes).map(|row| row.directory().map(|id| (id, self.time_of(&row))));

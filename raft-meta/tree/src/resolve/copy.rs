@@ -141,7 +141,7 @@ impl Resolver<'_> {
         staging: Option<DirId>,
     ) -> Result<(), TreeError> {
         // Before the first operation, so that no copy gets into another one.
-        let parents = copies.iter().map(|(_, to)| match to.components().split_last() {
+        let parents = copies.iter().map(|(_, to)| match to.split_last() {
             Some((name, above)) => Ok((self.directory(above, false)?, name)),
             None => Err(TreeError::Exists(to.to_string())),
         });
@@ -149,13 +149,13 @@ impl Resolver<'_> {
         let mut open = Vec::new();
         for (index, ((from, to), (directory, name))) in copies.iter().zip(parents).enumerate() {
             let original = self.original(from)?;
-            if is_deep && to.strip_prefix(from).is_some() {
+            if is_deep && to.starts_with(from) {
                 return Err(TreeError::IntoItself(from.to_string()));
             }
             let mut replaces_file = false;
             if let Some(there) = self.row(directory, name)? {
                 // Several copies could be in the way of each other, and a target may contain its original.
-                if !replace || copies.len() > 1 || from.strip_prefix(to).is_some() {
+                if !replace || copies.len() > 1 || from.starts_with(to) {
                     return Err(TreeError::Exists(to.to_string()));
                 }
                 replaces_file = self.remove_target((directory, name), there, &original, to)?;
@@ -194,7 +194,7 @@ impl Resolver<'_> {
                         from_directory: staging,
                         from_name,
                         to_directory: directory,
-                        to_name: name.clone(),
+                        to_name: name.to_owned(),
                         row: copy.ok_or_else(|| TreeError::NotFound(from.to_string()))?,
                     };
                     self.push(publish, Some(EventKind::DirectoryCopied));

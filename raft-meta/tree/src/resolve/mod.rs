@@ -17,6 +17,7 @@ mod set_attributes;
 use std::collections::HashMap;
 
 pub use self::copy::{StagedCopy, copy_step};
+use crate::path::names_of;
 use crate::walk::read_row;
 use crate::{
     AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind,
@@ -250,17 +251,17 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns the ID of a directory. `make` creates missing directories.
-    fn directory(&mut self, names: &[String], make: bool) -> Result<DirId, TreeError> {
+    fn directory(&mut self, path: &str, make: bool) -> Result<DirId, TreeError> {
         let mut at = self.root()?;
-        for (depth, name) in names.iter().enumerate() {
+        for (depth, name) in names_of(path).enumerate() {
             at = match self.row(at, name)? {
                 Some(Row::Dir(row)) => row.id,
-                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(names, depth))),
+                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(path, depth))),
                 None if make => {
                     let id = self.ids.next_id()?;
                     self.new_dir(at, name, id)
                 }
-                None => return Err(TreeError::NotFound(shown(names, depth))),
+                None => return Err(TreeError::NotFound(shown(path, depth))),
             };
         }
         Ok(at)
@@ -268,7 +269,7 @@ impl<'a> Resolver<'a> {
 
     /// Returns the parent directory of a path and the last name; `None` for the root.
     fn parent<'p>(&mut self, path: &'p TreePath, make: bool) -> Result<Option<(DirId, &'p str)>, TreeError> {
-        match path.components().split_last() {
+        match path.split_last() {
             Some((name, above)) => Ok(Some((self.directory(above, make)?, name))),
             None => Ok(None),
         }
@@ -276,9 +277,8 @@ impl<'a> Resolver<'a> {
 }
 
 /// Formats the path up to and including the name at `depth`.
-fn shown(names: &[String], depth: usize) -> String {
-    names
-        .iter()
+fn shown(path: &str, depth: usize) -> String {
+    names_of(path)
         .take(depth + 1)
         .fold(String::new(), |path, name| path + "/" + name)
 }

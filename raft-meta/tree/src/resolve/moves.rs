@@ -1,6 +1,7 @@
 //! Resolves [`Command::Move`](crate::Command::Move) and similar commands.
 
 use super::{Resolver, shown};
+use crate::path::names_of;
 use crate::{DirId, EventKind, Op, Row, TreeError, TreePath};
 
 impl Resolver<'_> {
@@ -11,7 +12,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn move_over(&mut self, from: &TreePath, to: &TreePath) -> Result<(), TreeError> {
-        if from.strip_prefix(to).is_some() {
+        if from.starts_with(to) {
             // Deleting the target would delete the moved entry.
             return Err(TreeError::IntoItself(from.to_string()));
         }
@@ -68,7 +69,7 @@ impl Resolver<'_> {
         } else {
             None
         };
-        let Some((name, above)) = to.components().split_last() else {
+        let Some((name, above)) = to.split_last() else {
             return Err(TreeError::Exists(to.to_string()));
         };
         let to_directory = self.directory_outside(above, moved, from)?;
@@ -94,7 +95,7 @@ impl Resolver<'_> {
             from_directory,
             from_name: from_name.to_owned(),
             to_directory,
-            to_name: name.clone(),
+            to_name: name.to_owned(),
             row,
         };
         self.push(rename, Some(event));
@@ -104,19 +105,19 @@ impl Resolver<'_> {
     /// Returns the ID of an existing directory, which must not be `moved` or inside it.
     fn directory_outside(
         &mut self,
-        names: &[String],
+        path: &str,
         moved: Option<DirId>,
         from: &TreePath,
     ) -> Result<DirId, TreeError> {
         let mut at = self.root()?;
-        for (depth, name) in names.iter().enumerate() {
+        for (depth, name) in names_of(path).enumerate() {
             at = match self.row(at, name)? {
                 Some(Row::Dir(row)) if Some(row.id) == moved => {
                     return Err(TreeError::IntoItself(from.to_string()));
                 }
                 Some(Row::Dir(row)) => row.id,
-                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(names, depth))),
-                None => return Err(TreeError::NotFound(shown(names, depth))),
+                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(path, depth))),
+                None => return Err(TreeError::NotFound(shown(path, depth))),
             };
         }
         Ok(at)

@@ -16,13 +16,13 @@ impl Resolver<'_> {
         fixed: usize,
         make: bool,
     ) -> Result<TreePath, TreeError> {
-        let (above, below) = path.components().split_at(fixed.min(path.components().len()));
+        let below: Vec<_> = path.names().skip(fixed).collect();
         let Some((file, directories)) = below.split_last() else {
             return Ok(path.clone());
         };
-        let mut names = above.to_vec();
+        let mut free: String = path.names().take(fixed).flat_map(|name| ["/", name]).collect();
         // A directory that does not exist yet has no names that are taken.
-        let mut directory = Some(self.directory(above, make)?);
+        let mut directory = Some(self.directory(&free, make)?);
         for wanted in directories {
             let name = self.free_name(directory, wanted, |row| matches!(row, Row::Dir(_)))?;
             directory = match directory.map(|directory| self.row(directory, &name)) {
@@ -32,10 +32,10 @@ impl Resolver<'_> {
                 },
                 None => None,
             };
-            names.push(name);
+            free.extend(["/", name.as_str()]);
         }
-        names.push(self.free_name(directory, file, |_| false)?);
-        Ok(TreePath::from_walk(&names.join("/")))
+        free.extend(["/", self.free_name(directory, file, |_| false)?.as_str()]);
+        Ok(TreePath::from_walk(&free))
     }
 
     /// Returns a name in a directory that is free, or that belongs to an entry that `accepts` accepts.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use filegrid_tree::{AssociationId, Extent, FileRow, Row, TreePath, View, list_dir, lookup, walk};
 
-use crate::model::{Entry, File, Model};
+use crate::model::{Entry, File, Model, names_of};
 use crate::plan::PathChoice;
 use crate::rows::Rows;
 use crate::twin::{ASSOCIATIONS, Twin};
@@ -28,7 +28,7 @@ pub(crate) fn agree(twin: &Twin) {
     versions(&twin.ahead);
     for (model, association) in twin.models.iter().zip(ASSOCIATIONS) {
         for path in model.paths() {
-            let expected = model.entries.get(path.components());
+            let expected = model.entries.get(&names_of(&path));
             for (seen, how) in [
                 (&twin.ahead as &dyn View, "applied"),
                 (&twin.overlay.over(&twin.rows), "queued"),
@@ -143,15 +143,15 @@ fn walks(rows: &Rows, association: AssociationId, model: &Model) {
         let chosen = tops.iter().skip(at % 3).step_by(3).chain([&root]);
         for top in chosen {
             let (found, walked) = pages(rows, association, top, after.as_ref(), 1 + at % 5);
-            assert_eq!(found, model.entries.contains_key(top.components()));
+            assert_eq!(found, model.entries.contains_key(&names_of(top)));
             let expected: Vec<_> = model
                 .entries
                 .iter()
-                .filter(|(names, _)| names.starts_with(top.components()))
+                .filter(|(names, _)| names.starts_with(&names_of(top)))
                 .filter(|(names, _)| {
-                    after.as_ref().is_none_or(|after| {
-                        after.strip_prefix(top).is_some() && names.as_slice() > after.components()
-                    })
+                    after
+                        .as_ref()
+                        .is_none_or(|after| after.strip_prefix(top).is_some() && **names > names_of(after))
                 })
                 .map(|(names, entry)| (path(names).to_string(), entry.file.as_ref().map(|file| file.size)))
                 .collect();

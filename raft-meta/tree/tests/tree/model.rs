@@ -7,6 +7,11 @@ use filegrid_tree::{
     RecoveredDirectory, RecoveredFile, RemoteContent, RemoveKind, TreeError, TreePath,
 };
 
+/// Returns the key of a path in the model.
+pub(crate) fn names_of(path: &TreePath) -> Vec<String> {
+    path.names().map(str::to_owned).collect()
+}
+
 /// Error class of a rejected command, as HTTP clients see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorClass {
@@ -104,23 +109,20 @@ impl Model {
                 path,
                 parents,
                 existing_ok,
-            } => done.make_dir(path.components(), *parents, *existing_ok)?,
+            } => done.make_dir(&names_of(path), *parents, *existing_ok)?,
             Command::Move { moves, replace } => {
                 for (from, to) in moves {
-                    done.move_one(from.components(), to.components(), *replace)?;
+                    done.move_one(&names_of(from), &names_of(to), *replace)?;
                 }
             }
             Command::Copy { copies, .. } => done.copy(copies)?,
             Command::Delete { paths, root } => paths.iter().for_each(|path| done.delete(path, root)),
-            Command::Remove { path, what } => done.remove(path.components(), *what)?,
+            Command::Remove { path, what } => done.remove(&names_of(path), *what)?,
             Command::SetTime { path, mtime } => {
-                if let Some((_, above)) = path.components().split_last() {
+                if let Some((_, above)) = names_of(path).split_last() {
                     done.above(above, false)?;
                 }
-                let entry = done
-                    .entries
-                    .get_mut(path.components())
-                    .ok_or(ErrorClass::Missing)?;
+                let entry = done.entries.get_mut(&names_of(path)).ok_or(ErrorClass::Missing)?;
                 entry.mtime = *mtime;
             }
             Command::StoreEvents => {}
@@ -179,7 +181,7 @@ impl Model {
     }
 
     fn publish(&mut self, file: &NewFile, make_parents: bool) -> Result<(), ErrorClass> {
-        let path = file.path.components();
+        let path = &names_of(&file.path)[..];
         let (_, above) = path.split_last().ok_or(ErrorClass::Conflict)?;
         self.above(above, make_parents)?;
         let old = self.entries.get(path).cloned();
@@ -262,12 +264,13 @@ impl Model {
     /// Copies entries as they were before the command.
     fn copy(&mut self, copies: &[(TreePath, TreePath)]) -> Result<(), ErrorClass> {
         for (_, to) in copies {
-            let (_, above) = to.components().split_last().ok_or(ErrorClass::Conflict)?;
+            let to = names_of(to);
+            let (_, above) = to.split_last().ok_or(ErrorClass::Conflict)?;
             self.above(above, false)?;
         }
         let before = self.entries.clone();
         for (from, to) in copies {
-            let (from, to) = (from.components(), to.components());
+            let (from, to) = (&names_of(from)[..], &names_of(to)[..]);
             before.get(from).ok_or(ErrorClass::Missing)?;
             if self.entries.contains_key(to) || to.starts_with(from) {
                 return Err(ErrorClass::Conflict);
@@ -286,7 +289,7 @@ impl Model {
         if !path.is_root() {
             self.root();
         }
-        let names = path.components();
+        let names = &names_of(path)[..];
         let Some(entry) = self.entries.get(names) else {
             return;
         };
@@ -358,7 +361,7 @@ impl Model {
 
     fn recover(&mut self, files: &[RecoveredFile], directories: &[RecoveredDirectory]) {
         for RecoveredDirectory { path, row } in directories {
-            let path = path.components();
+            let path = &names_of(path)[..];
             let Some((_, above)) = path.split_last() else {
                 continue;
             };
@@ -376,7 +379,7 @@ impl Model {
             self.entries.insert(path.to_vec(), entry);
         }
         for file in files {
-            let path = file.path.components();
+            let path = &names_of(&file.path)[..];
             let Some((_, above)) = path.split_last() else {
                 continue;
             };

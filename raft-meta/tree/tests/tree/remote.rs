@@ -7,6 +7,7 @@ use filegrid_tree::{
 };
 
 use crate::agree::sum_of;
+use crate::model::names_of;
 use crate::rows::{ASSOCIATION, Rows};
 use crate::twin::{ASSOCIATIONS, Twin};
 
@@ -36,7 +37,7 @@ impl Twin {
     pub(crate) fn offload(&mut self, of: usize, paths: &[TreePath]) -> Command {
         let mut files = Vec::new();
         for path in paths {
-            let entry = self.models[of].entries.get(path.components());
+            let entry = self.models[of].entries.get(&names_of(path));
             let Some(file) = entry.and_then(|entry| entry.file.clone()) else {
                 continue;
             };
@@ -54,7 +55,7 @@ impl Twin {
 
     pub(crate) fn recall(&self, of: usize, path: &TreePath) -> Command {
         let (directory, name) = self.key_of(of, path);
-        let entry = self.models[of].entries.get(path.components());
+        let entry = self.models[of].entries.get(&names_of(path));
         let file = entry.and_then(|entry| entry.file.as_ref());
         let remote = file.and_then(|file| file.remote.as_ref());
         let extents = remote.map(|remote| self.objects[remote.key.parse::<usize>().unwrap()].clone());

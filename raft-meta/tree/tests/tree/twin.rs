@@ -9,7 +9,7 @@ use filegrid_tree::{
 };
 
 use crate::agree::{agree, sum_of};
-use crate::model::{ErrorClass, File, Model, PendingChecksum};
+use crate::model::{ErrorClass, File, Model, PendingChecksum, names_of};
 use crate::plan::{BaseChoice, FilePlan, PathChoice, Plan, Step};
 use crate::rows::Rows;
 
@@ -289,7 +289,7 @@ impl Twin {
     }
 
     fn publication(&mut self, of: usize, plan: &FilePlan, path: TreePath, several: bool) -> NewFile {
-        let there = self.models[of].entries.get(path.components());
+        let there = self.models[of].entries.get(&names_of(&path));
         let file = there.and_then(|entry| entry.file.as_ref());
         let mut extents: Vec<Extent> = Vec::new();
         let base = match (plan.on, file) {
