@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use filegrid_api::{PreparedDownloads, ShareVisits};
-use filegrid_auth::client_limits::ClientUsage;
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
-use filegrid_base::budget::Budget;
 use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::RelayedSshSession;
 use filegrid_dav::LockTable;
+use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::tls::{NodeTls, Tls};
@@ -59,10 +58,8 @@ pub(crate) struct NodeContext {
     pub prepared: Arc<PreparedDownloads>,
     /// Downloads by share links.
     pub share_visits: Arc<ShareVisits>,
-    /// Memory budget for requests that are being received.
-    pub memory: Arc<Budget>,
-    /// Sessions and bandwidth that clients use.
-    pub client_usage: Arc<ClientUsage>,
+    /// Memory, sessions, bandwidth and uploads of clients, which all shards count together.
+    pub gate: SharedGate,
     /// Certificates for clients; `None` if no listener uses TLS.
     pub tls: Option<Arc<Tls>>,
     /// Certificates for other nodes; `None` without TLS, which is allowed on loopback only.

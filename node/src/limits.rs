@@ -1,6 +1,7 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
-use filegrid_api::limits::{CHANGE_MAX_BYTES, UPLOAD_INLINE_BLOBS_MAX_BYTES};
+use filegrid_api::limits::CHANGE_MAX_BYTES;
+use filegrid_files::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
 
 /// Length of the first segments of a log, so that an empty node takes little disk space.
 ///

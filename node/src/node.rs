@@ -20,6 +20,7 @@ use filegrid_cluster::relay::NodeDialer;
 use filegrid_common::credentials::random_node;
 use filegrid_common::threads::spawn;
 use filegrid_dav::LockTable;
+use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
 use filegrid_lifecycle::Lifecycle;
@@ -366,6 +367,10 @@ fn create_context(
     };
     let context = NodeContext {
         disk,
+        gate: SharedGate::new(
+            Arc::clone(&registry),
+            Budget::new(REQUESTS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES),
+        ),
         dav_locks: LockTable::new(shared.event_log()),
         shared,
         closed,
@@ -380,8 +385,6 @@ fn create_context(
         cluster,
         prepared: Arc::default(),
         share_visits: Arc::default(),
-        memory: Budget::new(REQUESTS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES),
-        client_usage: Arc::default(),
         tls,
         node_tls,
         ftp_public,

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
-use filegrid_auth::client_limits::ClientLimits;
 use filegrid_base::mailbox::Mailbox;
 use filegrid_base::uring::{self};
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_dav::DavService;
+use filegrid_files::Gate;
 use filegrid_ftp::{FtpService, Sessions, relayed_sessions};
 use filegrid_http::exchange::{self, TOO_MANY_CONNECTIONS, serve_plain};
 use filegrid_http::relay::RelayServer;
@@ -225,7 +225,7 @@ impl Services {
             context.node_tls.clone(),
             Duration::from_secs(config.raw.relay_answer_s),
         );
-        let limits = ClientLimits::new(Arc::clone(&context.registry), Arc::clone(&context.client_usage));
+        let gate = Gate::new(context.gate.clone(), store.clone());
         let engines = Engines {
             webhooks: Arc::clone(&context.webhooks),
             targets: Arc::clone(&context.targets),
@@ -239,23 +239,19 @@ impl Services {
             node_pool: Rc::clone(&links),
         });
         let dav = DavService {
-            store: store.clone(),
+            gate: gate.clone(),
             login: Arc::clone(&context.login),
-            authenticator: Authenticator::new(Arc::clone(&context.registry)),
             links: Rc::clone(&links),
-            memory: Arc::clone(&context.memory),
-            limits: Rc::clone(&limits),
             locks: Arc::clone(&context.dav_locks),
         };
         let api = Rc::new(Api {
+            gate: gate.clone(),
             store: store.clone(),
             authenticator: Authenticator::new(Arc::clone(&context.registry)),
             login: Arc::clone(&context.login),
             registrar: Arc::clone(&context.registrar),
             prepared: Arc::clone(&context.prepared),
             share_visits: Arc::clone(&context.share_visits),
-            memory: Arc::clone(&context.memory),
-            limits: Rc::clone(&limits),
             cluster: Arc::clone(&context.cluster),
             node_pool: Rc::clone(&links),
             settings: ApiSettings {
@@ -281,9 +277,8 @@ impl Services {
         });
         Api::wake_event_streams(&api, Rc::clone(&http.drain));
         let ftp = Rc::new(FtpService {
-            store: store.clone(),
+            gate: gate.clone(),
             login: Arc::clone(&context.login),
-            limits: Rc::clone(&limits),
             links,
             tls: context.tls.clone(),
             settings: config.ftp.clone(),
@@ -295,9 +290,7 @@ impl Services {
         });
         uring::spawn(FtpService::end_changed_sessions(Rc::downgrade(&ftp)));
         let sftp = Rc::new(SftpService {
-            store: store.clone(),
-            registry: Arc::clone(&context.registry),
-            limits,
+            gate,
             drain: Rc::clone(&http.drain),
             drain_time: Duration::from_secs(config.raw.drain_s),
             keeps_partials: config.raw.keep_partial_s > 0,

@@ -32,10 +32,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::client_limits::{ClientLimits, Direction};
 use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, Scope, SecretBox};
 use filegrid_base::access_log::report_error;
-use filegrid_base::budget::Budget;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
@@ -45,7 +43,7 @@ use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_dav::{DavService, is_dav_request};
-use filegrid_files::{UserFiles, hide_root};
+use filegrid_files::{Gate, Grant, hide_root};
 use filegrid_http::exchange::{Caller, Exchange, Response, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::Lifecycle;
@@ -93,6 +91,8 @@ pub struct Engines {
 
 /// REST API of a shard.
 pub struct Api {
+    /// The only way to files.
+    pub gate: Gate,
     /// The store.
     pub store: Store,
     /// Verifies tokens.
@@ -105,10 +105,6 @@ pub struct Api {
     pub prepared: Arc<PreparedDownloads>,
     /// Downloads by share links on all shards.
     pub share_visits: Arc<ShareVisits>,
-    /// Memory budget for requests that are being received.
-    pub memory: Arc<Budget>,
-    /// Limits of API users and accounts.
-    pub limits: Rc<ClientLimits>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Connections to other nodes.
@@ -182,7 +178,6 @@ impl Api {
         };
         let principal = principal?;
         exchange.log().caller = Caller::User(Rc::clone(&principal));
-        exchange.charge(|| self.memory.share(principal.association));
         if rules.relay != Relay::Never
             && let Some(node) = self.remote_home(exchange, &principal)?
         {
@@ -191,13 +186,15 @@ impl Api {
             }
             return self.relay(exchange, node).await;
         }
-        let direction = Direction::of_request(rules.operation, exchange.head().method());
-        let user = (principal.association, principal.account);
-        exchange.apply_limits(&self.limits, user, direction).await?;
-        // One of the scopes is enough. Without any, the error names the first one.
-        if !rules.scopes.iter().any(|scope| principal.scopes.has(*scope)) {
-            require_all(&principal, rules.scopes)?;
-        }
+        let protocol = if session::has_session(exchange.head()) {
+            Protocol::Web
+        } else {
+            Protocol::Api
+        };
+        let files = exchange
+            .enter(&self.gate, Grant::Login(Rc::clone(&principal)), protocol)
+            .await?;
+        files.require_any(rules.scopes)?;
         if self.settings.is_passive && rules.is_job && exchange.head().method() != "GET" {
             let detail =
                 "this node was started with --passive, and runs no webhooks, mirrors or retention rules";
@@ -225,37 +222,6 @@ impl Api {
                 exchange.reply(Response { head, body }).await
             }
             None => Err(error),
-        }
-    }
-
-    /// Returns the files of an API user, whose scopes the router has checked.
-    fn files(&self, principal: &Principal) -> UserFiles {
-        UserFiles {
-            store: self.store.clone(),
-            association: principal.association,
-            root: principal.root.clone(),
-            may_write: true,
-            own_uploads: principal.is_write_only.then(Arc::default),
-            protocol: Protocol::Api,
-            origin: None,
-            link: None,
-            registry: Arc::clone(self.registrar.registry()),
-            account: principal.account,
-        }
-    }
-
-    /// Returns the files of an API user for a request that changes them.
-    fn changed_files(&self, principal: &Principal, exchange: &mut Exchange) -> UserFiles {
-        let origin = origin_of(exchange, principal.actor());
-        let protocol = if session::has_session(exchange.head()) {
-            Protocol::Web
-        } else {
-            Protocol::Api
-        };
-        UserFiles {
-            protocol,
-            origin: Some(Arc::new(origin)),
-            ..self.files(principal)
         }
     }
 }

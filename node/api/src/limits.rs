@@ -42,10 +42,6 @@ pub(crate) const OVERVIEW_PAGE_COUNT: usize = 100;
 pub(crate) const MISSING_OBJECTS_PAGE_COUNT: usize = 1000;
 /// Associations, API users or accounts on one page for the operator: 6 MiB with the longest paths.
 pub(crate) const ADMIN_PAGE_MAX_COUNT: usize = 500;
-/// Small blobs of one upload that stay in memory until its change is committed.
-///
-/// Beyond it they go to the log ahead of the change.
-pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
 /// Maximum number of entries on a page of `/api/list/entries`: some 300 KiB.
 pub(crate) const ENTRIES_PAGE_MAX_COUNT: usize = 1000;
 /// Lifetime of a prepared download, part of the API contract.

@@ -185,6 +185,8 @@ pub struct Principal {
     /// Time at which the API user expires, in Unix seconds.
     owner_ends_s: u64,
     expires_s: u64,
+    /// Version of the registry in which it was verified; 0 if that is unknown.
+    verified_version: u64,
 }
 
 impl Principal {
@@ -197,8 +199,42 @@ impl Principal {
         if self.scopes.has(scope) {
             Ok(())
         } else {
-            Err(Error::Forbidden(format!("this needs the scope {}", scope.name())))
+            Err(missing_scope(scope))
         }
+    }
+
+    /// Returns the scopes that are left of those with which a request began.
+    ///
+    /// Its token may have expired since.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidToken`] if the token was revoked, [`Error::Forbidden`] if the root has changed.
+    pub fn check_current(&self, registry: &Registry) -> Result<Scopes, Error> {
+        let name = (self.access_key.as_str(), self.account);
+        let owner = TokenOwner::find(registry, self.association, name, self.version)?;
+        if owner.root()? != self.root {
+            return Err(Self::changed_rights());
+        }
+        Ok(self.scopes.and(owner.scopes()))
+    }
+
+    /// Returns the error for a request whose user has lost a right meanwhile.
+    #[must_use]
+    pub fn changed_rights() -> Error {
+        Error::Forbidden("the rights of the API user have changed meanwhile".to_owned())
+    }
+
+    /// Returns the version of the registry in which the token was verified; 0 if that is unknown.
+    #[must_use]
+    pub fn verified_version(&self) -> u64 {
+        self.verified_version
+    }
+
+    /// Returns true if the API user has expired, which changes no registry.
+    #[must_use]
+    pub fn has_owner_ended(&self) -> bool {
+        self.owner_ends_s != u64::MAX && self.owner_ends_s <= clock::now_s()
     }
 
     /// Returns the rights that the owner has without a token, at this moment.
@@ -214,6 +250,7 @@ impl Principal {
             login_s: now_s,
             owner_ends_s: owner.ends_s(),
             expires_s: now_s,
+            verified_version: 0,
         })
     }
 
@@ -237,6 +274,38 @@ impl Principal {
     pub fn expires_s(&self) -> u64 {
         self.expires_s
     }
+}
+
+/// Returns the error for a user without a scope.
+#[must_use]
+pub fn missing_scope(scope: Scope) -> Error {
+    Error::Forbidden(format!("this needs the scope {}", scope.name()))
+}
+
+/// Returns the present rights of an API user or account that has begun something long ago.
+///
+/// Its token may have expired, and its secret may have changed since.
+///
+/// # Errors
+///
+/// [`Error::Forbidden`] if it has lost one of the scopes or paths, or cannot log in any more.
+pub fn rights_of_creator(
+    registry: &Registry,
+    association: AssociationId,
+    name: (&str, Option<u64>),
+    scopes: Scopes,
+    paths: &[TreePath],
+) -> Result<Principal, Error> {
+    let owner = TokenOwner::find_enabled(registry, association, name);
+    if let Some(owner) = owner.filter(|owner| owner.scopes().and(scopes) == scopes) {
+        let rights = Principal::of(owner, clock::now_s())?;
+        if paths.iter().all(|path| path.starts_with(&rights.root)) {
+            return Ok(rights);
+        }
+    }
+    Err(Error::Forbidden(
+        "the API user or account that began this no longer has the right to it".to_owned(),
+    ))
 }
 
 /// Creates a signed token for an API user or an account.
@@ -344,7 +413,10 @@ impl Authenticator {
             known.remove(token);
             return Err(expired());
         }
-        let principal = Rc::new(self.verify(token, now_s)?);
+        let principal = Rc::new(Principal {
+            verified_version: version,
+            ..self.verify(token, now_s)?
+        });
         if known.len() >= TOKENS_MAX_COUNT {
             known.retain(|_, principal| principal.expires_s > now_s);
             if known.len() >= TOKENS_MAX_COUNT {
@@ -353,69 +425,6 @@ impl Authenticator {
         }
         known.insert(token.to_vec(), Rc::clone(&principal));
         Ok(principal)
-    }
-
-    /// Checks that an API user still has a scope that it had when a long request began.
-    ///
-    /// The token may have expired since.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::InvalidToken`] or [`Error::Forbidden`].
-    pub fn recheck(&self, principal: &Principal, scope: Scope) -> Result<(), Error> {
-        let registry = self.registry.current();
-        let association = principal.association;
-        let name = (principal.access_key.as_str(), principal.account);
-        let owner = TokenOwner::find(&registry, association, name, principal.version)?;
-        if owner.root()? == principal.root && owner.scopes().has(scope) {
-            return Ok(());
-        }
-        Err(Error::Forbidden(
-            "the rights of the API user have changed meanwhile".to_owned(),
-        ))
-    }
-
-    /// Checks that an API user or account may still do at a path what it began long ago.
-    ///
-    /// # Errors
-    ///
-    /// As for [`Authenticator::rights_of_creator`].
-    pub fn check_creator(
-        &self,
-        association: AssociationId,
-        name: (&str, Option<u64>),
-        scope: Scope,
-        path: &TreePath,
-    ) -> Result<(), Error> {
-        self.rights_of_creator(association, name, scope, std::slice::from_ref(path))
-            .map(drop)
-    }
-
-    /// Returns the present rights of an API user or account that has begun something long ago.
-    ///
-    /// Its token may have expired, and its secret may have changed since.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Forbidden`] if it has lost the scope or one of the paths, or cannot log in any more.
-    pub fn rights_of_creator(
-        &self,
-        association: AssociationId,
-        name: (&str, Option<u64>),
-        scope: Scope,
-        paths: &[TreePath],
-    ) -> Result<Principal, Error> {
-        let registry = self.registry.current();
-        let owner = TokenOwner::find_enabled(&registry, association, name);
-        if let Some(owner) = owner.filter(|owner| owner.scopes().has(scope)) {
-            let rights = Principal::of(owner, clock::now_s())?;
-            if paths.iter().all(|path| path.strip_prefix(&rights.root).is_some()) {
-                return Ok(rights);
-            }
-        }
-        Err(Error::Forbidden(
-            "the API user or account that began this no longer has the right to it".to_owned(),
-        ))
     }
 
     fn verify(&self, token: &[u8], now_s: u64) -> Result<Principal, Error> {

@@ -57,7 +57,7 @@ pub use self::account::AccountPrincipal;
 pub use self::account_managers::warn_of_missing_file_scopes;
 pub use self::bootstrap::{BootstrapCredentials, first_registry};
 pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason};
-pub use self::jwt::{Authenticator, Principal};
+pub use self::jwt::{Authenticator, Principal, missing_scope, rights_of_creator};
 pub use self::key_agreement::{check_secrets_key, publish_check_value};
 pub use self::login::{AccessToken, Credentials, Login};
 pub use self::login_throttle::LoginThrottle;

@@ -21,6 +21,12 @@ type SessionList = Vec<Weak<OpenSession>>;
 /// Lists of all threads.
 static LISTS: Mutex<Vec<Arc<Mutex<SessionList>>>> = Mutex::new(Vec::new());
 
+/// Right of a client that can end while the node waits for that client.
+pub trait Revocable {
+    /// Returns true if the right has ended.
+    fn is_revoked(&self) -> bool;
+}
+
 /// Client of a session or request.
 #[derive(Debug, Clone)]
 pub struct SessionClient {

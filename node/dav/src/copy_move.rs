@@ -6,7 +6,7 @@ use filegrid_http::exchange::{Exchange, ResponseHead};
 use filegrid_tree::{Command, Precondition, Row, TreeError, TreePath};
 
 use super::headers::{Depth, may_overwrite, text};
-use super::{DavRequest, missing_parent, tree_path, url};
+use super::{DavRequest, missing_parent, url};
 
 /// Copy or move whose conditions hold.
 struct Transfer {
@@ -80,7 +80,7 @@ impl DavRequest<'_> {
             Error::NotFound(_) => Error::Forbidden("the Destination is not on this server".to_owned()),
             other => other,
         })?;
-        let to = tree_path(&self.files.root, &path)?;
+        let to = self.files.path(&path)?;
         exchange.log().to = to.to_string();
         let row = row.ok_or_else(|| TreeError::NotFound(self.path.to_string()))?;
         let base = self.required_state(exchange.head(), Some(&row))?;

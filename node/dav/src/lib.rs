@@ -32,25 +32,19 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_auth::client_limits::{ClientLimits, Direction};
-use filegrid_auth::{Authenticator, Login, Principal, Scope};
+use filegrid_auth::{Login, Principal, Scope};
 use filegrid_base::access_log::report_error;
-use filegrid_base::budget::Budget;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party, Slice};
-use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_cluster::relay::NodeConnectionPool;
-use filegrid_files::{UserFiles, hide_root};
+use filegrid_files::{ChangeId, Gate, Grant, UserFiles, hide_root};
 use filegrid_http::conditional::file_etag;
 use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
 use filegrid_http::exchange::{Exchange, Framing, RequestHead, Response, ResponseHead};
 use filegrid_http::{problem, relay};
-use filegrid_store::{ChangeId, Store};
-use filegrid_tree::{
-    Command, Origin, PathError, Precondition, Protocol, RemoveKind, Row, TreeError, TreePath, lookup,
-};
+use filegrid_tree::{Command, Precondition, Protocol, RemoveKind, Row, TreeError, TreePath, lookup};
 use uuid::Uuid;
 
 use self::headers::Depth;
@@ -67,18 +61,12 @@ const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, MKC
 
 /// WebDAV service of a shard.
 pub struct DavService {
-    /// The store.
-    pub store: Store,
+    /// The only way to files.
+    pub gate: Gate,
     /// Checks the passwords of accounts.
     pub login: Arc<Login>,
-    /// Checks rights again after long uploads.
-    pub authenticator: Authenticator,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
-    /// Memory budget for requests that are being received.
-    pub memory: Arc<Budget>,
-    /// Limits of API users and accounts.
-    pub limits: Rc<ClientLimits>,
     /// Locks of all shards.
     pub locks: Arc<LockTable>,
 }
@@ -135,13 +123,11 @@ impl DavService {
         let principal = &user.principal;
         let association = principal.association;
         root.clone_from(&principal.root);
-        exchange.charge(|| self.memory.share(association));
         if let Some(node) = relay::remote_home(self.login.registry(), exchange, association)? {
             return relay::relay_request(&self.links, node, exchange).await;
         }
-        let direction = Direction::of_request(exchange.log().operation, exchange.head().method());
-        let limited = (association, principal.account);
-        exchange.apply_limits(&self.limits, limited, direction).await?;
+        let grant = Grant::Login(Rc::clone(principal));
+        let files = exchange.enter(&self.gate, grant, Protocol::WebDav).await?;
         if user.has_password {
             // Until now the request belonged to an unknown client.
             fair_queue::turn(Party::Association(association)).await;
@@ -153,29 +139,12 @@ impl DavService {
         };
         let mut known_locks: Vec<_> = conditions.tokens().filter_map(lock_id).collect();
         known_locks.sort_unstable();
-        let origin = Origin {
-            actor: principal.actor(),
-            address: Some(exchange.client().ip().to_canonical()),
-            request_id: exchange.log().request_id.number(),
-            reference: String::new(),
-        };
+        let actor = principal.actor();
         let request = DavRequest {
             service: self,
-            identity: format!("{}/{}", origin.actor.kind(), origin.actor.name()),
-            files: UserFiles {
-                store: self.store.clone(),
-                association,
-                root: principal.root.clone(),
-                // The scopes decide.
-                may_write: true,
-                own_uploads: principal.is_write_only.then(Arc::default),
-                protocol: Protocol::WebDav,
-                origin: Some(Arc::new(origin)),
-                link: None,
-                registry: Arc::clone(self.login.registry()),
-                account: principal.account,
-            },
-            path: tree_path(&principal.root, &below)?,
+            identity: format!("{}/{}", actor.kind(), actor.name()),
+            path: files.path(&below)?,
+            files,
             conditions,
             known_locks,
             user,
@@ -251,7 +220,7 @@ impl DavRequest<'_> {
             },
             Precondition::Any | Precondition::Absent | Precondition::Numbered { .. } => Command::Delete {
                 paths: vec![path],
-                root: self.files.root.clone(),
+                root: self.files.root().clone(),
             },
         };
         let change = self.files.change(command).await?;
@@ -260,18 +229,18 @@ impl DavRequest<'_> {
     }
 
     fn require(&self, scope: Scope) -> Result<(), Error> {
-        self.user.principal.require(scope)
+        self.files.require(scope)
     }
 
     /// Returns the row of a path; `None` if it does not exist.
     fn existing(&self, path: &TreePath) -> Result<Option<Row>, Error> {
-        let view = self.files.store.view();
-        Ok(lookup(view.as_ref(), self.files.association, path)?)
+        let view = self.files.store().view();
+        Ok(lookup(view.as_ref(), self.files.association(), path)?)
     }
 
     /// Returns the locks of the association.
     fn locks(&self) -> Result<Arc<AssociationLocks>, Error> {
-        self.service.locks.of(self.files.association)
+        self.service.locks.of(self.files.association())
     }
 
     /// Checks the `If` field.
@@ -284,7 +253,7 @@ impl DavRequest<'_> {
         for (number, entry) in entries.iter().enumerate() {
             if number > 0 {
                 // A field can name thousands of entries, and each lookup costs as much as a request.
-                Slice::begin(Party::Association(self.files.association)).await;
+                Slice::begin(Party::Association(self.files.association())).await;
             }
             if entry.hold(&self.state_of(entry.url.as_deref())?) {
                 return Ok(());
@@ -300,7 +269,7 @@ impl DavRequest<'_> {
     fn state_of(&self, url: Option<&str>) -> Result<EntryState, Error> {
         let path = match url.map(url::parse_url) {
             None => self.path.clone(),
-            Some(Ok(below)) => tree_path(&self.files.root, &below)?,
+            Some(Ok(below)) => self.files.path(&below)?,
             // An entry of another server has no state that is known here.
             Some(Err(_)) => return Ok(EntryState::default()),
         };
@@ -344,7 +313,7 @@ impl DavRequest<'_> {
     ///
     /// Removes those of the path itself too if `with_own` is true.
     async fn end_locks(&self, path: &TreePath, with_own: bool) {
-        let (association, path) = (self.files.association, path.to_string());
+        let (association, path) = (self.files.association(), path.to_string());
         let ended = self.service.locks.remove_below(association, &path, with_own);
         if let Err(error) = ended.await {
             // The change is durable, so the request must not fail. The locks are back after a restart, and expire.
@@ -359,24 +328,11 @@ impl DavRequest<'_> {
         head: ResponseHead,
         change: &ChangeId,
     ) -> Result<(), Error> {
-        if let Some(shard) = self.files.store.shard_of(self.files.association) {
+        if let Some(shard) = self.files.preferred_shard() {
             exchange.prefer_shard(shard);
         }
         reply(exchange, head.field("Filegrid-Event", &change.to_string())).await
     }
-}
-
-/// Returns the path in the tree of the association for a path from the root of the user.
-///
-/// # Errors
-///
-/// [`Error::BadRequest`] if it is too long together with the root.
-fn tree_path(root: &TreePath, below: &TreePath) -> Result<TreePath, Error> {
-    let path = root.join(below);
-    if path.text_bytes() > PATH_MAX_BYTES {
-        return Err(Error::BadRequest(PathError::TooLong.to_string()));
-    }
-    Ok(path)
 }
 
 /// Returns the name of a method in the access log. Other protocols use the same names.

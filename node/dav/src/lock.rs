@@ -27,7 +27,7 @@ impl DavRequest<'_> {
         let body = exchange.read_body(REQUEST_BODY_MAX_BYTES).await?;
         self.check_conditions().await?;
         let expires_ms = clock::now_ms() + 1000 * i64::try_from(lock_seconds(exchange.head())).unwrap_or(0);
-        let (association, locks) = (self.files.association, &self.service.locks);
+        let (association, locks) = (self.files.association(), &self.service.locks);
         let path = self.path.to_string();
         if body.is_empty() {
             // The client renews a lock that it names in the field If.
@@ -38,7 +38,7 @@ impl DavRequest<'_> {
                 .await;
         }
         let row = self.existing(&self.path)?;
-        let is_missing = row.is_none() && self.path != self.files.root;
+        let is_missing = row.is_none() && self.path != *self.files.root();
         let lock = Lock {
             id: Uuid::new_v4(),
             path,
@@ -76,7 +76,7 @@ impl DavRequest<'_> {
     ) -> Result<(), Error> {
         let shown = ShownLocks {
             locks: &AssociationLocks::default(),
-            root: &self.files.root,
+            root: self.files.root(),
             now_ms: clock::now_ms(),
         };
         let mut body = document("prop");
@@ -100,7 +100,7 @@ impl DavRequest<'_> {
             return Err(Error::Forbidden("another user has this lock".to_owned()));
         }
         let locks = &self.service.locks;
-        locks.remove(self.files.association, &lock).await?;
+        locks.remove(self.files.association(), &lock).await?;
         reply(exchange, ResponseHead::new(204)).await
     }
 

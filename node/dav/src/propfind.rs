@@ -108,17 +108,16 @@ impl DavRequest<'_> {
         if requested.has_space() {
             requested.set_space(&self.files.space().await?);
         }
-        // The view is older than the row, so it has all entries even if the directory is deleted now.
-        let view = self.files.store.view();
-        let row = self.files.row(&self.path)?;
+        let snapshot = self.files.snapshot();
+        let row = snapshot.row(&self.path)?;
         let locks = self.locks()?;
-        let top = self.path.strip_prefix(&self.files.root).unwrap_or_default();
+        let top = self.path.strip_prefix(self.files.root()).unwrap_or_default();
         let top = top.to_string();
         let mut listing = Listing {
             requested: &requested,
             locks: ShownLocks {
                 locks: &locks,
-                root: &self.files.root,
+                root: self.files.root(),
                 now_ms: clock::now_ms(),
             },
             top: top.trim_end_matches('/'),
@@ -131,8 +130,8 @@ impl DavRequest<'_> {
         if let Some(Row::Dir(row)) = row {
             match depth {
                 Depth::Zero => {}
-                Depth::One => self.list(exchange, view.as_ref(), row.id, &mut listing).await?,
-                Depth::Infinity => self.list_all(exchange, view.as_ref(), &mut listing).await?,
+                Depth::One => self.list(exchange, &snapshot, row.id, &mut listing).await?,
+                Depth::Infinity => self.list_all(exchange, snapshot.view(), &mut listing).await?,
             }
         }
         listing.response.finish(exchange).await
@@ -142,13 +141,13 @@ impl DavRequest<'_> {
     async fn list(
         &self,
         exchange: &mut Exchange,
-        view: &dyn View,
+        snapshot: &filegrid_files::Snapshot,
         directory: DirId,
         listing: &mut Listing<'_>,
     ) -> Result<(), Error> {
-        let mut walk = self.files.walk(Some(directory), None);
+        let mut walk = snapshot.walk(Some(directory), None)?;
         while !walk.is_at_end() {
-            walk.step(view, &mut |name, row| {
+            walk.step(&mut |name, row| {
                 let path = format!("{}/{name}", listing.top);
                 listing.add(&path, Some(&row))
             })
@@ -165,11 +164,11 @@ impl DavRequest<'_> {
         view: &dyn View,
         listing: &mut Listing<'_>,
     ) -> Result<(), Error> {
-        let association = self.files.association;
-        let root_bytes = if self.files.root.is_root() {
+        let association = self.files.association();
+        let root_bytes = if self.files.root().is_root() {
             0
         } else {
-            self.files.root.text_bytes()
+            self.files.root().text_bytes()
         };
         let mut after = Some(self.path.clone());
         let (mut left, mut is_complete) = (DAV_DEEP_LIST_MAX_COUNT, true);

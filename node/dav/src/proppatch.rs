@@ -35,7 +35,7 @@ impl DavRequest<'_> {
         let base = self.required_state(exchange.head(), row.as_ref())?;
         self.check_locks(&self.path, false, false)?;
         let mut response = Multistatus::new();
-        let path = self.path.strip_prefix(&self.files.root).unwrap_or_default();
+        let path = self.path.strip_prefix(self.files.root()).unwrap_or_default();
         let is_dir = !matches!(row, Some(Row::File(_)));
         let url = href(&path.to_string(), is_dir);
         let out = response.text();

@@ -2,11 +2,10 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_files::{ChangeId, CommitError, INLINE_MAX_BYTES};
 use filegrid_http::conditional::{Validators, Verdict, file_etag};
 use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
-use filegrid_http::upload_body::{check_space, receive_body};
-use filegrid_store::limits::INLINE_MAX_BYTES;
-use filegrid_store::{ChangeId, StoreError};
+use filegrid_http::upload_body::receive_body;
 use filegrid_tree::{Command, NewFile, Precondition, Row, TreeError};
 
 use super::{DavRequest, headers, missing_parent, not_allowed};
@@ -25,7 +24,7 @@ impl DavRequest<'_> {
         // A version that appears while the conditions are checked must not be replaced.
         let row = self.existing(&self.path)?;
         self.check_conditions().await?;
-        if self.path == self.files.root || matches!(row, Some(Row::Dir(_))) {
+        if self.path == *self.files.root() || matches!(row, Some(Row::Dir(_))) {
             return Err(not_allowed());
         }
         let base = self.required_state(exchange.head(), row.as_ref())?;
@@ -43,36 +42,28 @@ impl DavRequest<'_> {
             .body_remaining()
             .or_else(|| expected?.trim().parse().ok());
         let room = self.files.check_room(&self.path, announced)?;
-        check_space(exchange, &self.files.store).await?;
         let mtime = headers::modified_ms(exchange.head());
-        let (store, association) = (&self.files.store, self.files.association);
-        // The rest of `stored` pins the received blob until the file is published.
-        let stored = receive_body(exchange, store, association, room.into()).await?;
+        let (batch, content) = receive_body(exchange, room).await?;
         // The upload may have taken hours.
-        let principal = &self.user.principal;
-        self.service.authenticator.recheck(principal, Scope::FileCreate)?;
         self.check_locks(&self.path, row.is_none(), false)?;
         let is_placeholder = match &row {
             Some(Row::File(row)) => row.is_placeholder(),
             _ => true,
         };
-        if stored.content.size == 0 && is_placeholder && self.sends_content_later(exchange.head()) {
+        if content.size == 0 && is_placeholder && self.sends_content_later(exchange.head()) {
             return self.put_placeholder(exchange, row.is_some()).await;
         }
-        let extents = stored.content.extents.clone();
-        let command = Command::Publish {
-            files: vec![NewFile {
-                path: self.path.clone(),
-                content: stored.content,
-                base,
-                mtime,
-            }],
-            make_parents: self.files.is_in_root(&self.path),
+        let extents = content.extents.clone();
+        let file = NewFile {
+            path: self.path.clone(),
+            content,
+            base,
+            mtime,
         };
-        let published = self.files.commit(command, stored.inline_blobs, Vec::new()).await;
+        let published = batch.publish(vec![file], self.files.is_in_root(&self.path)).await;
         let change = published.map_err(|error| match error {
             // Another client was faster.
-            StoreError::Tree(TreeError::Exists(_)) => Error::PreconditionFailed,
+            CommitError::Tree(TreeError::Exists(_)) => Error::PreconditionFailed,
             error => missing_parent(error.into()),
         })?;
         let is_own = |row: &Row| matches!(row, Row::File(file) if file.extents == extents);

@@ -103,8 +103,8 @@ impl ActiveUpload {
         announced: Option<u64>,
         saves_progress: bool,
     ) -> Result<(StoredFile, Option<Error>), Error> {
-        let room = self.check_room(announced)?;
-        let mut body = LimitedSource::new(body, room, self.offset());
+        let mut room = self.check_room(announced)?;
+        let mut body = LimitedSource::new(body, &mut room, self.offset());
         let (store, association, before) = (self.store.clone(), self.association, self.before.take());
         let mut appender = UploadAppender::new(&store, association, before.as_ref(), announced);
         let broken = loop {

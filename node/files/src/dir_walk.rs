@@ -1,51 +1,100 @@
 //! Listings of directories in slices, so that a large one delays no other client.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::rc::Rc;
 
-use filegrid_auth::OwnUploads;
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_tree::{AssociationId, DirId, RowRef, View, list_dir, list_dir_back};
+use filegrid_tree::{DirId, Row, RowRef, TreePath, View, list_dir, list_dir_back};
 
-use super::name_pattern::Pattern;
+use crate::{Pattern, UserFiles};
+
+/// Files of a user as they are at one moment.
+#[derive(Clone)]
+pub struct Snapshot {
+    files: UserFiles,
+    view: Rc<dyn View + Send>,
+}
 
 /// A walk over the entries of one directory, in the order of their names.
-#[derive(Debug)]
 pub struct DirWalk {
+    files: UserFiles,
+    /// `None` if each step reads the present entries.
+    view: Option<Rc<dyn View + Send>>,
     /// `None` at the end.
     directory: Option<DirId>,
     pattern: Option<Pattern>,
-    party: Party,
     is_descending: bool,
     /// Name of the last entry that was looked at.
     after: Option<String>,
-    /// Set if only these entries are visible.
-    own_uploads: Option<Arc<OwnUploads>>,
 }
 
-impl DirWalk {
-    /// Starts a walk over the entries that match the pattern, or over all.
+impl UserFiles {
+    /// Returns the files as they are now.
     ///
-    /// `directory` is `None` for a root that has no row yet: the walk ends at once.
+    /// A snapshot keeps old rows on the disk, so only a request may hold one.
     #[must_use]
-    pub fn new(association: AssociationId, directory: Option<DirId>, pattern: Option<Pattern>) -> Self {
-        Self {
-            directory,
-            pattern,
-            party: Party::Association(association),
-            is_descending: false,
-            after: None,
-            own_uploads: None,
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            files: self.clone(),
+            view: self.store().view().into(),
         }
     }
 
-    /// Shows only the uploads of a session.
-    #[must_use]
-    pub(super) fn limited_to(self, own_uploads: Option<Arc<OwnUploads>>) -> Self {
-        Self { own_uploads, ..self }
+    /// Starts a walk over the entries that the user sees and that match the pattern, or over all.
+    ///
+    /// `directory` is `None` for a root that has no row yet: the walk ends at once.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`] if the user may not list. A write-only account lists its own uploads.
+    pub fn walk(&self, directory: Option<DirId>, pattern: Option<Pattern>) -> Result<DirWalk, Error> {
+        if !self.is_write_only() {
+            self.require(Scope::FileList)?;
+        }
+        Ok(DirWalk {
+            files: self.clone(),
+            view: None,
+            directory,
+            pattern,
+            is_descending: false,
+            after: None,
+        })
+    }
+}
+
+impl Snapshot {
+    /// Works like [`UserFiles::row`].
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::row`].
+    pub fn row(&self, path: &TreePath) -> Result<Option<Row>, Error> {
+        self.files.row_in(self.view.as_ref(), path)
     }
 
+    /// Works like [`UserFiles::walk`].
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::walk`].
+    pub fn walk(&self, directory: Option<DirId>, pattern: Option<Pattern>) -> Result<DirWalk, Error> {
+        let view = Some(Rc::clone(&self.view));
+        Ok(DirWalk {
+            view,
+            ..self.files.walk(directory, pattern)?
+        })
+    }
+
+    /// Returns the rows.
+    #[must_use]
+    pub fn view(&self) -> &dyn View {
+        self.view.as_ref()
+    }
+}
+
+impl DirWalk {
     /// Reverses the order if `is_descending` is true.
     #[must_use]
     pub fn descending(self, is_descending: bool) -> Self {
@@ -76,26 +125,25 @@ impl DirWalk {
     ///
     /// # Errors
     ///
-    /// If rows cannot be read.
+    /// Those of [`UserFiles::check_current`], or rows cannot be read.
     pub async fn step(
         &mut self,
-        view: &dyn View,
         visit: &mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         let Some(directory) = self.directory else {
             return Ok(());
         };
-        let slice = Slice::begin(self.party).await;
+        let slice = Slice::begin(Party::Association(self.files.association())).await;
+        self.files.check_current()?;
+        let view = self
+            .view
+            .clone()
+            .unwrap_or_else(|| self.files.store().view().into());
+        let view = view.as_ref();
         let mut last = None;
         let each = &mut |name: &str, row: RowRef<'_>| {
             let is_match = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
-            let is_visible = self.own_uploads.as_ref().is_none_or(|own| match row.version() {
-                Some(version) => own.has_file(version),
-                None => row
-                    .directory()
-                    .is_some_and(|directory| own.has_directory(directory)),
-            });
-            let flow = if is_match && is_visible {
+            let flow = if is_match && self.files.lists(&row) {
                 visit(name, row)
             } else {
                 ControlFlow::Continue(())

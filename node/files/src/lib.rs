@@ -7,6 +7,7 @@ mod current_dir;
 mod dir_walk;
 mod error_paths;
 pub mod events;
+mod gate;
 mod kept_paths;
 pub mod limits;
 pub mod list_format;
@@ -14,23 +15,31 @@ mod name_pattern;
 mod quota;
 mod read_ahead;
 mod receive_file;
+mod reservations;
 mod send_file;
 mod upload_appender;
+mod upload_batch;
 mod upload_target;
 mod user_files;
 
 pub use self::active_upload::{ActiveUpload, end_upload};
 pub use self::current_dir::CurrentDir;
-pub use self::dir_walk::DirWalk;
+pub use self::dir_walk::{DirWalk, Snapshot};
 pub use self::error_paths::{hide_root, hide_root_in_text};
+pub use self::gate::{Client, Delegation, Gate, Grant, Link, Memory, SharedGate, UserFiles};
 pub use self::kept_paths::KeptPath;
 pub use self::name_pattern::Pattern;
-pub use self::quota::{LimitedSource, UploadRoom, UserSpace, with_limits};
+pub(crate) use self::quota::LimitedSource;
+pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};
 pub use self::read_ahead::{Ahead, copy};
 pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents, receive};
 pub use self::send_file::{Sink, send};
+pub use self::upload_batch::UploadBatch;
 pub use self::upload_target::{ContinuedUpload, NewContent, UploadTarget, log_unless_kept};
-pub use self::user_files::UserFiles;
+pub use self::user_files::CommitError;
+// Values that only the gate hands out.
+pub use filegrid_store::limits::INLINE_MAX_BYTES;
+pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile};
 
 #[cfg(test)]
 mod tests;

@@ -11,6 +11,10 @@ pub const RELAY_FRAME_MAX_BYTES: usize = 512 << 10;
 ///
 /// After a crash the client sends at most so many again.
 pub(crate) const UPLOAD_CHECKPOINT_BYTES: u64 = 64 << 20;
+/// Small blobs of one upload that stay in memory until its change is committed.
+///
+/// Beyond it they go to the log ahead of the change.
+pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
 /// Bytes of a listing that are sent together.
 pub const LISTING_PIECE_BYTES: usize = 64 << 10;
 

@@ -6,62 +6,105 @@ use std::time::Duration;
 use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
+use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{
-    ChangeSource, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Store, StoreError,
+    ChangeSource, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Store, StoreError, share_usage,
 };
 use filegrid_tree::{AssociationId, BinPolicy, Row, TreePath, lookup};
 
-use super::receive_file::Source;
-use super::user_files::UserFiles;
+use crate::reservations::{ByteLimit, Crowded, LimitOwner, Reservation, Reservations};
+use crate::{Source, UserFiles};
 
-/// Longest file that an upload can store, determined before its first byte arrives.
+/// Room of an upload in the byte limits of its user, determined before its first byte arrives.
 ///
-/// Other uploads may take the room meanwhile, so the committer checks the quotas again.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct UploadRoom(Option<RoomLimit>);
-
-#[derive(Debug, Clone, Copy)]
-struct RoomLimit {
-    /// Length of the longest file that fits.
-    max_bytes: u64,
-    /// Quota that a longer one would exceed.
-    owner: QuotaOwner,
-    limit: QuotaLimit,
+/// The upload reserves it as its bytes arrive, and holds it until this is dropped. The committer checks the limits
+/// again.
+#[derive(Debug, Default)]
+pub struct UploadRoom {
+    limits: Vec<ByteLimit>,
+    /// Stored bytes that the upload replaces or continues.
+    replaced_bytes: u64,
+    /// Length of the file before the first byte of this upload.
+    stored_bytes: u64,
+    /// Maximum length that a link sets.
+    max_file_bytes: Option<u64>,
+    /// Counters of all uploads in progress.
+    all: Option<Arc<Reservations>>,
+    reservation: Option<Reservation>,
 }
 
 impl UploadRoom {
-    /// Returns true if no quota limits the length.
+    /// Returns true if nothing limits the length.
     #[must_use]
     pub fn is_unlimited(&self) -> bool {
-        self.0.is_none()
+        self.limits.is_empty() && self.max_file_bytes.is_none()
     }
 
     /// Returns the room after `bytes` more were freed.
     #[must_use]
-    pub fn plus(self, bytes: u64) -> Self {
-        Self(self.0.map(|limit| RoomLimit {
-            max_bytes: limit.max_bytes.saturating_add(bytes),
-            ..limit
-        }))
+    pub(crate) fn plus(mut self, bytes: u64) -> Self {
+        self.replaced_bytes = self.replaced_bytes.saturating_add(bytes);
+        self
     }
 
-    /// Refuses a file with `length` bytes if it does not fit.
+    /// Refuses a file with `length` bytes if it would not fit even without other uploads.
     ///
     /// # Errors
     ///
-    /// [`Error::QuotaExceeded`].
+    /// [`Error::QuotaExceeded`], or [`Error::TooLarge`] for the limit of a link.
     pub fn check(&self, length: u64) -> Result<(), Error> {
+        check_file_length(length, self.max_file_bytes.unwrap_or(u64::MAX))?;
         self.refusal(length)
             .map_or(Ok(()), |refusal| Err(refused(refusal)))
     }
 
+    /// Reserves the room of a file that has grown to `length` bytes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UploadRoom::check`], also if other uploads in progress hold the room.
+    pub fn reserve(&mut self, length: u64) -> Result<(), Error> {
+        self.check(length)?;
+        let bytes = length.saturating_sub(self.stored_bytes);
+        // A small file waits in memory, and must not pay for a lock that all shards share.
+        let Some(all) = self.all.as_ref().filter(|_| bytes > INLINE_MAX_BYTES as u64) else {
+            return Ok(());
+        };
+        let replaced_bytes = self.replaced_bytes.saturating_sub(self.stored_bytes);
+        let reservation = self
+            .reservation
+            .get_or_insert_with(|| all.begin(&self.limits, replaced_bytes));
+        reservation.grow_to(bytes).map_err(|refusal| crowded(&refusal))
+    }
+
     fn refusal(&self, length: u64) -> Option<QuotaExceeded> {
-        let room = self.0.filter(|room| length > room.max_bytes)?;
-        Some(QuotaExceeded {
-            owner: room.owner,
-            limit: room.limit,
-            excess: length - room.max_bytes,
+        let (owner, limit) = self.smallest_quota()?;
+        let room = free_bytes(limit).saturating_add(self.replaced_bytes);
+        (length > room).then(|| QuotaExceeded {
+            owner,
+            limit: QuotaLimit::Bytes(limit.max_bytes),
+            excess: length - room,
         })
+    }
+
+    fn smallest_quota(&self) -> Option<(QuotaOwner, &ByteLimit)> {
+        let quotas = self
+            .limits
+            .iter()
+            .filter_map(|limit| Some((quota_owner(&limit.owner)?, limit)));
+        quotas.min_by_key(|(_, limit)| free_bytes(limit))
+    }
+}
+
+fn free_bytes(limit: &ByteLimit) -> u64 {
+    limit.max_bytes.saturating_sub(limit.used_bytes)
+}
+
+fn quota_owner(owner: &LimitOwner) -> Option<QuotaOwner> {
+    match owner {
+        LimitOwner::Association(_) => Some(QuotaOwner::Association),
+        LimitOwner::Account(..) => Some(QuotaOwner::Account),
+        LimitOwner::Link(_) => None,
     }
 }
 
@@ -69,17 +112,49 @@ fn refused(refusal: QuotaExceeded) -> Error {
     StoreError::from(refusal).into()
 }
 
-/// Source that fails when more arrives than an upload can store.
-pub struct LimitedSource<'a, S> {
+fn crowded(refusal: &Crowded) -> Error {
+    let Crowded {
+        max_bytes,
+        other_bytes,
+        ..
+    } = refusal;
+    match quota_owner(&refusal.owner) {
+        Some(owner) => Error::QuotaExceeded(format!(
+            "the quota of the {owner} is exceeded: it allows {max_bytes} bytes, and other uploads in progress hold \
+             {other_bytes}; try again when they have ended"
+        )),
+        None => StoreError::ShareFull.into(),
+    }
+}
+
+/// Refuses a file that is longer than a maximum.
+///
+/// # Errors
+///
+/// [`Error::TooLarge`].
+pub fn check_file_length(bytes: u64, max_bytes: u64) -> Result<(), Error> {
+    if bytes <= max_bytes {
+        return Ok(());
+    }
+    Err(Error::TooLarge(format!(
+        "the file is longer than {max_bytes} bytes, which is the maximum here"
+    )))
+}
+
+/// Source that reserves room for its bytes, and fails when there is none.
+pub(crate) struct LimitedSource<'a, S> {
     source: &'a mut S,
-    room: UploadRoom,
-    /// Length of the file so far.
+    room: &'a mut UploadRoom,
+    /// Present length of the file.
     length: u64,
 }
 
 impl<'a, S: Source> LimitedSource<'a, S> {
     /// Creates a source for a file that has `length` bytes already.
-    pub fn new(source: &'a mut S, room: UploadRoom, length: u64) -> Self {
+    pub(crate) fn new(source: &'a mut S, room: &'a mut UploadRoom, length: u64) -> Self {
+        if room.reservation.is_none() {
+            room.stored_bytes = length;
+        }
         Self { source, room, length }
     }
 }
@@ -92,7 +167,7 @@ impl<S: Source> Source for LimitedSource<'_, S> {
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let read = self.source.read_unless_paused(out).await?;
         self.length += read.unwrap_or(0) as u64;
-        self.room.check(self.length)?;
+        self.room.reserve(self.length)?;
         Ok(read)
     }
 }
@@ -117,22 +192,21 @@ pub struct UserSpace {
 /// Quota with what counts against it.
 ///
 /// The bin does not, although it has a share of the quota: it is purged when an upload needs the room.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct UsedQuota {
-    owner: QuotaOwner,
+    owner: LimitOwner,
     quota: Quota,
     bytes: u64,
     files: u64,
 }
 
 impl UsedQuota {
-    /// Returns the room that the quota leaves; `None` if it does not limit bytes.
-    fn room(&self) -> Option<RoomLimit> {
-        let max = self.quota.max_bytes?;
-        Some(RoomLimit {
-            max_bytes: max.saturating_sub(self.bytes),
-            owner: self.owner,
-            limit: QuotaLimit::Bytes(max),
+    /// Returns its limit of bytes, if it has one.
+    fn byte_limit(&self) -> Option<ByteLimit> {
+        Some(ByteLimit {
+            max_bytes: self.quota.max_bytes?,
+            owner: self.owner.clone(),
+            used_bytes: self.bytes,
         })
     }
 
@@ -145,7 +219,7 @@ impl UsedQuota {
     fn refuse_file(&self) -> Option<QuotaExceeded> {
         let max = self.quota.max_files.filter(|max| self.files >= *max)?;
         Some(QuotaExceeded {
-            owner: self.owner,
+            owner: quota_owner(&self.owner)?,
             limit: QuotaLimit::Files(max),
             excess: self.files - max + 1,
         })
@@ -208,7 +282,7 @@ pub(super) fn check_room(
             None => 0,
         },
     };
-    let room = smallest_room(&quotas).plus(replaced_bytes);
+    let room = room_in(&quotas).plus(replaced_bytes);
     room.check(announced.unwrap_or(0))?;
     Ok(room)
 }
@@ -220,8 +294,52 @@ impl UserFiles {
     ///
     /// [`Error::QuotaExceeded`] if a file with `announced` bytes does not fit, or if there may be no further file.
     pub fn check_room(&self, path: &TreePath, announced: Option<u64>) -> Result<UploadRoom, Error> {
-        let quota = self.source().quota;
-        check_room(&self.store, self.association, quota.as_deref(), path, announced)
+        let room = check_room(
+            self.store(),
+            self.association(),
+            self.quota().as_deref(),
+            path,
+            None,
+        )?;
+        let room = self.complete_room(room)?;
+        room.check(announced.unwrap_or(0))?;
+        Ok(room)
+    }
+
+    /// Refuses a file of `bytes` bytes if the disk has no room for it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::StorageFull`].
+    pub async fn check_disk(&self, bytes: u64) -> Result<(), Error> {
+        let needed = self.store().low_water_bytes().saturating_add(bytes);
+        match self.store().disk_space().await {
+            Some(disk) if disk.free_bytes < needed => Err(Error::StorageFull),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the quotas that the user has at this moment.
+    fn quota(&self) -> Option<Arc<QuotaCheck>> {
+        let source = self.client().protocol.into();
+        with_limits(source, self.gate().registry(), self.association(), self.account()).quota
+    }
+
+    /// Adds the limits of the user's link to the room in its quotas, and lets it count with other uploads.
+    fn complete_room(&self, mut room: UploadRoom) -> Result<UploadRoom, Error> {
+        if let Some(link) = self.grant().link() {
+            room.max_file_bytes = link.max_bytes;
+            if let Some(share) = &link.share {
+                let usage = share_usage(self.store().view().as_ref(), self.association(), &link.id)?;
+                room.limits.push(ByteLimit {
+                    owner: LimitOwner::Link(link.id.clone()),
+                    max_bytes: share.max_bytes,
+                    used_bytes: usage.uploaded_bytes,
+                });
+            }
+        }
+        room.all = (!room.limits.is_empty()).then(|| Arc::clone(self.gate().reservations()));
+        Ok(room)
     }
 
     /// Returns the room for files whose paths are not known yet.
@@ -232,15 +350,15 @@ impl UserFiles {
     ///
     /// The tree cannot be read.
     pub fn room_for_any(&self) -> Result<UploadRoom, Error> {
-        let quota = self.source().quota;
-        let room = smallest_room(&used_quotas(&self.store, self.association, quota.as_deref())?);
-        if room.is_unlimited() {
+        let quotas = used_quotas(self.store(), self.association(), self.quota().as_deref())?;
+        let room = self.complete_room(room_in(&quotas))?;
+        if room.limits.is_empty() {
             return Ok(room);
         }
-        let seen_bytes = self.store.usage_of(self.association, &self.root)?.bytes;
+        let seen_bytes = self.store().usage_of(self.association(), self.root())?.bytes;
         // An interrupted upload ends when the client sends the file again.
-        let interrupted_bytes = match self.account {
-            Some(account) => self.store.upload_bytes_of(self.association, account)?,
+        let interrupted_bytes = match self.account() {
+            Some(account) => self.store().upload_bytes_of(self.association(), account)?,
             None => 0,
         };
         Ok(room.plus(seen_bytes.saturating_add(interrupted_bytes)))
@@ -252,18 +370,20 @@ impl UserFiles {
     ///
     /// The tree cannot be read, or the free space of the disk is unknown.
     pub async fn space(&self) -> Result<UserSpace, Error> {
-        let (store, association, quota) = (&self.store, self.association, self.source().quota);
+        let (store, association, quota) = (self.store(), self.association(), self.quota());
         let quotas = used_quotas(store, association, quota.as_deref())?;
-        let usage = store.usage_of(association, &self.root)?;
-        let upload_bytes = match self.account {
+        let usage = store.usage_of(association, self.root())?;
+        let upload_bytes = match self.account() {
             Some(account) => store.upload_bytes_of(association, account)?,
-            None if self.root.is_root() => store.usage(association)?.upload_bytes,
+            None if self.root().is_root() => store.usage(association)?.upload_bytes,
             None => 0,
         };
         let used_bytes = usage.bytes.saturating_add(upload_bytes);
-        let room = smallest_room(&quotas).0;
+        let room = room_in(&quotas)
+            .smallest_quota()
+            .map(|(_, limit)| free_bytes(limit));
         let (free_bytes, total_bytes) = match room {
-            Some(room) => (room.max_bytes, room.max_bytes.saturating_add(used_bytes)),
+            Some(room) => (room, room.saturating_add(used_bytes)),
             None => {
                 let disk = store.disk_space().await.ok_or_else(|| Error::Unavailable {
                     detail: "the free space is unknown at the moment: try again".to_owned(),
@@ -296,7 +416,7 @@ fn used_quotas(
     if !check.association.is_unlimited() {
         let usage = store.usage(association)?;
         quotas.push(UsedQuota {
-            owner: QuotaOwner::Association,
+            owner: LimitOwner::Association(association),
             quota: check.association,
             bytes: usage.files.bytes.saturating_add(usage.upload_bytes),
             files: usage.files.entries,
@@ -306,7 +426,7 @@ fn used_quotas(
         let usage = store.usage_of(association, &account.root)?;
         let upload_bytes = store.upload_bytes_of(association, account.id)?;
         quotas.push(UsedQuota {
-            owner: QuotaOwner::Account,
+            owner: LimitOwner::Account(association, account.id),
             quota: account.quota,
             bytes: usage.bytes.saturating_add(upload_bytes),
             files: usage.entries,
@@ -315,16 +435,20 @@ fn used_quotas(
     Ok(quotas)
 }
 
-fn smallest_room(quotas: &[UsedQuota]) -> UploadRoom {
-    let rooms = quotas.iter().filter_map(UsedQuota::room);
-    UploadRoom(rooms.min_by_key(|room| room.max_bytes))
+fn room_in(quotas: &[UsedQuota]) -> UploadRoom {
+    UploadRoom {
+        limits: quotas.iter().filter_map(UsedQuota::byte_limit).collect(),
+        ..UploadRoom::default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn used(owner: QuotaOwner, max_bytes: Option<u64>, max_files: Option<u64>) -> UsedQuota {
+    const KEY: AssociationId = AssociationId::from_u128(1);
+
+    fn used(owner: LimitOwner, max_bytes: Option<u64>, max_files: Option<u64>) -> UsedQuota {
         UsedQuota {
             owner,
             quota: Quota { max_bytes, max_files },
@@ -336,10 +460,10 @@ mod tests {
     #[test]
     fn the_smallest_quota_decides() {
         let quotas = [
-            used(QuotaOwner::Association, Some(100), None),
-            used(QuotaOwner::Account, Some(70), Some(5)),
+            used(LimitOwner::Association(KEY), Some(100), None),
+            used(LimitOwner::Account(KEY, 1), Some(70), Some(5)),
         ];
-        let room = smallest_room(&quotas);
+        let room = room_in(&quotas);
         assert_eq!(room.refusal(10), None);
         let refusal = QuotaExceeded {
             owner: QuotaOwner::Account,
@@ -355,8 +479,8 @@ mod tests {
 
     #[test]
     fn without_a_quota_everything_fits() {
-        let room = smallest_room(&[used(QuotaOwner::Association, None, Some(9))]);
-        assert!(room.is_unlimited() && room.plus(1).is_unlimited());
+        let room = room_in(&[used(LimitOwner::Association(KEY), None, Some(9))]);
+        assert!(room.is_unlimited());
         assert!(room.check(u64::MAX).is_ok());
     }
 }

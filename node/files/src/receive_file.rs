@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
 
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::metrics::{self, ClientProtocol};
@@ -12,6 +13,8 @@ use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
 use filegrid_tree::{AssociationId, Extent, FileContent};
 use futures::future::{Either, select};
+
+use crate::{LimitedSource, UploadRoom, UserFiles};
 
 /// Size of the first buffer, enough for a small file.
 const SMALL_BYTES: usize = 16 << 10;
@@ -51,7 +54,7 @@ pub struct StoredFile {
     /// Small blob that will be written to the log together with the change.
     pub inline_blobs: Vec<InlineBlob>,
     /// Pin that keeps a large blob.
-    pub(super) _pin: PinSet,
+    pub(super) pin: PinSet,
 }
 
 impl StoredFile {
@@ -66,7 +69,7 @@ impl StoredFile {
         Self {
             content,
             inline_blobs: Vec::new(),
-            _pin: pin,
+            pin,
         }
     }
 
@@ -76,7 +79,7 @@ impl StoredFile {
         Ok(Self {
             content,
             inline_blobs: blob.into_iter().collect(),
-            _pin: PinSet::default(),
+            pin: PinSet::default(),
         })
     }
 }
@@ -87,6 +90,30 @@ pub struct ReceivedFile {
     pub stored: StoredFile,
     /// Error that ended the transfer early; `None` if the file is complete.
     pub broken: Option<Error>,
+}
+
+impl UserFiles {
+    /// Receives a file until it ends, its source fails, or the user has no room for more.
+    ///
+    /// The file has `length` bytes already.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the user may not upload, or the disk fails. Later refusals and errors of the source are in the result.
+    pub async fn receive(
+        &self,
+        source: &mut impl Source,
+        room: &mut UploadRoom,
+        length: u64,
+    ) -> Result<ReceivedFile, Error> {
+        self.require(Scope::FileCreate)?;
+        receive(
+            &mut LimitedSource::new(source, room, length),
+            self.store(),
+            self.association(),
+        )
+        .await
+    }
 }
 
 /// Receives a file until it ends or its source fails.

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
-use filegrid_auth::client_limits::Throttle;
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::metrics::{self, ClientProtocol};
@@ -12,15 +12,12 @@ use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::SEND_SLICE_BYTES;
 use filegrid_store::{BlobRange, FileChunk, FileReader};
 
+use crate::UserFiles;
+
 /// Receiver of file bytes, such as a connection.
 pub trait Sink {
     /// Returns the protocol whose sent bytes are counted; `None` if no client receives them.
     fn via(&self) -> Option<ClientProtocol> {
-        None
-    }
-
-    /// Returns the limit of the bandwidth; `None` if the receiver has none.
-    fn throttle(&self) -> Option<&Throttle> {
         None
     }
 
@@ -39,7 +36,23 @@ pub trait Sink {
     ) -> impl Future<Output = Result<(), Error>>;
 }
 
-/// Sends a range of a file.
+impl UserFiles {
+    /// Sends a range of a file to the client, within its bandwidth, while it has the right to it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::admit`]. Otherwise if the peer is gone or slow, the disk fails, or the file is damaged.
+    pub async fn send(
+        &self,
+        sink: &mut impl Sink,
+        content: &FileReader,
+        range: Range<u64>,
+    ) -> Result<(), Error> {
+        send(Some(self), sink, content, range).await
+    }
+}
+
+/// Sends a range of a file to `user`, or to the node itself.
 ///
 /// `sendfile` is used only for bytes in the page cache, since it would block the shard while it reads from the
 /// disk. Other bytes are read through io_uring, and only those are verified.
@@ -47,18 +60,23 @@ pub trait Sink {
 /// # Errors
 ///
 /// Fails if the peer is gone or too slow, the disk fails, or the file is damaged.
-pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>) -> Result<(), Error> {
+pub async fn send(
+    user: Option<&UserFiles>,
+    sink: &mut impl Sink,
+    content: &FileReader,
+    range: Range<u64>,
+) -> Result<(), Error> {
     let mut at = range.start;
     let mut buffer = None;
     while at < range.end {
         let mut slice_bytes = (range.end - at).min(SEND_SLICE_BYTES);
-        if let Some(throttle) = sink.throttle() {
-            slice_bytes = throttle.admit(slice_bytes).await?;
+        if let Some(user) = user {
+            slice_bytes = user.admit(Direction::Download, slice_bytes).await?;
         }
         if sink.takes_files()
             && let Some(fd) = content.memory_file()
         {
-            count(sink, slice_bytes);
+            count(user, sink, slice_bytes);
             sink.send_file(fd, at, slice_bytes).await?;
             at += slice_bytes;
             continue;
@@ -66,7 +84,7 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
         let chunk = content.read_chunk(at, slice_bytes).await?;
         let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
         at += chunk.length();
-        count(sink, chunk.length());
+        count(user, sink, chunk.length());
         match &chunk {
             FileChunk::Bytes(bytes) => {
                 for piece in bytes.chunks(COLD_READ_BYTES) {
@@ -85,9 +103,9 @@ pub async fn send(sink: &mut impl Sink, content: &FileReader, range: Range<u64>)
 }
 
 /// Counts bytes for the bandwidth limit and the metrics of a receiver.
-fn count(sink: &impl Sink, bytes: u64) {
-    if let Some(throttle) = sink.throttle() {
-        throttle.count(bytes);
+fn count(user: Option<&UserFiles>, sink: &impl Sink, bytes: u64) {
+    if let Some(user) = user {
+        user.count(Direction::Download, bytes);
     }
     if let Some(via) = sink.via() {
         metrics::mine().via(via).sent.add(bytes);

@@ -4,13 +4,14 @@
 
 use std::fmt::Display;
 
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_store::{InlineBlob, OpenFile, ResumableCommand, ResumableOp, ResumableUpload, StoreError};
 use filegrid_tree::{Command, FileContent, Id, NewFile, Precondition, Row, TreePath, lookup};
 
-use super::quota::UploadRoom;
-use super::user_files::{CreatedEntry, UserFiles};
+use crate::gate::CreatedEntry;
+use crate::{CommitError, UploadRoom, UserFiles};
 
 /// Path that an account uploads to, with the account's resumable upload there.
 #[derive(Clone)]
@@ -52,8 +53,8 @@ impl UploadTarget {
     pub fn interrupted(&self) -> Result<Option<ResumableUpload>, StoreError> {
         let files = &self.files;
         files
-            .store
-            .resumable_upload(files.association, self.account, &self.path)
+            .store()
+            .resumable_upload(files.association(), self.account, &self.path)
     }
 
     /// Returns the interrupted upload if clients may resume it.
@@ -75,8 +76,8 @@ impl UploadTarget {
     pub fn open_resumable(&self) -> Result<Option<(ContinuedUpload, OpenFile)>, StoreError> {
         let files = &self.files;
         let opened = files
-            .store
-            .open_resumable(files.association, self.account, &self.path)?;
+            .store()
+            .open_resumable(files.association(), self.account, &self.path)?;
         let opened = opened.filter(|(upload, _)| upload.base.is_none());
         Ok(opened.map(|(upload, content)| {
             let continued = ContinuedUpload {
@@ -124,7 +125,7 @@ impl UploadTarget {
     /// The tree cannot be read.
     pub fn version(&self) -> Result<Option<u64>, Error> {
         let files = &self.files;
-        match lookup(files.store.view().as_ref(), files.association, &self.path)? {
+        match lookup(files.store().view().as_ref(), files.association(), &self.path)? {
             Some(Row::File(row)) => Ok(Some(row.version)),
             _ => Ok(None),
         }
@@ -140,7 +141,7 @@ impl UploadTarget {
         new: NewContent,
         base: Precondition,
         mtime: Option<i64>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), CommitError> {
         let command = Command::Publish {
             files: vec![NewFile {
                 path: self.path.clone(),
@@ -166,7 +167,8 @@ impl UploadTarget {
         new: NewContent,
         upload: ContinuedUpload,
         mtime: Option<i64>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), CommitError> {
+        self.files.require(Scope::FileCreate)?;
         let created = CreatedEntry {
             path: self.path.clone(),
             extents: Some(new.content.extents.clone()),
@@ -179,7 +181,10 @@ impl UploadTarget {
         };
         self.commit_resumable(publish, new.inline_blobs).await?;
         self.files.note_uploads(&[created]);
-        metrics::mine().via(self.files.protocol.into()).changes.add(1);
+        metrics::mine()
+            .via(self.files.client().protocol.into())
+            .changes
+            .add(1);
         Ok(())
     }
 
@@ -193,14 +198,14 @@ impl UploadTarget {
         received: NewContent,
         base: Option<u64>,
         continued: Option<ContinuedUpload>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, CommitError> {
         self.create_root().await?;
         let keep = ResumableOp::Keep {
             content: received.content,
             base,
             from: continued.map(|upload| upload.id),
         };
-        self.commit_resumable(keep, received.inline_blobs).await
+        Ok(self.commit_resumable(keep, received.inline_blobs).await?)
     }
 
     /// Returns true if an interrupted upload may be resumed.
@@ -213,15 +218,17 @@ impl UploadTarget {
     }
 
     /// Creates the account's root if the upload is its first one: resumable uploads need a directory.
-    async fn create_root(&self) -> Result<(), StoreError> {
+    async fn create_root(&self) -> Result<(), CommitError> {
         let files = &self.files;
         if !files.is_in_root(&self.path)
-            || lookup(files.store.view().as_ref(), files.association, &files.root)?.is_some()
+            || lookup(files.store().view().as_ref(), files.association(), files.root())
+                .map_err(Error::from)?
+                .is_some()
         {
             return Ok(());
         }
         let command = Command::MakeDir {
-            path: files.root.clone(),
+            path: files.root().clone(),
             parents: true,
             existing_ok: true,
         };
@@ -241,8 +248,8 @@ impl UploadTarget {
         let files = &self.files;
         let committed =
             files
-                .store
-                .commit_resumable(files.association, files.source(), command, inline_blobs);
+                .store()
+                .commit_resumable(files.association(), files.source(), command, inline_blobs);
         committed.await
     }
 }

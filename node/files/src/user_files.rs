@@ -1,52 +1,47 @@
-//! Files as one logged-in user sees and changes them. All protocols read rows and commit changes here.
+//! Reads and changes of a user. Each checks the rights that the user has at that moment.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::{OwnUploads, RegistryCache};
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
-use filegrid_store::{
-    ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, Store, StoreError, UploadLink,
-};
-use filegrid_tree::{
-    AssociationId, Command, DirId, Extent, FileRow, Origin, Precondition, Protocol, Row, TreeError, TreePath,
-    lookup,
-};
+use filegrid_store::{ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, StoreError};
+use filegrid_tree::{Command, FileRow, Origin, Protocol, Row, TreeError, TreePath, View, lookup};
+use futures::future::{Either, select};
 
-use super::dir_walk::DirWalk;
-use super::kept_paths::check_movable;
-use super::name_pattern::Pattern;
-use super::quota::with_limits;
 use crate::limits::{CHECKSUM_POLL_MS, CHECKSUM_TIMEOUT_MS};
+use crate::quota::with_limits;
+use crate::{Grant, UserFiles};
 
-/// Files of a user's association, with the user's root and rights.
-///
-/// Paths are those of the association's tree. The adapter of each protocol resolves what its clients send.
-#[derive(Clone)]
-pub struct UserFiles {
-    /// The store of this shard.
-    pub store: Store,
-    /// UUID of the association.
-    pub association: AssociationId,
-    /// Directory that holds all that the user sees. It has no row before its first upload.
-    pub root: TreePath,
-    /// False for a read-only account.
-    pub may_write: bool,
-    /// Set for a write-only account: the uploads of its session, which are all the files that it sees.
-    ///
-    /// It creates files and renames these, and cannot read, replace or delete any.
-    pub own_uploads: Option<Arc<OwnUploads>>,
-    /// Protocol of the client.
-    pub protocol: Protocol,
-    /// Origin of the changes; `None` for a session that only reads.
-    pub origin: Option<Arc<Origin>>,
-    /// Link by which a visitor uploads with the rights of the user. A change counts as a use of it.
-    pub link: Option<Box<UploadLink>>,
-    /// Registry with the quotas of the user, which are read at each change.
-    pub registry: Arc<RegistryCache>,
-    /// ID of the account; `None` for an API user.
-    pub account: Option<u64>,
+/// Reason why a change was not committed.
+#[derive(Debug, thiserror::Error)]
+pub enum CommitError {
+    /// The tree has refused the command. Protocols tell a taken name from a changed file by this.
+    #[error(transparent)]
+    Tree(TreeError),
+    /// Any other reason.
+    #[error(transparent)]
+    Other(#[from] Error),
+}
+
+impl From<StoreError> for CommitError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Tree(error) => Self::Tree(error),
+            other => Self::Other(other.into()),
+        }
+    }
+}
+
+impl From<CommitError> for Error {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Tree(error) => error.into(),
+            CommitError::Other(error) => error,
+        }
+    }
 }
 
 impl UserFiles {
@@ -54,14 +49,15 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`], or the tree cannot be read.
+    /// [`Error::NotFound`], those of [`UserFiles::check_current`], or the tree cannot be read.
     pub fn row(&self, path: &TreePath) -> Result<Option<Row>, Error> {
-        let found = lookup(self.store.view().as_ref(), self.association, path)?;
-        let found = found.filter(|row| match (&self.own_uploads, row) {
-            (Some(own), Row::File(file)) => own.has_file(file.version),
-            _ => true,
-        });
-        if found.is_none() && *path != self.root {
+        self.row_in(self.store().view().as_ref(), path)
+    }
+
+    pub(crate) fn row_in(&self, view: &dyn View, path: &TreePath) -> Result<Option<Row>, Error> {
+        self.check_inside(path)?;
+        let found = lookup(view, self.association(), path)?.filter(|row| self.sees(row));
+        if found.is_none() && path != self.root() {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
         Ok(found)
@@ -71,16 +67,11 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// The tree cannot be read.
+    /// Those of [`UserFiles::check_current`], or the tree cannot be read.
     pub fn is_free(&self, path: &TreePath) -> Result<bool, Error> {
-        let found = lookup(self.store.view().as_ref(), self.association, path)?;
-        Ok(found.is_none() && *path != self.root)
-    }
-
-    /// Starts a walk over the entries of a directory that the user sees, see [`DirWalk::new`].
-    #[must_use]
-    pub fn walk(&self, directory: Option<DirId>, pattern: Option<Pattern>) -> DirWalk {
-        DirWalk::new(self.association, directory, pattern).limited_to(self.own_uploads.clone())
+        self.check_inside(path)?;
+        let found = lookup(self.store().view().as_ref(), self.association(), path)?;
+        Ok(found.is_none() && path != self.root())
     }
 
     /// Returns the row of a file.
@@ -102,25 +93,26 @@ impl UserFiles {
     /// As for [`UserFiles::file`]; [`Error::Forbidden`] for a write-only account.
     pub fn open(&self, path: &TreePath) -> Result<OpenFile, Error> {
         self.check_readable(path)?;
-        Ok(self.store.open(self.association, path)?)
+        Ok(self.store().open(self.association(), path)?)
     }
 
-    /// Opens a file only to read it, see [`Store::open_to_read`].
+    /// Opens a file only to read it, see [`Store::open_to_read`](filegrid_store::Store::open_to_read).
     ///
     /// # Errors
     ///
     /// As for [`UserFiles::open`].
     pub fn open_to_read(&self, path: &TreePath) -> Result<OpenFile, Error> {
         self.check_readable(path)?;
-        Ok(self.store.open_to_read(self.association, path)?)
+        Ok(self.store().open_to_read(self.association(), path)?)
     }
 
     fn check_readable(&self, path: &TreePath) -> Result<(), Error> {
-        if self.own_uploads.is_some() {
+        if self.is_write_only() {
+            // A file that the account does not see is missing, and not forbidden.
             self.file(path)?;
-            return Err(Error::Forbidden("this account cannot read files".to_owned()));
         }
-        Ok(())
+        self.require_any(&[Scope::FileRead, Scope::Edge])?;
+        self.check_inside(path)
     }
 
     /// Returns the size and SHA-256 of a file.
@@ -150,11 +142,12 @@ impl UserFiles {
     /// [`Error::Forbidden`] for a read-only account. Otherwise if `path` is a directory or the root, if its parent
     /// directory does not exist, or if a write-only account would replace a file.
     pub fn check_target(&self, path: &TreePath) -> Result<Option<u64>, Error> {
-        self.check_writable()?;
+        self.require(Scope::FileCreate)?;
+        self.check_inside(path)?;
         self.check_not_root(path)?;
-        let view = self.store.view();
-        match lookup(view.as_ref(), self.association, path)? {
-            Some(Row::File(_)) if self.own_uploads.is_some() => {
+        let view = self.store().view();
+        match lookup(view.as_ref(), self.association(), path)? {
+            Some(Row::File(_)) if self.is_write_only() => {
                 return Err(TreeError::Exists(path.to_string()).into());
             }
             Some(Row::File(row)) => return Ok(Some(row.version)),
@@ -162,10 +155,10 @@ impl UserFiles {
             None => {}
         }
         let parent = path.parent().unwrap_or_default();
-        match lookup(view.as_ref(), self.association, &parent)? {
+        match lookup(view.as_ref(), self.association(), &parent)? {
             Some(Row::Dir(_)) => Ok(None),
             // The first upload creates the root.
-            None if parent == self.root => Ok(None),
+            None if parent == *self.root() => Ok(None),
             Some(Row::File(_)) => Err(TreeError::NotDirectory(parent.to_string()).into()),
             None => Err(TreeError::NotFound(parent.to_string()).into()),
         }
@@ -176,7 +169,7 @@ impl UserFiles {
     /// A change there creates the root if it has no row yet.
     #[must_use]
     pub fn is_in_root(&self, path: &TreePath) -> bool {
-        path.parent().unwrap_or_default() == self.root
+        path.parent().unwrap_or_default() == *self.root()
     }
 
     /// Returns the command that creates a directory, and with it the root if that has no row yet.
@@ -193,65 +186,40 @@ impl UserFiles {
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] if the account does not have the right, [`Error::Conflict`] if the command would replace,
-    /// move or remove the root, or move a path that a retention rule keeps, otherwise those of [`Store::commit`].
+    /// [`Error::Forbidden`] if the user does not have the right, [`Error::Conflict`] if the command would replace,
+    /// move or remove the root, or move a path that a retention rule keeps, otherwise those of the committer.
     pub async fn change(&self, command: Command) -> Result<ChangeId, Error> {
-        self.check_writable()?;
-        let command = match &self.own_uploads {
-            Some(_) => self.limit_to_uploads(command)?,
-            None => command,
-        };
-        let executed = match &command {
-            Command::IfVersion { command, .. } => command.as_ref(),
-            command => command,
-        };
-        match executed {
-            Command::Move { moves, .. } => {
-                for (from, to) in moves {
-                    self.check_not_root(from)?;
-                    self.check_not_root(to)?;
-                }
-                self.check_movable(moves.iter().map(|(from, _)| from))?;
-            }
-            Command::Copy { copies, .. } => {
-                copies.iter().try_for_each(|(_, to)| self.check_not_root(to))?;
-            }
-            Command::MoveOver { from, to } => {
-                self.check_not_root(from)?;
-                self.check_not_root(to)?;
-                self.check_movable(std::iter::once(from))?;
-            }
-            Command::Remove { path, .. } => self.check_not_root(path)?,
-            _ => {}
+        let is_long = is_copy(&command);
+        let committed = self.commit(command, Vec::new(), Vec::new());
+        if !is_long {
+            return Ok(committed.await?);
         }
-        Ok(self.commit(command, Vec::new(), Vec::new()).await?)
+        // A copy takes many steps, which end when nobody waits for them.
+        match select(pin!(committed), Box::pin(self.revoked())).await {
+            Either::Left((committed, _)) => Ok(committed?),
+            Either::Right((revoked, _)) => Err(revoked),
+        }
     }
 
-    /// Commits a command with the small blobs that it refers to.
+    /// Works like [`UserFiles::change`] for a command that refers to small blobs.
     ///
     /// `inline_blobs` go into the log with the command, `staged` ones are in the log already.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Store::commit`].
-    pub async fn commit(
+    pub(crate) async fn commit(
         &self,
         mut command: Command,
         inline_blobs: Vec<InlineBlob>,
         staged: Vec<StagedBlob>,
-    ) -> Result<ChangeId, StoreError> {
-        let created = match &self.own_uploads {
-            Some(_) => only_new_files(&mut command),
-            None => Vec::new(),
-        };
-        let committed = self
-            .store
-            .commit(self.association, self.source(), command, inline_blobs, staged);
-        let change = committed.await?;
+    ) -> Result<ChangeId, CommitError> {
+        let created = self.authorize(&mut command)?;
+        let (store, association) = (self.store(), self.association());
+        let change = store
+            .commit(association, self.source(), command, inline_blobs, staged)
+            .await?;
         self.note_uploads(&created);
         // The REST API counts its changes itself: HTTP and HTTPS have different counters, but one protocol here.
-        if !matches!(self.protocol, Protocol::Api | Protocol::Web) {
-            metrics::mine().via(self.protocol.into()).changes.add(1);
+        let protocol = self.client().protocol;
+        if !matches!(protocol, Protocol::Api | Protocol::Web) {
+            metrics::mine().via(protocol.into()).changes.add(1);
         }
         Ok(change)
     }
@@ -259,106 +227,32 @@ impl UserFiles {
     /// Returns the source of a change, with the limits that the user has at this moment.
     #[must_use]
     pub fn source(&self) -> ChangeSource {
+        let (client, grant) = (self.client(), self.grant());
+        let link = grant.link().cloned();
+        let origin = Origin {
+            actor: grant.actor(),
+            address: Some(client.address.to_canonical()),
+            request_id: client.request_id.number(),
+            reference: link
+                .as_ref()
+                .map(|link| link.reference.clone())
+                .unwrap_or_default(),
+        };
         let source = ChangeSource {
-            origin: self.origin.clone(),
-            link: self.link.as_deref().cloned(),
-            ..ChangeSource::from(self.protocol)
+            origin: Some(Arc::new(origin)),
+            link,
+            ..ChangeSource::from(client.protocol)
         };
-        with_limits(source, &self.registry, self.association, self.account)
-    }
-
-    /// Checks that a path is not the root: its logins would have no files left.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Conflict`] for the root, whether it has a row yet or not.
-    pub fn check_not_root(&self, path: &TreePath) -> Result<(), Error> {
-        if *path == self.root {
-            let text = "the root directory of this login cannot be replaced, moved or deleted";
-            return Err(Error::Conflict(text.to_owned()));
+        match grant {
+            Grant::Operator(_) => source,
+            _ => with_limits(source, self.gate().registry(), self.association(), self.account()),
         }
-        Ok(())
-    }
-
-    fn check_movable<'p>(&self, moved: impl Iterator<Item = &'p TreePath> + Clone) -> Result<(), Error> {
-        check_movable(
-            &self.registry.current(),
-            || self.store.view(),
-            self.association,
-            moved,
-        )
-    }
-
-    /// Returns a command as a write-only account may run it.
-    fn limit_to_uploads(&self, command: Command) -> Result<Command, Error> {
-        match command {
-            Command::Publish { .. } | Command::MakeDir { .. } => Ok(command),
-            Command::SetTime { ref path, .. } => self.file(path).map(|_| command),
-            Command::Move { moves, .. } => {
-                moves.iter().try_for_each(|(from, _)| self.file(from).map(drop))?;
-                let replace = false;
-                Ok(Command::Move { moves, replace })
-            }
-            _ => Err(Error::Forbidden(
-                "this account can only upload new files, and rename them in the same session".to_owned(),
-            )),
-        }
-    }
-
-    /// Notes what a write-only account has created: it sees these entries until its session ends.
-    pub(super) fn note_uploads(&self, created: &[CreatedEntry]) {
-        let Some(own) = self.own_uploads.as_ref().filter(|_| !created.is_empty()) else {
-            return;
-        };
-        let view = self.store.view();
-        for entry in created {
-            // Without its row the entry stays invisible, which harms nobody.
-            match (
-                lookup(view.as_ref(), self.association, &entry.path),
-                &entry.extents,
-            ) {
-                // Another client may have replaced the file already.
-                (Ok(Some(Row::File(row))), Some(extents)) if row.extents == *extents => {
-                    own.add_file(row.version);
-                }
-                (Ok(Some(Row::Dir(row))), None) => own.add_directory(row.id),
-                _ => {}
-            }
-        }
-    }
-
-    fn check_writable(&self) -> Result<(), Error> {
-        if self.may_write {
-            return Ok(());
-        }
-        Err(Error::Forbidden("this account is read-only".to_owned()))
     }
 }
 
-/// Entry that a write-only account creates.
-pub(super) struct CreatedEntry {
-    pub(super) path: TreePath,
-    /// Content of a file; `None` for a directory.
-    pub(super) extents: Option<Vec<Extent>>,
-}
-
-/// Makes a command replace no file, and returns what it creates.
-fn only_new_files(command: &mut Command) -> Vec<CreatedEntry> {
+fn is_copy(command: &Command) -> bool {
     match command {
-        Command::Publish { files, .. } => files
-            .iter_mut()
-            .map(|file| {
-                file.base = Precondition::Absent;
-                CreatedEntry {
-                    path: file.path.clone(),
-                    extents: Some(file.content.extents.clone()),
-                }
-            })
-            .collect(),
-        Command::MakeDir { path, .. } => vec![CreatedEntry {
-            path: path.clone(),
-            extents: None,
-        }],
-        _ => Vec::new(),
+        Command::IfVersion { command, .. } => is_copy(command),
+        command => matches!(command, Command::Copy { .. }),
     }
 }

@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use filegrid_auth::client_limits::Throttle;
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::OpenSession;
 use filegrid_base::uring::{self, Listener, Socket};
-use filegrid_files::{Sink, Source};
+use filegrid_files::{Sink, Source, UserFiles};
 use filegrid_net::{Connection, HandshakeError, Phase, Proxies, accept_tls};
 use futures::channel::mpsc;
 use futures::future::{Either, select};
@@ -180,8 +180,8 @@ pub(super) struct DataConnection {
     pub(super) via: Option<ClientProtocol>,
     /// Entry of the session in the operator's list, which counts the transferred bytes too.
     pub(super) listed: Option<Arc<OpenSession>>,
-    /// Share of the account in the bandwidth; `None` if the home node limits the transfer.
-    pub(super) throttle: Option<Throttle>,
+    /// Files of the account; `None` if the home node limits the transfer.
+    pub(super) files: Option<UserFiles>,
     /// Number of bytes transferred so far.
     pub(super) moved: u64,
     way: TransferDirection,
@@ -227,7 +227,7 @@ impl DataConnection {
             connection: Connection::new(socket, session, watch, Vec::new()),
             via: None,
             listed: None,
-            throttle: None,
+            files: None,
             moved: 0,
             way,
             started: clock::monotonic(),
@@ -297,16 +297,16 @@ impl Source for DataConnection {
     }
 
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
-        let out = match &self.throttle {
-            Some(throttle) => throttle.admit_into(out).await?,
+        let out = match &self.files {
+            Some(files) => files.admit_into(out).await?,
             None => out,
         };
         loop {
             match self.connection.inbound.receive_into(out, u64::MAX).await {
                 Ok(Some(n)) => {
                     self.count(n as u64);
-                    if let Some(throttle) = &self.throttle {
-                        throttle.count(n as u64);
+                    if let Some(files) = &self.files {
+                        files.count(Direction::Upload, n as u64);
                     }
                     if n == 0 {
                         self.ended.get_or_insert_with(clock::monotonic);
@@ -331,10 +331,6 @@ impl Source for DataConnection {
 impl Sink for DataConnection {
     fn via(&self) -> Option<ClientProtocol> {
         self.via
-    }
-
-    fn throttle(&self) -> Option<&Throttle> {
-        self.throttle.as_ref()
     }
 
     fn takes_files(&self) -> bool {

@@ -92,7 +92,7 @@ impl Session {
         if let Some(Row::File(_)) = files.row(&path)? {
             return Err(TreeError::NotDirectory(path.to_string()).into());
         }
-        let below = path.strip_prefix(&files.root).unwrap_or_default();
+        let below = path.strip_prefix(files.root()).unwrap_or_default();
         let shown = quoted(&below.to_string());
         self.state.current.enter(below);
         Ok(FtpReply::new(250, format!("{shown} is the current directory")).into())

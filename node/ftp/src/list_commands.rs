@@ -9,7 +9,6 @@ use filegrid_base::error::Error;
 use filegrid_files::limits::LISTING_PIECE_BYTES;
 use filegrid_files::list_format::{Attrs, Facts, long, printable};
 use filegrid_files::{DirWalk, Pattern, Sink as _, UserFiles};
-use filegrid_store::Store;
 use filegrid_tree::{Row, RowRef, TreeError, TreePath};
 
 use super::control_connection::ControlConnection;
@@ -31,7 +30,6 @@ pub(super) enum Form {
 
 /// Entries to list, and the format of their lines.
 struct Listing {
-    store: Store,
     entries: Entries,
     format: Format,
 }
@@ -124,7 +122,7 @@ impl Session {
         };
         let shown = self.shown(&target.path);
         let attrs = Attrs::of(row.as_ref());
-        let line = self.state.facts.line(&shown, &attrs, target.files.may_write);
+        let line = self.state.facts.line(&shown, &attrs, target.files.may_write());
         Ok(FtpReply::lines(250, vec![format!("Listing {shown}"), line, "End".to_owned()]).into())
     }
 
@@ -176,11 +174,10 @@ async fn send_status_listing(
 impl Listing {
     fn new(files: UserFiles, entries: Entries, form: Form) -> Self {
         Self {
-            store: files.store,
             entries,
             format: Format {
                 form,
-                writable: files.may_write,
+                writable: files.may_write(),
                 prefix: String::new(),
                 now_ms: clock::now_ms(),
             },
@@ -199,7 +196,7 @@ impl Listing {
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
             None => None,
         };
-        let walk = files.walk(directory, pattern);
+        let walk = files.walk(directory, pattern)?;
         Ok(Self::new(files, Entries::Directory(walk), form))
     }
 
@@ -218,7 +215,6 @@ impl Listing {
             }
             Entries::Directory(walk) if walk.is_at_end() => return Ok(None),
             Entries::Directory(walk) => {
-                let view = self.store.view();
                 let add = &mut |name: &str, row: RowRef<'_>| {
                     format.write(name, &Attrs::of_ref(&row), &mut lines);
                     if lines.len() < LISTING_PIECE_BYTES {
@@ -227,7 +223,7 @@ impl Listing {
                         ControlFlow::Break(())
                     }
                 };
-                walk.step(view.as_ref(), add).await?;
+                walk.step(add).await?;
             }
         }
         Ok(Some(lines))

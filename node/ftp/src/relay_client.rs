@@ -337,10 +337,7 @@ impl Session {
         self.relay = None;
         let begun = match self.ftp.login.registry().remote_home(account.association)? {
             Some(node) => self.open_relay(node, account).await,
-            None => {
-                let permit = self.ftp.limits.begin_session(&account.into()).await;
-                permit.map(|permit| self.handle.count(permit))
-            }
+            None => self.enter_gate(account).await,
         };
         begun.map_err(|error| match error {
             Error::TooManyRequests { detail, .. } => FtpReply::new(421, detail).and_close().into(),

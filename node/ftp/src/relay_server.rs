@@ -9,7 +9,6 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use filegrid_auth::AccountPrincipal;
-use filegrid_auth::client_limits::LimitedUser;
 use filegrid_auth::session_log::SessionLog;
 use filegrid_base::error::Error;
 use filegrid_base::uring::Socket;
@@ -70,13 +69,12 @@ async fn begin(ftp: &Rc<FtpService>, arrived: RelayedFtpSession) -> Result<(Sess
         .account_by_id(account.association, account.account, log.client)?;
     // A relayed session must not be relayed again, or two nodes could send it back and forth.
     ftp.login.registry().check_home(account.association)?;
-    let permit = ftp.limits.begin_session(&LimitedUser::from(&account)).await?;
     let failed = |error: std::io::Error| Error::Internal(error.to_string());
     let (theirs, control) = Socket::pair(SocketAddr::new(log.client, 0)).map_err(failed)?;
     let (sender, opened) = mpsc::unbounded();
-    let mut session = session(ftp, account, theirs, log, is_secure);
+    let mut session = session(ftp, account.clone(), theirs, log, is_secure);
     session.data_sockets = Some(DataSocketSender(sender));
-    session.handle.count(permit);
+    session.enter_gate(&account).await?;
     let pump = Pump {
         control,
         data: RefCell::default(),

@@ -8,7 +8,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::client_limits::{ClientLimits, SessionPermit};
 use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_auth::{AccountPrincipal, Login};
 use filegrid_base::metrics::ClientProtocol;
@@ -16,9 +15,9 @@ use filegrid_base::open_sessions::{Activity, OpenSession};
 use filegrid_base::uring::{self, Listener};
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
+use filegrid_files::{Gate, UserFiles};
 use filegrid_net::tls::Tls;
 use filegrid_net::{Acceptor, ConnectionTimer, Drain, HandshakeLimiter, Proxies, TimeoutSweeper};
-use filegrid_store::Store;
 
 use super::abort::Abort;
 use super::public_address::PublicAddresses;
@@ -50,11 +49,9 @@ pub struct FtpSettings {
 /// State that all FTP sessions of a shard share.
 pub struct FtpService {
     /// Store of files.
-    pub store: Store,
+    pub gate: Gate,
     /// Logins to accounts.
     pub login: Arc<Login>,
-    /// Limits of accounts.
-    pub limits: Rc<ClientLimits>,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
     /// Certificates; `None` if the node has no TLS.
@@ -81,8 +78,8 @@ pub(super) struct SessionHandle {
     abort: RefCell<Option<Rc<Abort>>>,
     /// Entry in the operator's list of sessions, while an account is logged in.
     listed: RefCell<Option<Arc<OpenSession>>>,
-    /// Counts the session while an account is logged in. The home node counts relayed ones.
-    permit: RefCell<Option<SessionPermit>>,
+    /// Files of the account that is logged in, unless another node has them.
+    pub(super) files: RefCell<Option<UserFiles>>,
     ended: Cell<bool>,
 }
 
@@ -90,15 +87,10 @@ impl SessionHandle {
     /// Sets the account that is logged in; `None` after a logout.
     pub(super) fn belongs_to(&self, account: Option<AccountPrincipal>) {
         if account.is_none() {
-            self.permit.replace(None);
+            self.files.replace(None);
         }
         self.account.replace(account);
         self.listed.replace(None);
-    }
-
-    /// Counts the session of the account that logs in, until it logs out.
-    pub(super) fn count(&self, permit: SessionPermit) {
-        self.permit.replace(Some(permit));
     }
 
     /// Lists the session for the operator, after a login. The home node lists relayed ones.
@@ -130,9 +122,12 @@ impl SessionHandle {
         if self.is_ended_by_operator() {
             return Some("The operator has ended the session");
         }
-        self.ended
-            .get()
-            .then_some("The account has changed: log in again")
+        let is_revoked = self
+            .files
+            .borrow()
+            .as_ref()
+            .is_some_and(|files| files.check_current().is_err());
+        (self.ended.get() || is_revoked).then_some("The account has changed: log in again")
     }
 
     fn is_ended_by_operator(&self) -> bool {
@@ -160,7 +155,7 @@ impl Sessions {
             watch,
             abort: RefCell::default(),
             listed: RefCell::default(),
-            permit: RefCell::default(),
+            files: RefCell::default(),
             ended: Cell::new(false),
         });
         self.0.borrow_mut().push(Rc::downgrade(&handle));

@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Instant;
 
 use filegrid_auth::AccountPrincipal;
@@ -13,7 +12,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::uring::{self, Socket};
-use filegrid_files::{UserFiles, hide_root};
+use filegrid_files::{Client, Grant, UserFiles, hide_root};
 use filegrid_net::tls::{self, FtpTlsConfigs};
 use filegrid_net::{Connection, ConnectionPermit, ConnectionTimer, HandshakeError, Phase, accept_tls};
 use filegrid_tree::{Protocol, TreePath};
@@ -281,6 +280,9 @@ impl Session {
                     .map_or(CommandResult::Disconnect, CommandResult::from);
             }
         };
+        if let Some(reason) = self.handle.end_reason() {
+            return FtpReply::new(421, reason).and_close().into();
+        }
         let line = match event {
             LineEvent::Line(line) => line,
             LineEvent::TooLong => return FtpReply::new(500, "The line is too long").into(),
@@ -405,19 +407,24 @@ impl Session {
 
     /// Returns the files of the account that is logged in.
     pub(super) fn files(&self) -> Result<UserFiles, Error> {
-        let user = self.user()?;
-        Ok(UserFiles {
-            store: self.ftp.store.clone(),
-            association: user.association,
-            root: user.root.clone(),
-            may_write: user.may_write,
-            own_uploads: user.own_uploads.clone(),
+        let files = self.handle.files.borrow().clone();
+        files.ok_or_else(|| Error::Unauthorized("log in with USER and PASS".to_owned()))
+    }
+
+    /// Enters the gate with an account whose files this node has.
+    pub(super) async fn enter_gate(&self, account: &AccountPrincipal) -> Result<(), Error> {
+        let client = Client {
+            address: self.log.client,
             protocol: self.protocol(),
-            origin: Some(self.log.origin(&user.username)),
-            link: None,
-            registry: Arc::clone(self.ftp.login.registry()),
-            account: Some(user.id),
-        })
+            request_id: self.log.id,
+        };
+        let files = self
+            .ftp
+            .gate
+            .enter(Grant::Session(Box::new(account.clone())), client, None)
+            .await?;
+        self.handle.files.replace(Some(files));
+        Ok(())
     }
 
     /// Resolves a path of the client to a path in the association's tree.

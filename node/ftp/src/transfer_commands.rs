@@ -3,10 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_auth::client_limits::{Direction, Throttle};
 use filegrid_base::error::Error;
 use filegrid_base::uring::Socket;
-use filegrid_files::{UploadTarget, send};
+use filegrid_files::UploadTarget;
 use filegrid_tree::TreePath;
 use rustls::server::ServerConfig;
 
@@ -22,8 +21,8 @@ impl Session {
     pub(super) async fn retrieve(&mut self, text: &str, offset: u64) -> CommandResult {
         let opened = self
             .files()
-            .and_then(|files| files.open_to_read(&self.file_path(text)?));
-        let opened = match opened {
+            .and_then(|files| Ok((files.open_to_read(&self.file_path(text)?)?, files)));
+        let (opened, files) = match opened {
             Ok(opened) => opened,
             Err(error) => return self.refuse_transfer(error.into()),
         };
@@ -38,7 +37,7 @@ impl Session {
         }
         let end = self
             .transfer(&intro, TransferDirection::Out, async |data, _| {
-                send(data, &content, offset..size).await
+                files.send(data, &content, offset..size).await
             })
             .await;
         transfer_reply(end, "Sent")
@@ -190,7 +189,7 @@ impl Session {
     ) -> Result<(), CommandResult> {
         let (socket, tls) = self.open_data(way, abort).await?;
         let ftp = Rc::clone(&self.ftp);
-        let (via, listed, throttle) = (self.protocol().into(), self.handle.listed(), self.throttle(way));
+        let (via, listed, files) = (self.protocol().into(), self.handle.listed(), self.files()?);
         if self.control.reply(&FtpReply::new(150, intro)).await.is_err() {
             return Err(CommandResult::Disconnect);
         }
@@ -198,7 +197,7 @@ impl Session {
             let mut data = DataConnection::start(socket, &ftp, tls, way).await?;
             data.via = Some(via);
             data.listed = listed;
-            data.throttle = throttle;
+            data.files = Some(files);
             let worked = work(&mut data, abort).await;
             data.end().await;
             *moved = data.moved;
@@ -209,16 +208,6 @@ impl Session {
             }
         };
         self.watch_control(working, abort).await
-    }
-
-    /// Returns the share of a transfer in the bandwidth of its account.
-    fn throttle(&self, way: TransferDirection) -> Option<Throttle> {
-        let direction = match way {
-            TransferDirection::In { .. } => Direction::Upload,
-            TransferDirection::Out => Direction::Download,
-        };
-        let account = self.account.as_ref()?;
-        Some(self.ftp.limits.throttle(account.into(), direction))
     }
 
     /// Opens the data connection. Returns it with its TLS configuration, if it uses TLS.

@@ -7,10 +7,9 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_files::{
-    ContinuedUpload, LimitedSource, NewContent, ReceivedFile, UploadRoom, UploadTarget, log_unless_kept,
-    receive,
+    CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget,
+    log_unless_kept,
 };
-use filegrid_store::{OpenFile, StoreError};
 use filegrid_tree::{Precondition, TreeError, TreePath};
 
 use super::abort::Abort;
@@ -128,21 +127,18 @@ impl Upload {
     }
 
     /// Receives the data of the client. The result begins with the content that the upload continues.
-    async fn receive(&self, data: &mut DataConnection, base: &UploadBase) -> Result<ReceivedFile, Error> {
-        let (store, association) = (&self.target.files.store, self.target.files.association);
+    async fn receive(&mut self, data: &mut DataConnection, base: &UploadBase) -> Result<ReceivedFile, Error> {
+        let (appended_to, files) = (self.appended_to(base)?, &self.target.files);
         let UploadBase::ResumePoint(point) = base else {
-            let mut limited = LimitedSource::new(data, self.room, self.appended_to(base)?);
-            return receive(&mut limited, store, association).await;
+            return files.receive(data, &mut self.room, appended_to).await;
         };
         let ResumePoint { opened, offset, .. } = point.as_ref();
         if opened.must_be_copied() {
             let mut whole = Chained::new(&opened.content, *offset, data);
-            let mut limited = LimitedSource::new(&mut whole, self.room, 0);
-            return receive(&mut limited, store, association).await;
+            return files.receive(&mut whole, &mut self.room, 0).await;
         }
         let prefix = prefix_of(opened, *offset).await?;
-        let mut limited = LimitedSource::new(data, self.room, *offset);
-        let mut received = receive(&mut limited, store, association).await?;
+        let mut received = files.receive(data, &mut self.room, *offset).await?;
         received.stored.content = concat(prefix, &received.stored.content);
         Ok(received)
     }
@@ -185,7 +181,7 @@ impl Upload {
             let published = self.target.publish(new.clone(), Precondition::Absent, None);
             match published.await {
                 Ok(()) => Ok(true),
-                Err(StoreError::Tree(
+                Err(CommitError::Tree(
                     TreeError::Stale(_) | TreeError::Exists(_) | TreeError::IsDirectory(_),
                 )) => Ok(false),
                 Err(error) => Err(error.into()),
@@ -217,7 +213,7 @@ impl Upload {
             };
             match self.target.publish(new, base, None).await {
                 // The other change is decided, but cannot be read before it is durable.
-                Err(StoreError::Tree(TreeError::Stale(_) | TreeError::Exists(_))) => {
+                Err(CommitError::Tree(TreeError::Stale(_) | TreeError::Exists(_))) => {
                     uring::sleep(Duration::from_millis(1 + turn / 8)).await;
                 }
                 published => return published.map_err(Error::from),

@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::{Ahead, Sink, Source, content_of_extents, send};
-use filegrid_store::{FileReader, OpenFile};
+use filegrid_files::{FileReader, OpenFile};
 use filegrid_tree::{Extent, FileContent};
 
 use super::data_connection::DataConnection;
@@ -32,7 +32,7 @@ pub(super) async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileConten
             extent.crc32
         } else {
             let mut summing = Summing(crc32fast::Hasher::new());
-            send(&mut summing, &opened.content, start..start + length).await?;
+            send(None, &mut summing, &opened.content, start..start + length).await?;
             opened.content.verify_rest().await?;
             summing.0.finalize()
         };

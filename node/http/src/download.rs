@@ -10,7 +10,6 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::calendar::http_date;
-use filegrid_files::send;
 use filegrid_store::{FileChunk, FileReader, OpenFile};
 use uuid::Uuid;
 
@@ -48,7 +47,7 @@ impl RangeContent for FileReader {
     }
 
     async fn send_range(&self, exchange: &mut Exchange, range: Range<u64>) -> Result<(), Error> {
-        send(exchange, self, range).await
+        exchange.files()?.send(exchange, self, range).await
     }
 }
 
@@ -157,7 +156,7 @@ impl FileFields {
 ///
 /// # Errors
 ///
-/// [`Error::RangeNotSatisfiable`], or those of [`send`].
+/// [`Error::RangeNotSatisfiable`], or those of [`UserFiles::send`](filegrid_files::UserFiles::send).
 pub async fn reply_with_ranges(
     exchange: &mut Exchange,
     head: ResponseHead,

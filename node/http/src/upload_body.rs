@@ -5,9 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::{ReceivedFile, Source, StoredFile, UploadRoom, receive};
-use filegrid_store::Store;
-use filegrid_tree::AssociationId;
+use filegrid_files::{Source, UploadBatch, UploadRoom};
+use filegrid_tree::FileContent;
 
 use super::exchange::{Exchange, Framing, RequestHead};
 
@@ -21,69 +20,12 @@ const SPACE_CHECK_MIN_BYTES: u64 = 1 << 20;
 /// # Errors
 ///
 /// [`Error::StorageFull`].
-pub async fn check_space(exchange: &Exchange, store: &Store) -> Result<(), Error> {
+pub async fn check_space(exchange: &Exchange) -> Result<(), Error> {
     match exchange.head().framing() {
         Framing::Length(bytes) if bytes >= SPACE_CHECK_MIN_BYTES || exchange.awaits_continue() => {
-            check_room(store, bytes).await
+            exchange.files()?.check_disk(bytes).await
         }
         _ => Ok(()),
-    }
-}
-
-/// Refuses a file of `bytes` bytes if the disk has no room for it.
-///
-/// # Errors
-///
-/// [`Error::StorageFull`].
-pub async fn check_room(store: &Store, bytes: u64) -> Result<(), Error> {
-    let needed = store.low_water_bytes().saturating_add(bytes);
-    match store.disk_space().await {
-        Some(disk) if disk.free_bytes < needed => Err(Error::StorageFull),
-        _ => Ok(()),
-    }
-}
-
-/// Refuses a file that is longer than a maximum.
-///
-/// # Errors
-///
-/// [`Error::TooLarge`].
-pub fn check_file_length(bytes: u64, max_bytes: u64) -> Result<(), Error> {
-    if bytes <= max_bytes {
-        return Ok(());
-    }
-    Err(Error::TooLarge(format!(
-        "the file is longer than {max_bytes} bytes, which is the maximum here"
-    )))
-}
-
-/// Limits of the bytes that a body may store.
-#[derive(Debug, Clone, Copy)]
-pub struct BodyLimit {
-    /// Maximum length that a signed link sets; [`u64::MAX`] without one.
-    pub max_bytes: u64,
-    /// Room that the quotas leave.
-    pub room: UploadRoom,
-}
-
-impl From<UploadRoom> for BodyLimit {
-    fn from(room: UploadRoom) -> Self {
-        Self {
-            max_bytes: u64::MAX,
-            room,
-        }
-    }
-}
-
-impl BodyLimit {
-    /// Refuses more bytes than may be stored.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::TooLarge`] or [`Error::QuotaExceeded`].
-    pub fn check(&self, bytes: u64) -> Result<(), Error> {
-        check_file_length(bytes, self.max_bytes)?;
-        self.room.check(bytes)
     }
 }
 
@@ -91,41 +33,32 @@ impl BodyLimit {
 ///
 /// # Errors
 ///
-/// Those of [`BodyLimit::check`], [`Error::BadRequest`] if a digest differs, or if the body is only a part of the file.
-/// Otherwise if the client disconnects or the disk fails.
+/// Those of [`UploadRoom::reserve`] and [`check_space`], [`Error::BadRequest`] if a digest differs, or if the body is
+/// only a part of the file. Otherwise if the client disconnects or the disk fails.
 pub async fn receive_body(
     exchange: &mut Exchange,
-    store: &Store,
-    association: AssociationId,
-    limit: BodyLimit,
-) -> Result<StoredFile, Error> {
+    room: UploadRoom,
+) -> Result<(UploadBatch, FileContent), Error> {
     if exchange.head().header("content-range").is_some() {
         let detail = "Content-Range is not accepted: send the whole file, or use /api/uploads";
         return Err(Error::BadRequest(detail.to_owned()));
     }
-    limit.check(exchange.body_remaining().unwrap_or(0))?;
+    room.check(exchange.body_remaining().unwrap_or(0))?;
+    check_space(exchange).await?;
+    let mut batch = exchange.files()?.begin_batch(room);
     let mut body = UploadBody {
         digests: expected_digests(exchange.head())?,
         exchange,
-        received_bytes: 0,
-        limit,
     };
-    let ReceivedFile { mut stored, broken } = receive(&mut body, store, association).await?;
-    if let Some(error) = broken {
-        return Err(error);
-    }
-    if let Some(sha256) = body.verify()? {
-        stored.content.sha256 = Some(sha256);
-    }
-    Ok(stored)
+    let mut content = batch.receive(&mut body).await?;
+    content.sha256 = body.verify()?.or(content.sha256);
+    Ok((batch, content))
 }
 
 /// Body of an upload. Computes only the digests that the client has sent.
 struct UploadBody<'e> {
     exchange: &'e mut Exchange,
     digests: Vec<ExpectedDigest>,
-    received_bytes: u64,
-    limit: BodyLimit,
 }
 
 /// Digest that the body must have.
@@ -160,8 +93,6 @@ impl Source for UploadBody<'_> {
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let read = self.exchange.read_into(out).await?;
         let bytes = out.get(..read.unwrap_or(0)).unwrap_or_default();
-        self.received_bytes += bytes.len() as u64;
-        self.limit.check(self.received_bytes)?;
         for digest in &mut self.digests {
             digest.computed.update(bytes);
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use filegrid_base::open_sessions::OpenSession;
+use filegrid_base::open_sessions::{OpenSession, Revocable};
 use filegrid_base::uring::{self, Socket};
 use futures::future::{Either, select};
 
@@ -82,6 +82,8 @@ pub struct ConnectionTimer {
     expired: Cell<Option<TimeoutError>>,
     /// Session that closes the connection if the operator ends it.
     session: RefCell<Option<Arc<OpenSession>>>,
+    /// Right whose end interrupts a transfer.
+    grant: RefCell<Option<Rc<dyn Revocable>>>,
 }
 
 /// Wait for the peer, which ends when this is dropped.
@@ -144,6 +146,11 @@ impl ConnectionTimer {
     /// Closes the connection if the operator ends this session; `None` after it.
     pub fn close_with(&self, session: Option<Arc<OpenSession>>) {
         self.session.replace(session);
+    }
+
+    /// Interrupts a transfer that waits for the peer if this right is revoked; `None` after the transfer.
+    pub fn interrupt_with(&self, grant: Option<Rc<dyn Revocable>>) {
+        self.grant.replace(grant);
     }
 
     /// Waits until the peer has sent data. The time counts towards the timeout.
@@ -220,6 +227,18 @@ impl ConnectionTimer {
         drop(session);
         if !self.waiting.get() {
             return;
+        }
+        let is_revoked = || {
+            self.grant
+                .borrow()
+                .as_ref()
+                .is_some_and(|grant| grant.is_revoked())
+        };
+        match self.phase.get() {
+            // The client can still get the reason.
+            Phase::Body if is_revoked() => self.wake(),
+            Phase::Reply if is_revoked() => return self.close(Phase::Busy),
+            _ => {}
         }
         self.quiet_ticks.set(self.quiet_ticks.get().saturating_add(1));
         if self.quiet_ticks.get() >= QUIET_TICKS
@@ -299,6 +318,7 @@ impl TimeoutSweeper {
             run_bytes: Cell::new(0),
             expired: Cell::new(None),
             session: RefCell::default(),
+            grant: RefCell::default(),
         });
         self.watches.borrow_mut().push(Rc::downgrade(&watch));
         watch

@@ -6,7 +6,6 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_files::DirWalk;
 use filegrid_files::list_format::{Attrs, long};
-use filegrid_store::Store;
 use filegrid_tree::RowRef;
 
 use super::reply::Names;
@@ -16,7 +15,6 @@ use crate::limits::SFTP_NAMES_PAGE_BYTES;
 ///
 /// Each page shows the current entries: a view held by a client would keep all old rows.
 pub(super) struct DirHandle {
-    store: Store,
     walk: DirWalk,
     attrs: Attrs,
     /// Set until `.` and `..` are sent.
@@ -24,9 +22,8 @@ pub(super) struct DirHandle {
 }
 
 impl DirHandle {
-    pub(super) fn new(store: Store, walk: DirWalk, attrs: Attrs) -> Self {
+    pub(super) fn new(walk: DirWalk, attrs: Attrs) -> Self {
         Self {
-            store,
             walk,
             attrs,
             is_new: true,
@@ -54,8 +51,7 @@ impl DirHandle {
                 ControlFlow::Break(())
             }
         };
-        let view = self.store.view();
-        self.walk.step(view.as_ref(), visit).await?;
+        self.walk.step(visit).await?;
         Ok(names.done())
     }
 }

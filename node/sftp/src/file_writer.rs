@@ -224,7 +224,13 @@ impl FileWriter {
         let files = &self.files;
         let inline = stored.inline_blobs.first().map(|blob| blob.bytes.clone());
         let bytes = inline.map_or_else(
-            || Bytes::Large(files.store.read_unpublished(files.association, &stored.content)),
+            || {
+                Bytes::Large(
+                    files
+                        .store()
+                        .read_unpublished(files.association(), &stored.content),
+                )
+            },
             Bytes::Inline,
         );
         self.streams.push(Stream { stored, bytes });
@@ -363,7 +369,7 @@ impl FileWriter {
             ahead: (ByteSource::Zero, Ahead::default()),
         };
         let ReceivedFile { stored, broken } =
-            receive(&mut all, &self.files.store, self.files.association).await?;
+            receive(&mut all, self.files.store(), self.files.association()).await?;
         broken.map_or(Ok(()), Err)?;
         if let Some(old) = &self.old {
             old.content.verify_rest().await?;
@@ -392,10 +398,10 @@ fn hole() -> Error {
 
 impl WriteStream {
     fn start(files: &UserFiles) -> Self {
-        let (store, association) = (files.store.clone(), files.association);
+        let (store, association) = (files.store().clone(), files.association());
         let feed = Rc::new(WriteQueue::default());
         let (sender, arrived) = oneshot::channel();
-        let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.protocol.into());
+        let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.client().protocol.into());
         uring::spawn(async move {
             let arrived = receive(&mut fed, &store, association).await;
             // The session may have dropped the file.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_files::UploadTarget;
@@ -24,7 +25,7 @@ impl Session {
             OpenHandle::Writing(Box::new(self.open_to_write(path, flags).await?))
         } else {
             let opened = self.files.open_to_read(&path)?;
-            let protocol = self.files.protocol.into();
+            let protocol = self.files.client().protocol.into();
             OpenHandle::Reading(Box::new(ReadHandle::new(path, opened, protocol)))
         };
         self.opened(id, open)
@@ -75,7 +76,7 @@ impl Session {
             account: self.account.id,
             path,
             // SCP cannot resume uploads.
-            keeps_interrupted: self.sftp.keeps_partials && self.files.protocol == Protocol::Sftp,
+            keeps_interrupted: self.sftp.keeps_partials && self.files.client().protocol == Protocol::Sftp,
         }
     }
 
@@ -106,7 +107,7 @@ impl Session {
                     return Ok(Some(SftpReply::eof(id)));
                 }
                 let is_over = || self.flow.is_cut() || self.outlet.is_gone();
-                self.downloads.spend(limit, is_over).await;
+                self.files.spend(Direction::Download, limit, is_over).await?;
                 let mut reply = SftpReply::data(id, limit);
                 let out = reply.get_mut(DATA_AT..).unwrap_or_default();
                 if reading.fill(at, out).await? < limit {

@@ -25,11 +25,11 @@ impl Session {
         match request {
             Request::Stat(path) => {
                 let attrs = self.stat(&path).await?;
-                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write)))
+                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
             Request::Fstat(handle) => {
                 let attrs = self.fstat(handle)?;
-                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write)))
+                Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
             Request::Setstat(path, changes) => self.set(id, &path, changes).await,
             Request::Fsetstat(handle, changes) => self.set_open(id, handle, changes).await,
@@ -73,7 +73,7 @@ impl Session {
                 put_u64(out, SFTP_HANDLES_MAX_COUNT as u64);
             }))),
             Request::Space => {
-                let (free, writable) = (self.files.space().await?, self.files.may_write);
+                let (free, writable) = (self.files.space().await?, self.files.may_write());
                 Ok(Some(SftpReply::extended(id, |out| space(out, &free, writable))))
             }
             Request::Names { users, groups } => {
@@ -111,7 +111,7 @@ impl Session {
     }
 
     fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
-        self.sftp.registry.check_home(self.account.association)?;
+        self.sftp.gate.registry().check_home(self.account.association)?;
         self.account.path(below_root)
     }
 
@@ -181,7 +181,7 @@ impl Session {
             None => None,
         };
         let attrs = Attrs::of(row.as_ref());
-        let directory = DirHandle::new(self.files.store.clone(), self.files.walk(directory, None), attrs);
+        let directory = DirHandle::new(self.files.walk(directory, None)?, attrs);
         self.opened(id, OpenHandle::Directory(Box::new(directory)))
     }
 
@@ -222,7 +222,7 @@ impl Session {
     async fn set(&mut self, id: u32, text: &str, changes: AttrChanges) -> RequestResult {
         let path = self.path(text)?;
         // Modes and owners are refused as well, although they change nothing.
-        if !self.files.may_write {
+        if !self.files.may_write() {
             return Err(StatusError::read_only().into());
         }
         if let Some(upload) = self.open_upload(&path) {

@@ -4,13 +4,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::client_limits::ClientLimits;
+use filegrid_auth::AccountPrincipal;
 use filegrid_auth::session_log::SessionLog;
-use filegrid_auth::{AccountPrincipal, RegistryCache};
 use filegrid_base::mailbox::Mailbox;
 use filegrid_base::uring;
+use filegrid_files::Gate;
 use filegrid_net::Drain;
-use filegrid_store::Store;
 use futures::channel::mpsc;
 
 use super::flow_control::{Flow, Outlet};
@@ -45,12 +44,8 @@ pub struct SessionStart {
 
 /// State that the SFTP and SCP sessions of a shard share.
 pub struct SftpService {
-    /// Store of the node.
-    pub store: Store,
-    /// Registry, which names the home node of an association.
-    pub registry: Arc<RegistryCache>,
-    /// Limits of accounts.
-    pub limits: Rc<ClientLimits>,
+    /// The only way to files.
+    pub gate: Gate,
     /// Signal for a shutdown.
     pub drain: Rc<Drain>,
     /// Time that running transfers get during a shutdown.

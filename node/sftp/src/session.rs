@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_auth::AccountPrincipal;
-use filegrid_auth::client_limits::{Direction, LimitedUser, Throttle};
+use filegrid_auth::client_limits::Direction;
 use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_base::access_log::{RequestId, report_error};
 use filegrid_base::error::Error;
@@ -13,7 +13,7 @@ use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::open_sessions::Activity;
 use filegrid_base::uring;
-use filegrid_files::{UserFiles, hide_root};
+use filegrid_files::{Client, Grant, UserFiles, hide_root};
 use filegrid_net::limits::RUN_MAX_BYTES;
 use filegrid_tree::{Protocol, TreePath};
 use futures::StreamExt as _;
@@ -38,9 +38,6 @@ pub(super) struct Session {
     pub(super) log: SessionLog,
     pub(super) flow: Arc<Flow>,
     pub(super) outlet: Rc<Outlet>,
-    /// Shares of the session in the bandwidth of its account.
-    pub(super) uploads: Throttle,
-    pub(super) downloads: Throttle,
     pub(super) handles: Handles,
     pub(super) later: PendingChanges,
     greeted: bool,
@@ -77,35 +74,29 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
         SessionProtocol::Sftp => Protocol::Sftp,
         SessionProtocol::Scp(_) => Protocol::Scp,
     };
-    let user = LimitedUser::from(&account);
-    let permit = match sftp.limits.begin_session(&user).await {
-        Ok(permit) => permit,
+    let log = start.client.log;
+    let client = Client {
+        address: log.client,
+        protocol,
+        request_id: log.id,
+    };
+    let files = match sftp
+        .gate
+        .enter(Grant::Session(Box::new(account.clone())), client, None)
+        .await
+    {
+        Ok(files) => files,
         Err(error) => {
             let (operation, reason) = (Operation::new("login", &[]), error.to_string());
-            let log = start.client.log;
             log.write(protocol.into(), &account, &operation, None, Some(&reason));
             return start.outlet.refuse(reason);
         }
     };
-    let files = UserFiles {
-        store: sftp.store.clone(),
-        association: account.association,
-        root: account.root.clone(),
-        may_write: account.may_write,
-        own_uploads: account.own_uploads.clone(),
-        protocol,
-        origin: Some(start.client.log.origin(&account.username)),
-        link: None,
-        registry: Arc::clone(&sftp.registry),
-        account: Some(account.id),
-    };
     let mut session = Session {
-        uploads: sftp.limits.throttle(user, Direction::Upload),
-        downloads: sftp.limits.throttle(user, Direction::Download),
         sftp,
         account,
         files,
-        log: start.client.log,
+        log,
         flow: start.flow,
         outlet: Rc::new(start.outlet),
         handles: Handles::default(),
@@ -121,7 +112,7 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
         SessionProtocol::Scp(scp) => Box::pin(session.run_scp(start.requests, &scp)).await,
     }
     // The client may connect again while its interrupted uploads are stored.
-    drop(permit);
+    session.files.end_session();
     Box::pin(session.end()).await;
     drop(counted);
 }
@@ -208,7 +199,7 @@ impl Session {
         answer(
             id,
             done,
-            (self.log.id, &self.files.root),
+            (self.log.id, self.files.root()),
             &self.outlet,
             &self.flow,
         )
@@ -229,7 +220,7 @@ impl Session {
                 };
                 self.flow.count(data.len());
                 let is_over = || self.flow.is_cut() || self.outlet.is_gone();
-                self.uploads.spend(data.len(), is_over).await;
+                self.files.spend(Direction::Upload, data.len(), is_over).await?;
                 upload.write(offset, packet, data).await?;
                 Ok(Some(SftpReply::ok(id)))
             }
@@ -248,7 +239,7 @@ impl Session {
                 Ok(Some(SftpReply::ok(id)))
             }
             Request::ReadDir(handle) => {
-                let writable = self.files.may_write;
+                let writable = self.files.may_write();
                 let Some(OpenHandle::Directory(directory)) = self.handles.get(handle) else {
                     return Err(no_handle().into());
                 };
@@ -292,7 +283,7 @@ impl Session {
 
     /// Writes a finished operation to the access log.
     pub(super) fn note(&self, operation: &Operation, failure: Option<&str>) {
-        let protocol = self.files.protocol.into();
+        let protocol = self.files.client().protocol.into();
         self.log.write(protocol, &self.account, operation, None, failure);
     }
 
@@ -307,7 +298,7 @@ impl Session {
         change: impl Future<Output = Result<(), Error>> + 'static,
     ) -> RequestResult {
         // `UserFiles` refuses the change as well, but the access log would then list it.
-        if !self.files.may_write {
+        if !self.files.may_write() {
             return Err(StatusError::read_only().into());
         }
         for path in &paths {
@@ -315,7 +306,11 @@ impl Session {
         }
         let over = self.later.add(paths);
         let (outlet, flow) = (Rc::clone(&self.outlet), Arc::clone(&self.flow));
-        let (log, protocol, account) = (self.log, self.files.protocol.into(), self.account.clone());
+        let (log, protocol, account) = (
+            self.log,
+            self.files.client().protocol.into(),
+            self.account.clone(),
+        );
         uring::spawn(async move {
             let changed = change.await;
             let failure = changed.as_ref().err().map(ToString::to_string);

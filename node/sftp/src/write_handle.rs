@@ -63,13 +63,12 @@ impl Upload {
     }
 
     /// Returns the room for the file. Refuses one with `announced` bytes, or any, that does not fit.
-    pub(super) fn check_room(&mut self, announced: Option<u64>) -> Result<UploadRoom, Error> {
-        let room = match self.room {
+    pub(super) fn check_room(&mut self, announced: Option<u64>) -> Result<&mut UploadRoom, Error> {
+        let room = match self.room.take() {
             Some(room) => room,
             None => self.target.check_room(announced)?,
         };
-        self.room = Some(room);
-        Ok(room)
+        Ok(self.room.insert(room))
     }
 
     /// Returns the upload for the access log.
@@ -163,7 +162,7 @@ impl Upload {
     ) -> Result<(), Error> {
         let at = if self.mode.appends { self.size()? } else { at };
         let end = at.saturating_add(data.len() as u64);
-        let checked = self.check_room(None).and_then(|room| room.check(end));
+        let checked = self.check_room(None).and_then(|room| room.reserve(end));
         if let Err(Error::QuotaExceeded(reason)) = &checked {
             self.refusal = Some(reason.clone());
         }
@@ -182,7 +181,7 @@ impl Upload {
     /// Truncates or extends the file and sets its modification time, as far as `changes` has them.
     pub(super) fn set_attrs(&mut self, changes: AttrChanges) -> Result<(), Error> {
         if let Some(size) = changes.size {
-            self.check_room(None)?.check(size)?;
+            self.check_room(None)?.reserve(size)?;
             self.writer(None)?.resize(size)?;
         }
         self.mtime = changes.mtime_ms().or(self.mtime);

@@ -197,7 +197,7 @@ impl Api {
     ) -> Result<(), Error> {
         let request = PageRequest::parse(exchange.head())?;
         let page = self.bin(&principal)?.page(&request).await?;
-        self.send_list(exchange, &principal, &page).await
+        self.send_list(exchange, &page).await
     }
 
     pub(crate) async fn restore_from_bin(
@@ -209,7 +209,7 @@ impl Api {
         let request: RestoreRequest = body::read(exchange).await?;
         let to = request.path(|to| path_of(&principal, to))?;
         let (entry, old_path) = self.bin(&principal)?.find(exchange.parameter(0))?;
-        let files = self.changed_files(&principal, exchange);
+        let files = exchange.files()?;
         if let Some(to) = &to {
             files.check_not_root(to)?;
         }
@@ -233,7 +233,7 @@ impl Api {
             ids: vec![entry.id],
             are_oldest: false,
         };
-        self.changed_files(&principal, exchange).change(purge).await?;
+        exchange.files()?.change(purge).await?;
         self.no_content(exchange).await
     }
 
@@ -242,7 +242,7 @@ impl Api {
         exchange: &mut Exchange,
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
-        let files = self.changed_files(&principal, exchange);
+        let files = exchange.files()?;
         if principal.root.is_root() {
             files.change(Command::EmptyBin).await?;
             return self.no_content(exchange).await;

@@ -29,7 +29,7 @@ impl Api {
         // The router has checked the scope of uploads.
         principal.require(Scope::FileRead)?;
         let request: CopyList = body::read_list(exchange).await?;
-        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let mut memory = PathMemory::new(exchange.files()?.memory());
         let copies = PathPair::tree_paths(request.copies, &principal, &mut memory, exchange.log()).await?;
         let command = Command::Copy {
             copies,
@@ -37,7 +37,7 @@ impl Api {
             replace: false,
             staging: None,
         };
-        let change = self.changed_files(&principal, exchange).change(command).await?;
+        let change = exchange.files()?.change(command).await?;
         self.done(exchange, &change).await
     }
 }

@@ -25,8 +25,8 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: FileList = body::read_list(exchange).await?;
-        let files = self.changed_files(&principal, exchange);
-        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let files = exchange.files()?;
+        let mut memory = PathMemory::new(exchange.files()?.memory());
         let (mut paths, mut deleted) = (Vec::new(), Subtrees::default());
         let (count, mut slice) = (request.paths.iter().len(), Slice::first());
         for (index, text) in request.paths.iter().enumerate() {
@@ -44,7 +44,7 @@ impl Api {
             deleted.insert(&path);
             paths.push(path);
         }
-        let root = files.root.clone();
+        let root = files.root().clone();
         let change = files.change(Command::Delete { paths, root }).await?;
         self.done(exchange, &change).await
     }

@@ -21,7 +21,7 @@ impl Api {
             parents: true,
             existing_ok: true,
         };
-        let change = self.changed_files(&principal, exchange).change(command).await?;
+        let change = exchange.files()?.change(command).await?;
         self.done(exchange, &change).await
     }
 }

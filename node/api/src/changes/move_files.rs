@@ -35,13 +35,13 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: MoveList = body::read_list(exchange).await?;
-        let mut memory = PathMemory::new(self.memory.share(principal.association));
+        let mut memory = PathMemory::new(exchange.files()?.memory());
         let moves = PathPair::tree_paths(request.moves, &principal, &mut memory, exchange.log()).await?;
         let command = Command::Move {
             moves,
             replace: false,
         };
-        let change = self.changed_files(&principal, exchange).change(command).await?;
+        let change = exchange.files()?.change(command).await?;
         self.done(exchange, &change).await
     }
 }

@@ -21,18 +21,17 @@ impl Api {
         let path = path_of(&principal, &parameter(exchange.head(), "path")?)?;
         exchange.log().set_paths([&path]);
         let name = path.name().unwrap_or_default();
-        self.send_file(exchange, &principal, &path, name).await
+        self.send_file(exchange, &path, name).await
     }
 
     /// Replies with a file under a name.
     pub(crate) async fn send_file(
         &self,
         exchange: &mut Exchange,
-        principal: &Principal,
         path: &TreePath,
         name: &str,
     ) -> Result<(), Error> {
-        let file = self.files(principal).open_to_read(path)?;
+        let file = exchange.files()?.open_to_read(path)?;
         reply_with_file(exchange, file, name, |exchange, status| {
             let head = self.head(exchange, status);
             // Responses to a secret URL have a stricter one.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use filegrid_base::error::Error;
-use filegrid_files::{Sink, send};
+use filegrid_files::Sink;
 use filegrid_http::download::RangeContent;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::zip::Piece;
@@ -26,7 +26,7 @@ impl RangeContent for Archive<'_> {
                 Piece::File { entry, range } => {
                     if let Some(Some(file)) = self.download.files.get(entry) {
                         let content = self.store.read_pinned(self.download.association(), file);
-                        send(exchange, &content, range).await?;
+                        exchange.files()?.send(exchange, &content, range).await?;
                     }
                 }
             }

@@ -153,9 +153,12 @@ impl Api {
     ) -> Result<(), Error> {
         let request = FeedRequest::parse(exchange.head(), &principal.root)?;
         let association = principal.association;
-        let mut memory = self.memory.share(association);
+        let mut memory = exchange.files()?.memory();
         let pattern_bytes = request.filter.memory_bytes();
-        if !memory.grow(pattern_bytes.saturating_sub(EVENTS_PATTERNS_FREE_BYTES)) {
+        if memory
+            .charge(pattern_bytes.saturating_sub(EVENTS_PATTERNS_FREE_BYTES))
+            .is_err()
+        {
             return Err(unavailable(
                 "too many requests with long patterns are open: use shorter ones",
             ));

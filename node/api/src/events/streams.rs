@@ -9,7 +9,6 @@ use std::rc::{Rc, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use filegrid_auth::client_limits::LimitedUser;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
@@ -182,12 +181,12 @@ impl Api {
             let version = Some(api.registrar.registry().version());
             if std::mem::replace(&mut known, version) != version {
                 let is_refused = |state: &StreamState| {
-                    let user = LimitedUser {
-                        association: state.principal.association,
-                        account: state.principal.account,
-                        client: state.client,
-                    };
-                    api.check_event_rights(&state.principal).is_err() || !api.limits.allow(&user)
+                    let principal = &state.principal;
+                    let limits = api
+                        .registrar
+                        .registry()
+                        .user_limits(principal.association, principal.account);
+                    api.check_event_rights(principal).is_err() || !limits.allows(state.client)
                 };
                 api.event_streams
                     .end(|state| !state.is_relayed && is_refused(state));
@@ -223,7 +222,12 @@ impl Api {
 
     /// Checks that an API user may still read events on this node.
     pub(crate) fn check_event_rights(&self, principal: &Principal) -> Result<(), Error> {
-        self.authenticator.recheck(principal, Scope::EventRead)?;
+        if !principal
+            .check_current(&self.registrar.current())?
+            .has(Scope::EventRead)
+        {
+            return Err(Principal::changed_rights());
+        }
         match self.registrar.registry().remote_home(principal.association)? {
             None => Ok(()),
             Some(_) => Err(unavailable(

@@ -29,7 +29,7 @@ impl Api {
     ) -> Result<(), Error> {
         let path = body::read_path(exchange, &principal).await?;
         let view = self.store.view();
-        if let Some(Row::File(_)) = self.files(&principal).row(&path)? {
+        if let Some(Row::File(_)) = exchange.files()?.row(&path)? {
             return Err(TreeError::NotDirectory(path.to_string()).into());
         }
         let mut array = JsonArray::start(self, exchange).await?;

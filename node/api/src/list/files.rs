@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
-use filegrid_files::DirWalk;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Row, TreeError};
 use serde::Serialize;
@@ -30,17 +29,16 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let path = body::read_path(exchange, &principal).await?;
-        // The view is older than the row, so it has all entries even if the directory is deleted now.
-        let view = self.store.view();
-        let directory = match self.files(&principal).row(&path)? {
+        let snapshot = exchange.files()?.snapshot();
+        let directory = match snapshot.row(&path)? {
             Some(Row::Dir(row)) => Some(row.id),
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),
             None => None,
         };
+        let mut walk = snapshot.walk(directory, None)?;
         let mut array = JsonArray::start(self, exchange).await?;
-        let mut walk = DirWalk::new(principal.association, directory, None);
         while !walk.is_at_end() {
-            walk.step(view.as_ref(), &mut |name, row| {
+            walk.step(&mut |name, row| {
                 if !row.is_dir() {
                     let entry = Entry {
                         name,

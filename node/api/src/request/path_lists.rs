@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use filegrid_base::budget::Share;
 use filegrid_base::error::Error;
+use filegrid_files::Memory;
 use filegrid_tree::{TreeError, TreePath};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -70,13 +70,13 @@ impl<'de> Visitor<'de> for TextList {
 
 /// Memory of the paths that a request keeps for its change, from its association's budget.
 pub(crate) struct PathMemory {
-    share: Share,
+    memory: Memory,
     bytes: usize,
 }
 
 impl PathMemory {
-    pub(crate) fn new(share: Share) -> Self {
-        Self { share, bytes: 0 }
+    pub(crate) fn new(memory: Memory) -> Self {
+        Self { memory, bytes: 0 }
     }
 
     /// Reserves the memory of a path, and of a copy of its text.
@@ -91,13 +91,7 @@ impl PathMemory {
             let detail = "the paths of the list have too many names together; send several shorter lists";
             return Err(Error::TooLarge(detail.to_owned()));
         }
-        if !self.share.grow(bytes) {
-            return Err(Error::Unavailable {
-                detail: "too many long lists of this association are being read; try again".to_owned(),
-                retry_after: std::time::Duration::from_secs(1),
-            });
-        }
-        Ok(())
+        self.memory.charge(bytes)
     }
 }
 

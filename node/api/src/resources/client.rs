@@ -66,7 +66,7 @@ async fn list<S: ResourceSettings>(
     let page = describe_existing(page, |resource| {
         describe::<S>(api, exchange, &principal, &resource)
     })?;
-    api.send_list(exchange, &principal, &page).await
+    api.send_list(exchange, &page).await
 }
 
 async fn create<S: ResourceSettings>(

@@ -88,7 +88,7 @@ async fn list_missing(api: &Api, exchange: &mut Exchange, principal: Rc<Principa
     );
     let mut page = mirrors.missing(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
     strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
-    api.send_list(exchange, &principal, &page).await
+    api.send_list(exchange, &page).await
 }
 
 /// Lists the objects that stay as they are until a user decides.
@@ -101,7 +101,7 @@ async fn list_conflicts(api: &Api, exchange: &mut Exchange, principal: Rc<Princi
     );
     let mut page = mirrors.conflicts(&mirror, request.cursor(), MISSING_OBJECTS_PAGE_COUNT)?;
     strip_roots(&principal, page.items.iter_mut().map(|item| &mut item.path));
-    api.send_list(exchange, &principal, &page).await
+    api.send_list(exchange, &page).await
 }
 
 /// Passes a request to a mirror. The response does not wait for the work.

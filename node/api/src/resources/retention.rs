@@ -64,7 +64,7 @@ async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
     );
     let mut preview = engine.preview(&rule, request.cursor()).await?;
     strip_roots(&principal, preview.items.iter_mut().map(|item| &mut item.path));
-    api.send_list(exchange, &principal, &preview).await
+    api.send_list(exchange, &preview).await
 }
 
 /// Runs a rule at once. The response does not wait for its end.
@@ -83,7 +83,7 @@ async fn list_runs(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>)
         PageRequest::parse(exchange.head())?,
     );
     let runs = engine.runs(&rule, request.cursor())?;
-    api.send_list(exchange, &principal, &runs).await
+    api.send_list(exchange, &runs).await
 }
 
 /// Returns a run with the files on which it has acted.
@@ -96,5 +96,5 @@ async fn get_run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
     );
     let mut run = engine.run_entries(&rule, exchange.parameter(1), request.cursor())?;
     strip_roots(&principal, run.items.iter_mut().map(|item| &mut item.path));
-    api.send_list(exchange, &principal, &run).await
+    api.send_list(exchange, &run).await
 }

@@ -6,7 +6,6 @@ pub(crate) mod secret_urls;
 
 use std::borrow::Cow;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_http::exchange::{Exchange, Response, ResponseHead};
@@ -15,7 +14,7 @@ use serde::Serialize;
 
 use self::secret_urls::with_secrecy_fields;
 use crate::upload::tus;
-use crate::{Api, internal, unavailable};
+use crate::{Api, internal};
 
 /// Response body of a request that succeeded and returns no data.
 pub(crate) const OK: &[u8] = br#"{"rslt":"OK"}"#;
@@ -66,16 +65,11 @@ impl Api {
     pub(crate) async fn send_list(
         &self,
         exchange: &mut Exchange,
-        principal: &Principal,
         list: &impl Serialize,
     ) -> Result<(), Error> {
         let body = to_json(list)?;
-        let mut memory = self.memory.share(principal.association);
-        if !memory.grow(body.len()) {
-            return Err(unavailable(
-                "too many requests of this association are open: wait until some are complete",
-            ));
-        }
+        let mut memory = exchange.files()?.memory();
+        memory.charge(body.len())?;
         self.json(exchange, 200, body).await
     }
 

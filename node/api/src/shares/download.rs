@@ -36,12 +36,12 @@ impl Api {
         exchange.log().set_paths(&paths);
         let principal = &*share.principal;
         if let [path] = paths.as_slice()
-            && let Some(Row::File(row)) = self.files(principal).row(path)?
+            && let Some(Row::File(row)) = exchange.files()?.row(path)?
         {
             let etag = file_etag(row.version, row.size);
             let download = self.begin_shared(exchange, share, etag, row.size).await?;
             let name = path.name().unwrap_or_default();
-            let sent = self.send_file(exchange, principal, path, name).await;
+            let sent = self.send_file(exchange, path, name).await;
             self.end_shared(exchange, share, download).await;
             return sent;
         }

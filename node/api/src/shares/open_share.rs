@@ -5,16 +5,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_auth::client_limits::Direction;
-use filegrid_auth::{Principal, SHARE_PATH, resource_context};
+use filegrid_auth::{Principal, SHARE_PATH, Scopes, resource_context, rights_of_creator};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
 use filegrid_dav::basic_credentials;
+use filegrid_files::{Delegation, Grant, Link};
 use filegrid_http::exchange::{Caller, Exchange, RequestHead};
 use filegrid_http::relay;
 use filegrid_store::{ShareLimits, UploadLink, check_link, uses_forgotten_at};
-use filegrid_tree::{AssociationId, Row, TreePath, lookup};
+use filegrid_tree::{AssociationId, Protocol, Row, TreePath, lookup};
 use uuid::Uuid;
 
 use super::settings::{ShareCredentials, ShareSettings};
@@ -138,17 +138,12 @@ impl Api {
         let paths =
             paths.map_err(|error| Error::Internal(format!("a share link has an invalid path: {error}")))?;
         let creator = (share.created_by.as_str(), share.account);
-        let mut rights = None;
-        for scope in settings.scopes() {
-            let found = self
-                .authenticator
-                .rights_of_creator(share.association, creator, *scope, &paths);
-            rights = Some(found.map_err(|error| match error {
-                Error::Forbidden(_) => ended("its creator has lost the right to it"),
-                other => other,
-            })?);
-        }
-        let rights = rights.ok_or_else(|| Error::Internal("a share link needs no scope".to_owned()))?;
+        let scopes = Scopes::of(settings.scopes());
+        let rights = rights_of_creator(&self.registrar.current(), association, creator, scopes, &paths);
+        let rights = rights.map_err(|error| match error {
+            Error::Forbidden(_) => ended("its creator has lost the right to it"),
+            other => other,
+        })?;
         Ok((settings, rights, paths))
     }
 
@@ -197,12 +192,6 @@ impl Api {
             }
             _ => None,
         };
-        let direction = Direction::of_request(operation, exchange.head().method());
-        let limited = exchange.apply_limits(&self.limits, (association, rights.account), direction);
-        limited
-            .await
-            .map_err(|error| without_token(error, missing_share))?;
-        exchange.charge(|| self.memory.share(association));
         let share = OpenShare {
             id: resource.id,
             settings,
@@ -210,6 +199,19 @@ impl Api {
             paths,
             directory,
         };
+        let delegation = Delegation {
+            creator: Principal::clone(&share.principal),
+            scopes: Scopes::of(share.settings.scopes()),
+            paths: share.paths.clone(),
+            link: Some(Link {
+                upload: share.upload_link(),
+                sealed: Some(resource.sealed.clone()),
+            }),
+        };
+        let entered = exchange.enter(&self.gate, Grant::Delegated(Box::new(delegation)), Protocol::Api);
+        entered
+            .await
+            .map_err(|error| without_token(error, missing_share))?;
         Ok(Some((share, resource)))
     }
 

@@ -4,13 +4,12 @@
 
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Framing};
-use filegrid_http::upload_body::{BodyLimit, check_space, receive_body};
+use filegrid_http::upload_body::receive_body;
 use filegrid_store::{StoreError, share_usage};
 use filegrid_tree::{NewFile, Precondition, TreePath};
 use percent_encoding::percent_decode_str;
 
 use super::open_share::OpenShare;
-use crate::upload::publish::ReceivedFiles;
 use crate::upload::tus::is_tus;
 use crate::{Api, check_length};
 
@@ -34,11 +33,6 @@ impl Api {
         if is_tus(exchange.head()) && !has_name {
             return self.create_linked_upload(exchange, principal, link, None).await;
         }
-        let limit = BodyLimit {
-            max_bytes: share.settings.upload_bytes(),
-            room: self.files(principal).room_for_any()?,
-        };
-        let association = principal.association;
         let new_file = |path: &TreePath, content| -> Result<NewFile, Error> {
             Ok(NewFile {
                 path: check_length(directory.join(path))?,
@@ -54,21 +48,17 @@ impl Api {
             if exchange.head().framing() == Framing::None {
                 return Err(Error::LengthRequired);
             }
-            check_space(exchange, &self.store).await?;
-            // The rest of `stored` pins the received blob until the file is published.
-            let stored = receive_body(exchange, &self.store, association, limit).await?;
-            let linked = ReceivedFiles {
-                files: vec![new_file(&path, stored.content)?],
-                inline_blobs: stored.inline_blobs,
-                staged: Vec::new(),
-            };
-            return self.publish_by_link(exchange, principal, &link, linked).await;
+            let room = exchange.files()?.room_for_any()?;
+            let (batch, content) = receive_body(exchange, room).await?;
+            return self
+                .publish(exchange, batch, vec![new_file(&path, content)?])
+                .await;
         }
-        let mut form = self.receive_form(exchange, association, limit).await?;
+        let mut form = self.receive_form(exchange).await?;
         let files = form.take_linked_files()?.into_iter();
         let files = files.map(|file| new_file(&file.path, file.content));
-        let linked = form.take_blobs_for(files.collect::<Result<_, _>>()?);
-        self.publish_by_link(exchange, principal, &link, linked).await
+        self.publish(exchange, form.batch, files.collect::<Result<_, _>>()?)
+            .await
     }
 
     /// Refuses a body for which the link has no use left, before it arrives.

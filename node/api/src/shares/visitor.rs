@@ -121,19 +121,24 @@ impl Api {
         check_readable(&share)?;
         let path = query::last(exchange.head(), "path")?.unwrap_or_default();
         let cursor = PageRequest::parse(exchange.head())?.after()?;
+        let files = exchange.files()?;
         let page = match share.resolve(&path)? {
             Some(path) => {
-                let page = self.read_page(&share.principal, &path, EntriesRequest::by_name(cursor));
+                let page = self.read_page(&files, &path, EntriesRequest::by_name(cursor));
                 page.await.map_err(without_paths)?
             }
-            None => self.shared_entries(&share)?,
+            None => self.shared_entries(&files, &share)?,
         };
         self.json_of(exchange, &page).await
     }
 
     /// Returns the entries that a link shares one by one.
-    fn shared_entries(&self, share: &OpenShare) -> Result<PageJson, Error> {
-        let (files, mut items) = (self.files(&share.principal), Vec::new());
+    fn shared_entries(
+        &self,
+        files: &filegrid_files::UserFiles,
+        share: &OpenShare,
+    ) -> Result<PageJson, Error> {
+        let mut items = Vec::new();
         for path in &share.paths {
             match files.row(path) {
                 Ok(Some(row)) => {

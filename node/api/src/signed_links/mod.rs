@@ -7,22 +7,22 @@ mod upload;
 
 use std::rc::Rc;
 
-use filegrid_auth::client_limits::Direction;
-use filegrid_auth::{LinkId, LinkMethod, Principal, Scope, SignedLink, missing_link};
+use filegrid_auth::{
+    LinkId, LinkMethod, Principal, Scope, Scopes, SignedLink, missing_link, rights_of_creator,
+};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_files::{Delegation, Grant, Link};
 use filegrid_http::exchange::{Caller, Exchange};
 use filegrid_http::relay;
 use filegrid_store::{check_link, ended_link_row, uses_forgotten_at};
-use filegrid_tree::TreePath;
+use filegrid_tree::{Protocol, TreePath};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{LINK_LIFETIME_MAX_S, LINK_REFERENCE_MAX_BYTES, TUS_UPLOAD_LIFETIME_MS};
 use crate::request::body;
 use crate::response::secret_urls::without_token;
 use crate::{Api, path_of};
-
-pub(super) use self::upload::origin_of_link;
 
 /// Lifetime of a link whose creator names none.
 const LIFETIME_S: i64 = 3600;
@@ -112,17 +112,22 @@ impl Api {
         exchange.log().set_paths(&paths);
         let principal = Rc::new(self.rights_of_link(&link, &paths)?);
         exchange.log().caller = Caller::User(Rc::clone(&principal));
-        let direction = Direction::of_request(exchange.log().operation, exchange.head().method());
-        let limited = exchange.apply_limits(&self.limits, (association, principal.account), direction);
-        limited
+        let delegation = Delegation {
+            creator: Principal::clone(&principal),
+            scopes: Scopes::of(&[scope_of(link.method)]),
+            paths: paths.clone(),
+            link: Some(Link {
+                upload: upload::upload_link(&link),
+                sealed: None,
+            }),
+        };
+        let entered = exchange.enter(&self.gate, Grant::Delegated(Box::new(delegation)), Protocol::Api);
+        entered
             .await
             .map_err(|error| without_token(error, missing_link))?;
-        exchange.charge(|| self.memory.share(association));
         let is_read = matches!(exchange.head().method(), "GET" | "HEAD");
         match link.method {
-            LinkMethod::Download if is_read => {
-                self.download_by_link(exchange, &principal, &link, &paths).await
-            }
+            LinkMethod::Download if is_read => self.download_by_link(exchange, &link, &paths).await,
             LinkMethod::Zip if is_read => self.zip_by_link(exchange, &principal, &link, &paths).await,
             LinkMethod::Upload if !is_read => self.upload_by_link(exchange, &principal, &link).await,
             LinkMethod::Download | LinkMethod::Zip => Err(not_allowed("GET, HEAD")),
@@ -146,9 +151,13 @@ impl Api {
             ));
         }
         let (creator, scope) = ((link.creator.as_str(), link.account), scope_of(link.method));
-        let mut rights = self
-            .authenticator
-            .rights_of_creator(association, creator, scope, paths)?;
+        let mut rights = rights_of_creator(
+            &self.registrar.current(),
+            association,
+            creator,
+            Scopes::of(&[scope]),
+            paths,
+        )?;
         let first = paths.first().ok_or_else(missing_link)?;
         let is_directory = link.method == LinkMethod::Upload || *first == rights.root;
         rights.root = match first.parent() {
@@ -161,14 +170,12 @@ impl Api {
     async fn download_by_link(
         &self,
         exchange: &mut Exchange,
-        principal: &Principal,
         link: &SignedLink,
         paths: &[TreePath],
     ) -> Result<(), Error> {
         let path = paths.first().ok_or_else(missing_link)?;
         let name = link.file_name.as_deref().or_else(|| path.name());
-        self.send_file(exchange, principal, path, name.unwrap_or_default())
-            .await
+        self.send_file(exchange, path, name.unwrap_or_default()).await
     }
 
     async fn zip_by_link(

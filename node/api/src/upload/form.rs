@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use filegrid_auth::{Principal, Scope};
+use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::multipart::boundary_of;
-use filegrid_http::upload_body::{BodyLimit, check_space};
-use filegrid_tree::{AssociationId, NewFile, Precondition, TreePath};
+use filegrid_http::upload_body::check_space;
+use filegrid_tree::{NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
 use super::multipart::{MultipartUpload, UploadedFile};
@@ -62,33 +62,23 @@ impl Api {
             let detail = "the parameter path is unknown: name the directory of each file in the field meta";
             return Err(Error::BadRequest(detail.to_owned()));
         }
-        let association = principal.association;
-        let room = self.files(&principal).room_for_any()?;
-        let mut upload = self.receive_form(exchange, association, room.into()).await?;
-        // The upload may have taken hours.
-        self.authenticator.recheck(&principal, Scope::FileCreate)?;
+        let mut upload = self.receive_form(exchange).await?;
         let files = new_files(&principal, &mut upload)?;
-        let user = self.changed_files(&principal, exchange);
-        self.publish(exchange, &user, upload.take_blobs_for(files)).await
+        self.publish(exchange, upload.batch, files).await
     }
 
-    /// Receives a form. `limit` applies to all its files together.
-    pub(crate) async fn receive_form(
-        &self,
-        exchange: &mut Exchange,
-        association: AssociationId,
-        limit: BodyLimit,
-    ) -> Result<MultipartUpload, Error> {
+    /// Receives a form.
+    pub(crate) async fn receive_form(&self, exchange: &mut Exchange) -> Result<MultipartUpload, Error> {
+        let room = exchange.files()?.room_for_any()?;
         if exchange.head().framing() == Framing::None {
             return Err(Error::LengthRequired);
         }
         let boundary = boundary(exchange)?;
         // The length of the files is known exactly only when they have arrived.
         let declared = exchange.body_remaining().unwrap_or(0);
-        limit.check(declared.saturating_sub(FORM_HEADS_MAX_BYTES))?;
-        check_space(exchange, &self.store).await?;
-        let share = (association, self.memory.share(association));
-        MultipartUpload::receive(exchange, &self.store, share, &boundary, limit).await
+        room.check(declared.saturating_sub(FORM_HEADS_MAX_BYTES))?;
+        check_space(exchange).await?;
+        MultipartUpload::receive(exchange, &boundary, room).await
     }
 }
 

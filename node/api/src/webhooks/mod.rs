@@ -117,7 +117,7 @@ impl Api {
         let page = describe_existing(Page::whole(webhooks), |webhook| {
             self.with_status(webhook, &prefix)
         })?;
-        self.send_list(exchange, &principal, &page).await
+        self.send_list(exchange, &page).await
     }
 
     async fn get_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
@@ -187,7 +187,7 @@ impl Api {
     async fn list_deliveries(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
         let webhook = self.visible_webhook(exchange, &principal)?;
         let page = read_deliveries(&self.engines, exchange.head(), &webhook).await?;
-        self.send_list(exchange, &principal, &page).await
+        self.send_list(exchange, &page).await
     }
 
     async fn retry_delivery(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {

@@ -12,7 +12,7 @@ use filegrid_base::{clock, uring};
 use filegrid_common::registry::Limits;
 use parking_lot::Mutex;
 
-use super::{ClientLimits, LimitOwner, LimitedUser, SessionPermit, forbidden_network};
+use super::{ClientLimits, LimitOwner, LimitedUser};
 use crate::UserLimits;
 
 /// Turns in a second that use up a rate.
@@ -162,8 +162,6 @@ pub struct Throttle {
     is_limited: Cell<bool>,
     /// Turns at the rate of the account, and then of the association. Empty if neither is limited.
     turns: RefCell<Vec<Turns>>,
-    /// Permit of a request, which counts as a session.
-    _session: Option<SessionPermit>,
 }
 
 impl Throttle {
@@ -181,32 +179,9 @@ impl Throttle {
             version: Cell::new(version),
             is_limited: Cell::new(false),
             turns: RefCell::default(),
-            _session: None,
         };
         throttle.apply(present);
         throttle
-    }
-
-    /// Counts the transfers as a session until they end.
-    pub(super) fn with_session(self, session: Option<SessionPermit>) -> Self {
-        Self {
-            _session: session,
-            ..self
-        }
-    }
-
-    /// Returns the part of a buffer that may be filled now. Waits for the transfer's turn if necessary.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Throttle::admit`].
-    pub async fn admit_into<'b>(&self, buffer: &'b mut [u8]) -> Result<&'b mut [u8], Error> {
-        if self.is_free() || buffer.is_empty() {
-            return Ok(buffer);
-        }
-        let bytes = self.admit(buffer.len() as u64).await?;
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        Ok(buffer.get_mut(..bytes).unwrap_or_default())
     }
 
     /// Returns the number of bytes, at most `max`, that may be transferred now.
@@ -215,13 +190,14 @@ impl Throttle {
     ///
     /// # Errors
     ///
-    /// [`Error::Forbidden`] if the client may not connect from its network any more.
-    pub async fn admit(&self, max: u64) -> Result<u64, Error> {
-        if self.is_free() {
-            return Ok(max);
-        }
+    /// Those of `check`, which runs first and after each pause.
+    pub async fn admit(&self, max: u64, check: impl Fn() -> Result<(), Error>) -> Result<u64, Error> {
         loop {
-            self.read_limits()?;
+            check()?;
+            if self.is_free() {
+                return Ok(max);
+            }
+            self.read_limits();
             match self.next_turn(clock::monotonic()) {
                 Turn::Now(bytes) => return Ok(bytes.min(max)),
                 Turn::After(pause) => wait(pause).await,
@@ -236,27 +212,6 @@ impl Throttle {
                 .borrow_mut()
                 .iter_mut()
                 .for_each(|turns| turns.count(bytes));
-        }
-    }
-
-    /// Waits until some bytes may be transferred, and counts them. Ends early if `is_over` returns true.
-    ///
-    /// For messages that cannot be divided.
-    pub async fn spend(&self, bytes: usize, is_over: impl Fn() -> bool) {
-        let mut left = bytes as u64;
-        while left > 0 && !self.is_free() && !is_over() {
-            if self.read_limits().is_err() {
-                // The check of sessions ends this one.
-                return;
-            }
-            match self.next_turn(clock::monotonic()) {
-                Turn::Now(bytes) => {
-                    let spent = bytes.min(left);
-                    self.count(spent);
-                    left -= spent;
-                }
-                Turn::After(pause) => wait(pause).await,
-            }
         }
     }
 
@@ -278,18 +233,11 @@ impl Throttle {
     }
 
     /// Applies the present limits if the registry has changed.
-    fn read_limits(&self) -> Result<(), Error> {
+    fn read_limits(&self) {
         let version = self.limits.registry.version();
-        if self.version.get() == version {
-            return Ok(());
+        if self.version.replace(version) != version {
+            self.apply(&self.limits.limits_of(&self.user));
         }
-        let limits = self.limits.limits_of(&self.user);
-        if !limits.allows(self.user.client) {
-            return Err(forbidden_network());
-        }
-        self.apply(&limits);
-        self.version.set(version);
-        Ok(())
     }
 
     fn apply(&self, limits: &UserLimits) {

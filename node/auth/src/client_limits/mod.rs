@@ -120,7 +120,7 @@ impl ClientLimits {
 
     /// Begins a request, which transfers files in a direction, or none.
     ///
-    /// One that transfers files counts as a session until the result is dropped.
+    /// One that transfers files counts as a session until its permit is dropped.
     ///
     /// # Errors
     ///
@@ -130,7 +130,7 @@ impl ClientLimits {
         self: &Rc<Self>,
         user: LimitedUser,
         direction: Option<Direction>,
-    ) -> Result<Option<Throttle>, Error> {
+    ) -> Result<(Option<SessionPermit>, Option<Throttle>), Error> {
         // If the registry changes meanwhile, the first transfer reads the limits again.
         let version = self.registry.version();
         let limits = self.limits_of(&user);
@@ -138,7 +138,7 @@ impl ClientLimits {
             return Err(forbidden_network());
         }
         let Some(direction) = direction else {
-            return Ok(None);
+            return Ok((None, None));
         };
         let of_account = limits.account.as_ref().and_then(|limits| limits.max_sessions);
         // Small requests are too many to be counted without need.
@@ -147,7 +147,7 @@ impl ClientLimits {
             None => None,
         };
         let throttle = Throttle::new(Rc::clone(self), user, direction, (version, &limits));
-        Ok(Some(throttle.with_session(session)))
+        Ok((session, Some(throttle)))
     }
 
     /// Begins transfers of a session in one direction.
@@ -176,6 +176,8 @@ pub fn has_rate(limits: &UserLimits) -> bool {
     all.any(|limits| limits.upload_bytes_per_second.is_some() || limits.download_bytes_per_second.is_some())
 }
 
-fn forbidden_network() -> Error {
+/// Returns the error for a client that may not connect from its address.
+#[must_use]
+pub fn forbidden_network() -> Error {
     Error::Forbidden("allowedNetworks does not contain the address of the client".to_owned())
 }

@@ -250,10 +250,8 @@ async fn serve<S: Service>(
                 .write(exchange.via(), exchange.client().ip(), exchange.status);
         }
         let done = result.is_ok() && exchange.state == ResponseState::Done;
-        // The rest of a refused body is discarded, so it needs no memory.
-        exchange.share = None;
-        // The request has ended, so it must not keep others of its user waiting.
-        exchange.throttle = None;
+        // The rest of a refused body is discarded, which must not keep other requests of its user waiting.
+        exchange.leave();
         let keep = exchange.keep && done && discard_body(&mut exchange).await.is_ok();
         connection = exchange.connection;
         if !keep || shard.drain.is_draining() {
@@ -391,8 +389,8 @@ fn exchange(
         is_encrypted,
         protocol: None,
         cookie: None,
-        share: None,
-        throttle: None,
+        memory: None,
+        files: None,
         origin,
         session: None,
     }

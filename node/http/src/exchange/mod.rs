@@ -1,9 +1,9 @@
 //! HTTP exchange: one request on a connection and its response.
 
-mod apply_limits;
 mod body;
 mod codec;
 mod connection;
+mod enter_gate;
 mod forwarded;
 mod request_log;
 mod request_target;
@@ -30,14 +30,13 @@ pub(crate) use upstream_head::UpstreamHead;
 
 pub(crate) use body::Body;
 use connection::Origin;
-use filegrid_auth::client_limits::Throttle;
-use filegrid_base::budget::Share;
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{Activity, OpenSession};
-use filegrid_files::Sink;
 use filegrid_files::limits::LISTING_PIECE_BYTES;
+use filegrid_files::{Memory, Sink, UserFiles};
 use filegrid_net::{Connection, Phase, StreamWriter};
 
 use crate::limits::{REQUEST_BODY_MIN_RATE, REQUEST_BODY_TIMEOUT, UNREAD_BODY_MAX_BYTES};
@@ -92,9 +91,9 @@ pub struct Exchange {
     /// Cookie that the response sets.
     cookie: Option<String>,
     /// Memory reserved for the request body.
-    share: Option<Share>,
-    /// Limits of the user while the request transfers files.
-    throttle: Option<Throttle>,
+    memory: Option<Memory>,
+    /// Files of the request, once it has entered the gate.
+    files: Option<UserFiles>,
     /// Client and request ID, if another node relays the request.
     origin: Option<Origin>,
     /// Entry in the operator's list of sessions, if the request may run for long.
@@ -152,11 +151,6 @@ impl Exchange {
     /// Sets a cookie with the response, whatever that will be. The last call wins.
     pub fn set_cookie(&mut self, cookie: String) {
         self.cookie = Some(cookie);
-    }
-
-    /// Sets the memory budget of an association that the body counts against. The first call wins.
-    pub fn charge(&mut self, share: impl FnOnce() -> Share) {
-        self.share.get_or_insert_with(share);
     }
 
     /// Returns the access-log entry of the request, for handlers to complete.
@@ -233,11 +227,8 @@ impl Exchange {
         // A chunked body may reach the maximum, so it reserves that much.
         let bytes = self.body.remaining().unwrap_or(max as u64);
         let bytes = usize::try_from(bytes).unwrap_or(max);
-        if self.share.as_mut().is_some_and(|share| !share.grow(bytes)) {
-            return Err(Error::Unavailable {
-                detail: "too many requests of this association are being received; try again".to_owned(),
-                retry_after: Duration::from_secs(1),
-            });
+        if let Some(memory) = &mut self.memory {
+            memory.charge(bytes)?;
         }
         let mut all = Vec::new();
         let started = clock::monotonic();
@@ -270,7 +261,8 @@ impl Exchange {
     /// Fails if the body is malformed or too slow, or if the client has disconnected.
     pub async fn fill(&mut self) -> Result<&[u8], Error> {
         self.touch().await?;
-        let n = self.body.fill(&mut self.connection.inbound).await?;
+        let filled = self.body.fill(&mut self.connection.inbound).await;
+        let n = filled.map_err(|error| self.reason_of(error))?;
         Ok(self.connection.inbound.bytes().get(..n).unwrap_or_default())
     }
 
@@ -290,18 +282,15 @@ impl Exchange {
     pub async fn read_into(&mut self, dst: &mut [u8]) -> Result<Option<usize>, Error> {
         self.touch().await?;
         // The end of the body takes no bandwidth.
-        let throttle = self
-            .throttle
-            .as_ref()
-            .filter(|_| self.body.remaining() != Some(0));
-        let dst = match throttle {
-            Some(throttle) => throttle.admit_into(dst).await?,
+        let dst = match self.files.as_ref().filter(|_| self.body.remaining() != Some(0)) {
+            Some(files) => files.admit_into(dst).await?,
             None => dst,
         };
-        let read = self.body.read_into(&mut self.connection.inbound, dst).await?;
+        let read = self.body.read_into(&mut self.connection.inbound, dst).await;
+        let read = read.map_err(|error| self.reason_of(error))?;
         let bytes = read.unwrap_or(0) as u64;
-        if let Some(throttle) = &self.throttle {
-            throttle.count(bytes);
+        if let Some(files) = &self.files {
+            files.count(Direction::Upload, bytes);
         }
         self.count(bytes);
         Ok(read)
@@ -526,10 +515,6 @@ impl Exchange {
 impl Sink for Exchange {
     fn via(&self) -> Option<ClientProtocol> {
         Some(Self::via(self))
-    }
-
-    fn throttle(&self) -> Option<&Throttle> {
-        self.throttle.as_ref()
     }
 
     fn takes_files(&self) -> bool {

@@ -22,7 +22,7 @@ pub(super) async fn serve(
     scp: &Scp,
 ) {
     let (outlet, flow) = (Rc::clone(&session.outlet), Arc::clone(&session.flow));
-    let mut pipe = Pipe::new(requests, outlet, flow, session.files.root.clone());
+    let mut pipe = Pipe::new(requests, outlet, flow, session.files.root().clone());
     let done = match scp.way {
         Way::In => sink::sink(session, &mut pipe, scp).await,
         Way::Out => source::source(session, &mut pipe, scp).await,

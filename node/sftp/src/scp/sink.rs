@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_tree::{Row, TreePath};
 
@@ -37,7 +38,7 @@ pub(super) async fn sink(session: &mut Session, pipe: &mut Pipe, scp: &Scp) -> R
     let text = scp.paths.first().map_or("", String::as_str);
     let path = session.path(text)?;
     let is_directory =
-        path == session.files.root || matches!(session.files.row(&path), Ok(Some(Row::Dir(_))));
+        path == *session.files.root() || matches!(session.files.row(&path), Ok(Some(Row::Dir(_))));
     if scp.into_directory && !is_directory {
         return Err(Stop::Say(format!("{path} is not a directory")));
     }
@@ -133,7 +134,10 @@ async fn take(
         let length = range.len() as u64;
         session.flow.count(range.len());
         let is_over = || session.flow.is_cut() || session.outlet.is_gone();
-        session.uploads.spend(range.len(), is_over).await;
+        session
+            .files
+            .spend(Direction::Upload, range.len(), is_over)
+            .await?;
         if failed.is_none() {
             // After a failure the client still sends the rest of the file.
             failed = upload.write(written, bytes, range).await.err();

@@ -2,9 +2,10 @@
 
 use std::ops::ControlFlow;
 
+use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
-use filegrid_files::{DirWalk, Pattern};
+use filegrid_files::Pattern;
 use filegrid_tree::{Row, RowRef, TreePath, list_dir, lookup};
 
 use super::super::read_handle::ReadHandle;
@@ -26,7 +27,7 @@ pub(super) async fn source(session: &mut Session, pipe: &mut Pipe, scp: &Scp) ->
     if !pipe.answer().await? {
         return Err(Stop::Silently);
     }
-    if session.files.own_uploads.is_some() {
+    if session.files.is_write_only() {
         return Err(Stop::Say("this account cannot read files".to_owned()));
     }
     for text in &scp.paths {
@@ -50,19 +51,14 @@ async fn send_named(session: &Session, pipe: &mut Pipe, scp: &Scp, text: &str) -
         Ok(Some(Row::Dir(row))) => Some(row.id),
         _ => None,
     };
-    let (mut walk, mut is_found) = (
-        DirWalk::new(session.files.association, directory, Some(pattern)),
-        false,
-    );
+    let (mut walk, mut is_found) = (session.files.walk(directory, Some(pattern))?, false);
     while !walk.is_at_end() {
         let mut names = Vec::new();
         let add = &mut |name: &str, _: RowRef<'_>| {
             names.push(name.to_owned());
             ControlFlow::Continue(())
         };
-        let view = session.files.store.view();
-        walk.step(view.as_ref(), add).await?;
-        drop(view);
+        walk.step(add).await?;
         is_found |= !names.is_empty();
         for name in names {
             send_all(session, pipe, scp, parent.join(&TreePath::from_walk(&name))).await?;
@@ -114,8 +110,8 @@ fn first_behind(
     directory: &TreePath,
     after: Option<&str>,
 ) -> Result<Option<String>, Error> {
-    let view = session.files.store.view();
-    let Some(Row::Dir(row)) = lookup(view.as_ref(), session.files.association, directory)? else {
+    let view = session.files.store().view();
+    let Some(Row::Dir(row)) = lookup(view.as_ref(), session.files.association(), directory)? else {
         return Ok(None);
     };
     let mut first = None;
@@ -160,7 +156,7 @@ async fn send_file(
     {
         return Ok(());
     }
-    let mut reading = ReadHandle::new(path, opened, session.files.protocol.into());
+    let mut reading = ReadHandle::new(path, opened, session.files.client().protocol.into());
     session.show(Some(&reading.operation()));
     let mut at = 0;
     while at < size {
@@ -174,7 +170,10 @@ async fn send_file(
         }
         let mut piece = vec![0; reading.rest(at, COLD_READ_BYTES)];
         let is_over = || session.flow.is_cut() || session.outlet.is_gone();
-        session.downloads.spend(piece.len(), is_over).await;
+        session
+            .files
+            .spend(Direction::Download, piece.len(), is_over)
+            .await?;
         if reading.fill(at, &mut piece).await? < piece.len() {
             return Err(Error::Damaged("a file is shorter than its row says".to_owned()).into());
         }

@@ -11,7 +11,7 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_files::limits::NAME_MAX_BYTES;
-use filegrid_files::{DirWalk, Pattern};
+use filegrid_files::{DirWalk, Pattern, UserFiles};
 use filegrid_http::exchange::Exchange;
 use filegrid_store::kv::Moment;
 use filegrid_tree::{Row, RowRef, TreeError, TreePath, View, keys};
@@ -180,13 +180,13 @@ impl PageBuilder {
     }
 
     /// Reads the directory as far as the page needs it.
-    async fn read_directory(&mut self, view: &dyn View, walk: DirWalk) -> Result<(), Error> {
+    async fn read_directory(&mut self, walk: DirWalk) -> Result<(), Error> {
         let mut walk = walk.descending(self.is_by_name() && self.order.is_descending);
         if let Some(name) = self.start() {
             walk = walk.after(name.to_owned());
         }
         while !walk.is_at_end() && !self.is_complete() {
-            walk.step(view, &mut |name, row| {
+            walk.step(&mut |name, row| {
                 self.add(name, &row);
                 if self.is_complete() {
                     ControlFlow::Break(())
@@ -250,14 +250,14 @@ impl Api {
         let request: EntriesRequest = body::read(exchange).await?;
         let path = path_of(&principal, request.path.as_deref().unwrap_or("/"))?;
         exchange.log().set_paths([&path]);
-        let page = self.read_page(&principal, &path, request).await?;
+        let page = self.read_page(&exchange.files()?, &path, request).await?;
         self.json_of(exchange, &page).await
     }
 
     /// Returns a page of a directory, or the entry of a file.
     pub(crate) async fn read_page(
         &self,
-        principal: &Principal,
+        files: &UserFiles,
         path: &TreePath,
         request: EntriesRequest,
     ) -> Result<PageJson, Error> {
@@ -288,9 +288,8 @@ impl Api {
             page: BTreeMap::new(),
         };
         let since = self.store.row_changes().now();
-        // The view is older than the row, so it has all entries even if the directory is deleted now.
-        let view = self.store.view();
-        let directory = match self.files(principal).row(path)? {
+        let snapshot = files.snapshot();
+        let directory = match snapshot.row(path)? {
             Some(file @ Row::File(_)) => {
                 page.add(path.name().unwrap_or_default(), &RowRef::new(&file.encode())?);
                 return Ok(page.finish());
@@ -298,9 +297,9 @@ impl Api {
             Some(Row::Dir(row)) => row.id,
             None => return Ok(page.finish()),
         };
-        let walk = DirWalk::new(principal.association, Some(directory), pattern);
+        let walk = snapshot.walk(Some(directory), pattern)?;
         if page.is_by_name() {
-            page.read_directory(view.as_ref(), walk).await?;
+            page.read_directory(walk).await?;
             return Ok(page.finish());
         }
         let list = ListKey {
@@ -308,8 +307,8 @@ impl Api {
             order,
             pattern: pattern_text,
         };
-        let party = Party::Association(principal.association);
-        self.read_sorted(&mut page, (view.as_ref(), since), party, list, walk)
+        let party = Party::Association(files.association());
+        self.read_sorted(&mut page, (snapshot.view(), since), party, list, walk)
             .await?;
         Ok(page.finish())
     }
@@ -337,7 +336,7 @@ impl Api {
             {
                 let mut sorted = SortedList::new(list.clone(), since, last.clone());
                 while !walk.is_at_end() {
-                    walk.step(view, &mut |name, row| {
+                    walk.step(&mut |name, row| {
                         sorted.add(list.order.place(name, &row));
                         ControlFlow::Continue(())
                     })
@@ -349,7 +348,7 @@ impl Api {
         }
         match names {
             Some(names) => page.read_names(view, party, &list, &names).await?,
-            None => page.read_directory(view, walk).await?,
+            None => page.read_directory(walk).await?,
         }
         match (page.last(), since) {
             (None, _) => SortedList::forget(&list),

@@ -7,19 +7,16 @@
 mod part;
 mod receive_buffer;
 
-use filegrid_base::budget::Share;
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
+use filegrid_files::{UploadBatch, UploadRoom};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
-use filegrid_http::upload_body::BodyLimit;
-use filegrid_store::{InlineBlob, PinSet, StagedBlob, Store, content_of};
-use filegrid_tree::{AssociationId, FileContent, NewFile, TreePath};
+use filegrid_tree::{FileContent, TreePath};
 
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
-use super::publish::ReceivedFiles;
-use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT, UPLOAD_INLINE_BLOBS_MAX_BYTES};
+use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT};
 
 /// Uploaded file that is stored but not published.
 pub(crate) struct UploadedFile {
@@ -37,30 +34,11 @@ pub(crate) struct MultipartUpload {
     pub(crate) files: Vec<UploadedFile>,
     /// Content of the field `meta`.
     pub(crate) meta: Option<Vec<u8>>,
-    /// Small blobs that will be written to the log together with the change.
-    inline_blobs: Vec<InlineBlob>,
-    /// Small blobs that are already in the log.
-    staged: Vec<StagedBlob>,
-    /// Pins that keep the large blobs.
-    large: Vec<PinSet>,
-    /// Length of all `inline_blobs`.
-    inline_bytes: usize,
-    /// Memory reserved for `inline_blobs`.
-    share: Share,
-    /// Length of all files so far.
-    file_bytes: u64,
+    /// Blobs of the files.
+    pub(crate) batch: UploadBatch,
 }
 
 impl MultipartUpload {
-    /// Returns files of this upload with their small blobs. The upload still pins the large ones.
-    pub(crate) fn take_blobs_for(&mut self, files: Vec<NewFile>) -> ReceivedFiles {
-        ReceivedFiles {
-            files,
-            inline_blobs: std::mem::take(&mut self.inline_blobs),
-            staged: std::mem::take(&mut self.staged),
-        }
-    }
-
     /// Returns the files of an upload by a link, which names their directory.
     pub(crate) fn take_linked_files(&mut self) -> Result<Vec<UploadedFile>, Error> {
         if self.meta.is_some() {
@@ -73,41 +51,26 @@ impl MultipartUpload {
         Ok(std::mem::take(&mut self.files))
     }
 
-    /// Receives the body of an upload. `limit` applies to all its files together.
+    /// Receives the body of an upload. Its files must fit into `room` together.
     ///
     /// # Errors
     ///
     /// Fails if the body is malformed or exceeds a limit, or if the disk is full.
     pub(crate) async fn receive(
         exchange: &mut Exchange,
-        store: &Store,
-        (association, share): (AssociationId, Share),
         boundary: &str,
-        limit: BodyLimit,
+        room: UploadRoom,
     ) -> Result<Self, Error> {
         let mut upload = Self {
             files: Vec::new(),
             meta: None,
-            inline_blobs: Vec::new(),
-            staged: Vec::new(),
-            large: Vec::new(),
-            inline_bytes: 0,
-            share,
-            file_bytes: 0,
+            batch: exchange.files()?.begin_batch(room),
         };
-        upload
-            .read(exchange, store, association, (boundary, limit))
-            .await?;
+        upload.read(exchange, boundary).await?;
         Ok(upload)
     }
 
-    async fn read(
-        &mut self,
-        exchange: &mut Exchange,
-        store: &Store,
-        association: AssociationId,
-        (boundary, limit): (&str, BodyLimit),
-    ) -> Result<(), Error> {
+    async fn read(&mut self, exchange: &mut Exchange, boundary: &str) -> Result<(), Error> {
         let mut parser = MultipartParser::new(boundary);
         let mut buffer = ReceiveBuffer::new(exchange.body_remaining());
         let mut open: Option<OpenPart> = None;
@@ -132,15 +95,14 @@ impl MultipartUpload {
                         if part.is_file() {
                             let received = &metrics::mine().via(exchange.via()).received;
                             received.add(consumed as u64);
-                            self.file_bytes += consumed as u64;
-                            limit.check(self.file_bytes)?;
+                            self.batch.reserve(consumed as u64)?;
                         }
-                        part.payload(&mut buffer, consumed, store, association).await?;
+                        part.payload(&mut buffer, consumed, &self.batch).await?;
                     }
                 }
                 ParserEvent::PartEnd { consumed } => {
                     if let Some(part) = open.take() {
-                        self.end(part, &mut buffer, store, association).await?;
+                        self.end(part, &mut buffer).await?;
                     }
                     buffer.skip(consumed);
                 }
@@ -176,13 +138,7 @@ impl MultipartUpload {
         }
     }
 
-    async fn end(
-        &mut self,
-        part: OpenPart,
-        buffer: &mut ReceiveBuffer,
-        store: &Store,
-        association: AssociationId,
-    ) -> Result<(), Error> {
+    async fn end(&mut self, part: OpenPart, buffer: &mut ReceiveBuffer) -> Result<(), Error> {
         let (head, stored) = part.finish(buffer).await?;
         let content = match stored {
             PartContent::Meta(meta) => {
@@ -195,12 +151,9 @@ impl MultipartUpload {
                 if bytes.is_empty() && head.filename.as_deref() == Some("") {
                     return Ok(());
                 }
-                self.add_small(bytes, store, association).await?
+                self.batch.add_small(bytes).await?
             }
-            PartContent::Large(extent, pin) => {
-                self.large.push(pin);
-                content_of(extent, None)
-            }
+            PartContent::Large(writer) => self.batch.add_large(writer).await?,
         };
         let path = path_below(&head)?;
         if path.is_root() {
@@ -215,32 +168,6 @@ impl MultipartUpload {
             content,
         });
         Ok(())
-    }
-
-    /// Adds the blob of a small file to those that go into the log with the change.
-    ///
-    /// If they need too much memory, they are written to the log now.
-    async fn add_small(
-        &mut self,
-        bytes: Vec<u8>,
-        store: &Store,
-        association: AssociationId,
-    ) -> Result<FileContent, Error> {
-        let (content, blob) = store.small_content(bytes)?;
-        let Some(blob) = blob else {
-            return Ok(content);
-        };
-        self.inline_bytes += blob.bytes.len();
-        let has_room = self.share.grow(blob.bytes.len());
-        self.inline_blobs.push(blob);
-        if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_room {
-            for blob in std::mem::take(&mut self.inline_blobs) {
-                self.staged.push(store.stage(association, blob).await?);
-            }
-            self.inline_bytes = 0;
-            self.share.clear();
-        }
-        Ok(content)
     }
 }
 

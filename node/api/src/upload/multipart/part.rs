@@ -3,10 +3,8 @@
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
+use filegrid_files::{BlobWriter, INLINE_MAX_BYTES, UploadBatch};
 use filegrid_http::multipart::PartHead;
-use filegrid_store::limits::INLINE_MAX_BYTES;
-use filegrid_store::{BlobWriter, PinSet, Store};
-use filegrid_tree::{AssociationId, Extent};
 
 use super::receive_buffer::ReceiveBuffer;
 use crate::limits::META_MAX_BYTES;
@@ -34,7 +32,7 @@ pub(super) enum PartContent {
     Nothing,
     Meta(Vec<u8>),
     Small(Vec<u8>),
-    Large(Extent, PinSet),
+    Large(BlobWriter),
 }
 
 impl OpenPart {
@@ -78,8 +76,7 @@ impl OpenPart {
         &mut self,
         buffer: &mut ReceiveBuffer,
         bytes: usize,
-        store: &Store,
-        association: AssociationId,
+        batch: &UploadBatch,
     ) -> Result<(), Error> {
         match &mut self.target {
             Target::Nowhere => {
@@ -109,7 +106,7 @@ impl OpenPart {
                 Ok(())
             }
             Target::Gathered(gathered) => {
-                let mut writer = store.blob_writer(association).await?;
+                let mut writer = batch.blob_writer().await?;
                 // A whole number of blocks goes first, so that later payload is aligned in the receive buffer.
                 let mut first = AlignedBuf::with_capacity(INLINE_MAX_BYTES);
                 first.append(gathered);
@@ -145,8 +142,7 @@ impl OpenPart {
             }
             Target::Large(mut writer) => {
                 buffer.write_front(buffer.kept(), &mut writer).await?;
-                let (extent, pin) = writer.finish().await?;
-                PartContent::Large(extent, pin)
+                PartContent::Large(writer)
             }
         };
         Ok((self.head, stored))

@@ -6,8 +6,8 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
+use filegrid_files::BlobWriter;
 use filegrid_http::exchange::Exchange;
-use filegrid_store::BlobWriter;
 
 use super::part::OpenPart;
 use crate::limits::TRANSFER_BUFFER_MIN_BYTES;

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use filegrid_auth::Principal;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_files::ActiveUpload;
+use filegrid_files::{ActiveUpload, check_file_length};
 use filegrid_http::exchange::{Exchange, RequestHead};
-use filegrid_http::upload_body::{check_file_length, check_room, check_space};
+use filegrid_http::upload_body::check_space;
 use filegrid_http::urlencoded::pairs;
 use filegrid_store::{ChangeSource, UploadInfo, UploadLink};
-use filegrid_tree::{AssociationId, Protocol, TreePath};
+use filegrid_tree::{AssociationId, TreePath};
 
 use super::body::TusBody;
 use super::headers::{Metadata, check_version, new_length};
@@ -26,7 +26,7 @@ impl Api {
     ) -> Result<(), Error> {
         check_version(exchange.head())?;
         let info = upload_info(exchange.head(), &principal)?;
-        let source = self.changed_files(&principal, exchange).source();
+        let source = exchange.files()?.source();
         self.begin_upload(exchange, principal.association, source, info)
             .await
     }
@@ -43,7 +43,7 @@ impl Api {
     ) -> Result<(), Error> {
         check_version(exchange.head())?;
         let info = linked_info(exchange.head(), principal, link, name)?;
-        let source = self.limited_source(exchange, Protocol::Api, principal.association, &info);
+        let source = exchange.files()?.source();
         self.begin_upload(exchange, principal.association, source, info)
             .await
     }
@@ -57,8 +57,8 @@ impl Api {
     ) -> Result<(), Error> {
         exchange.log().path.clone_from(&info.path);
         match info.length {
-            Some(length) => check_room(&self.store, length).await?,
-            None => check_space(exchange, &self.store).await?,
+            Some(length) => exchange.files()?.check_disk(length).await?,
+            None => check_space(exchange).await?,
         }
         let (announced, left) = (exchange.body_remaining(), info.max_length());
         let mut upload = ActiveUpload::create(&self.store, association, source, info)?;

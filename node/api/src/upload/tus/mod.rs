@@ -14,31 +14,26 @@ mod create;
 mod headers;
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_auth::Scope;
-use filegrid_auth::client_limits::Direction;
+use filegrid_auth::{Scope, Scopes, rights_of_creator};
 use filegrid_base::error::Error;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
-use filegrid_files::{ActiveUpload, StoredFile, end_upload, with_limits};
+use filegrid_files::{ActiveUpload, Delegation, Grant, Link, StoredFile, check_file_length, end_upload};
 use filegrid_http::exchange::{Caller, Exchange, RequestHead, ResponseHead};
 use filegrid_http::relay;
-use filegrid_http::upload_body::{check_file_length, check_space};
-use filegrid_store::{
-    ChangeId, ChangeSource, OpenUpload, UploadInfo, UploadLock, UploadResource, UploadState,
-};
-use filegrid_tree::{Actor, AssociationId, Id, Protocol, TreePath};
+use filegrid_http::upload_body::check_space;
+use filegrid_store::{ChangeId, OpenUpload, UploadLock, UploadResource, UploadState};
+use filegrid_tree::{AssociationId, Id, TreePath};
 use futures::future::{Either, select};
 
 use self::body::TusBody;
 use self::headers::{check_content_type, check_version, number};
+use crate::Api;
 use crate::limits::{TUS_UPLOAD_LIFETIME_MS, UPLOAD_WAIT_MAX};
 use crate::response::empty;
 use crate::response::secret_urls::without_token;
-use crate::signed_links::origin_of_link;
-use crate::{Api, origin_of};
 
 pub(crate) use self::headers::{is_tus, method_of, with_tus_fields};
 
@@ -100,14 +95,27 @@ impl Api {
         association: AssociationId,
         state: &UploadState,
     ) -> Result<(), Error> {
-        let account = match state {
-            UploadState::Unfinished(upload) => upload.resource.info.account,
-            UploadState::Published(_) => None,
+        let UploadState::Unfinished(upload) = state else {
+            return Ok(());
         };
-        let direction = Direction::of_request("upload", method_of(exchange.head()));
-        let limited = exchange.apply_limits(&self.limits, (association, account), direction);
-        limited
+        let (info, protocol) = (&upload.resource.info, upload.resource.row.protocol);
+        let (scopes, paths) = (
+            Scopes::of(&[Scope::FileCreate]),
+            vec![TreePath::from_walk(&info.path)],
+        );
+        let creator = (info.creator.as_str(), info.account);
+        let creator = rights_of_creator(&self.registrar.current(), association, creator, scopes, &paths)?;
+        let link = info.link.clone().map(|upload| Link { upload, sealed: None });
+        let delegation = Delegation {
+            creator,
+            scopes,
+            paths,
+            link,
+        };
+        let entered = exchange.enter(&self.gate, Grant::Delegated(Box::new(delegation)), protocol);
+        entered
             .await
+            .map(drop)
             .map_err(|error| without_token(error, unknown_upload))
     }
 
@@ -163,7 +171,7 @@ impl Api {
         let (association, last_byte_ms) = (upload.resource.association, row.mtime);
         log_upload(exchange, &upload.resource);
         let head = with_facts(self.head(exchange, 200), info.length, &info.metadata);
-        let source = self.limited_source(exchange, row.protocol, association, info);
+        let source = exchange.files()?.source();
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
         let change = match upload.unpublished() {
             Some(content) => {
@@ -190,8 +198,8 @@ impl Api {
         if let Some(link) = &resource.info.link {
             self.check_upload_link(association, link)?;
         }
-        check_space(exchange, &self.store).await?;
-        let source = self.limited_source(exchange, resource.row.protocol, association, &resource.info);
+        check_space(exchange).await?;
+        let source = exchange.files()?.source();
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
         let has_new_length = set_length(&mut upload, exchange.head())?;
         let announced = exchange.body_remaining();
@@ -231,13 +239,7 @@ impl Api {
         content: StoredFile,
     ) -> Result<ChangeId, Error> {
         let info = &upload.info;
-        let (creator, path) = (
-            (info.creator.as_str(), info.account),
-            TreePath::from_walk(&info.path),
-        );
-        let checked = self
-            .authenticator
-            .check_creator(association, creator, Scope::FileCreate, &path);
+        let checked = exchange.files()?.require(Scope::FileCreate);
         let checked = checked.and_then(|()| match &info.link {
             Some(link) => self.check_upload_link(association, link),
             None => Ok(()),
@@ -251,18 +253,6 @@ impl Api {
         let change = upload.publish(content).await?;
         metrics::mine().via(exchange.via()).changes.add(1);
         Ok(change)
-    }
-
-    /// Returns the source of a change by this request, with the present quotas of the creator.
-    fn limited_source(
-        &self,
-        exchange: &mut Exchange,
-        protocol: Protocol,
-        association: AssociationId,
-        info: &UploadInfo,
-    ) -> ChangeSource {
-        let source = source_of(exchange, protocol, info);
-        with_limits(source, self.registrar.registry(), association, info.account)
     }
 
     async fn reply_to_upload(
@@ -319,20 +309,6 @@ fn log_upload(exchange: &mut Exchange, upload: &UploadResource) {
         association: Some(upload.association),
         name: upload.info.creator.clone(),
     };
-}
-
-/// Returns the creator of an upload, or its link, as the source of a change by this request.
-fn source_of(exchange: &mut Exchange, protocol: Protocol, info: &UploadInfo) -> ChangeSource {
-    let origin = match (&info.link, info.account) {
-        (Some(link), _) => origin_of_link(exchange, link),
-        (None, None) => Arc::new(origin_of(exchange, Actor::User(info.creator.clone()))),
-        (None, Some(_)) => Arc::new(origin_of(exchange, Actor::Account(info.creator.clone()))),
-    };
-    ChangeSource {
-        origin: Some(origin),
-        link: info.link.clone(),
-        ..ChangeSource::from(protocol)
-    }
 }
 
 /// Refuses a request that does not continue at the end of the stored bytes.

@@ -1,0 +1,231 @@
+//! The gate: the only way from a protocol to the store.
+//!
+//! A request or session [enters](Gate::enter) with its [`Grant`], and gets the [`UserFiles`] through which all its work
+//! goes. No adapter depends on the crate of the store, so none can go around it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `grant` | kinds of credentials, and the check that one is still valid |
+//! | `rights` | root, scopes and write-only accounts |
+//! | `resources` | memory, time of the shard and bandwidth |
+
+mod grant;
+mod resources;
+mod rights;
+
+use std::cell::{Cell, OnceCell};
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::client_limits::{
+    ClientLimits, ClientUsage, Direction, LimitedUser, SessionPermit, Throttle,
+};
+use filegrid_auth::{OwnUploads, RegistryCache, Scopes};
+use filegrid_base::access_log::RequestId;
+use filegrid_base::budget::Budget;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::Slice;
+use filegrid_store::Store;
+use filegrid_tree::{AssociationId, Protocol, TreePath};
+
+pub use self::grant::{Delegation, Grant, Link};
+pub use self::resources::Memory;
+pub(crate) use self::rights::CreatedEntry;
+use crate::reservations::Reservations;
+
+/// State that the gates of all shards share.
+#[derive(Clone)]
+pub struct SharedGate {
+    registry: Arc<RegistryCache>,
+    memory: Arc<Budget>,
+    usage: Arc<ClientUsage>,
+    reservations: Arc<Reservations>,
+}
+
+impl SharedGate {
+    /// Creates the state of a node. `memory` is the budget of its requests.
+    #[must_use]
+    pub fn new(registry: Arc<RegistryCache>, memory: Arc<Budget>) -> Self {
+        Self {
+            registry,
+            memory,
+            usage: Arc::default(),
+            reservations: Arc::default(),
+        }
+    }
+}
+
+/// The gate of a shard. Cheap to clone.
+#[derive(Clone)]
+pub struct Gate(Rc<ShardGate>);
+
+struct ShardGate {
+    store: Store,
+    limits: Rc<ClientLimits>,
+    shared: SharedGate,
+}
+
+/// Client of a request or session, as events and the access log name it.
+#[derive(Debug, Clone, Copy)]
+pub struct Client {
+    /// Its address, behind trusted proxies and relays too.
+    pub address: IpAddr,
+    /// Protocol that its changes are recorded with.
+    pub protocol: Protocol,
+    /// ID of the request or session.
+    pub request_id: RequestId,
+}
+
+/// Files of an association as one request or session may use them. Cheap to clone.
+///
+/// Paths are those of the association's tree; [`UserFiles::path`] makes one of a path that the client sends.
+#[derive(Clone)]
+pub struct UserFiles(Rc<Admission>);
+
+/// State of a request or session that has entered.
+struct Admission {
+    gate: Gate,
+    grant: Grant,
+    client: Client,
+    /// Uploads of a write-only account, which are all the files that it sees.
+    own_uploads: Option<Arc<OwnUploads>>,
+    /// Scopes that it has at this moment.
+    scopes: Cell<Scopes>,
+    /// Scopes that it has used. It is revoked if it loses one of them.
+    used_scopes: Cell<Scopes>,
+    /// Version of the registry in which the grant is known to be valid.
+    valid_version: Cell<u64>,
+    /// Counts it for `maxSessions`.
+    permit: Cell<Option<SessionPermit>>,
+    uploads: OnceCell<Throttle>,
+    downloads: OnceCell<Throttle>,
+    /// Present slice of its long work; `None` before it has any.
+    slice: Cell<Option<Slice>>,
+}
+
+impl Gate {
+    /// Creates the gate to the store of a shard.
+    #[must_use]
+    pub fn new(shared: SharedGate, store: Store) -> Self {
+        let limits = ClientLimits::new(Arc::clone(&shared.registry), Arc::clone(&shared.usage));
+        Self(Rc::new(ShardGate {
+            store,
+            limits,
+            shared,
+        }))
+    }
+
+    /// Admits a session, or a request that transfers files in `direction`, or none.
+    ///
+    /// Sessions and transfers count for `maxSessions` until the last clone of the result is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`] if the user may not connect from the address of the client, [`Error::TooManyRequests`] if
+    /// it has too many sessions.
+    pub async fn enter(
+        &self,
+        grant: Grant,
+        client: Client,
+        direction: Option<Direction>,
+    ) -> Result<UserFiles, Error> {
+        let (limits, user) = (&self.0.limits, grant.limited_user(client.address));
+        let (permit, throttle) = match &grant {
+            Grant::Operator(_) => (None, None),
+            Grant::Session(_) => (Some(limits.begin_session(&user).await?), None),
+            Grant::Login(_) | Grant::Delegated(_) => limits.begin_request(user, direction).await?,
+        };
+        let (uploads, downloads) = match throttle {
+            Some(throttle) if direction == Some(Direction::Upload) => (throttle.into(), OnceCell::new()),
+            Some(throttle) => (OnceCell::new(), throttle.into()),
+            None => Default::default(),
+        };
+        Ok(UserFiles(Rc::new(Admission {
+            gate: self.clone(),
+            own_uploads: grant.own_uploads(),
+            scopes: Cell::new(grant.scopes()),
+            used_scopes: Cell::default(),
+            valid_version: Cell::new(grant.valid_version()),
+            grant,
+            client,
+            permit: Cell::new(permit),
+            uploads,
+            downloads,
+            slice: Cell::default(),
+        })))
+    }
+
+    /// Returns the registry of the node.
+    #[must_use]
+    pub fn registry(&self) -> &Arc<RegistryCache> {
+        &self.0.shared.registry
+    }
+
+    /// Returns the store.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.0.store
+    }
+
+    pub(crate) fn reservations(&self) -> &Arc<Reservations> {
+        &self.0.shared.reservations
+    }
+}
+
+impl UserFiles {
+    /// Returns the key of the association.
+    #[must_use]
+    pub fn association(&self) -> AssociationId {
+        self.0.grant.association()
+    }
+
+    /// Returns the ID of the account; `None` for an API user.
+    #[must_use]
+    pub fn account(&self) -> Option<u64> {
+        self.0.grant.account()
+    }
+
+    /// Returns the directory that holds all that the user sees. It has no row before its first upload.
+    #[must_use]
+    pub fn root(&self) -> &TreePath {
+        self.0.grant.root()
+    }
+
+    /// Returns the credential with which the request or session has entered.
+    #[must_use]
+    pub fn grant(&self) -> &Grant {
+        &self.0.grant
+    }
+
+    /// Returns the client.
+    #[must_use]
+    pub fn client(&self) -> &Client {
+        &self.0.client
+    }
+
+    /// Returns the shard that would serve changes with less work, if it is not this one.
+    #[must_use]
+    pub fn preferred_shard(&self) -> Option<usize> {
+        self.store().shard_of(self.association())
+    }
+
+    /// Stops counting for `maxSessions`, so that the client can connect again while the last work ends.
+    pub fn end_session(&self) {
+        self.0.permit.take();
+    }
+
+    /// Returns the store.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        self.0.gate.store()
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.0.gate
+    }
+
+    fn limited_user(&self) -> LimitedUser {
+        self.0.grant.limited_user(self.0.client.address)
+    }
+}

@@ -1,0 +1,126 @@
+//! Files of one request that are stored, and published together.
+
+use filegrid_base::error::Error;
+use filegrid_store::{BlobWriter, ChangeId, InlineBlob, PinSet, StagedBlob, content_of};
+use filegrid_tree::{Command, FileContent, NewFile};
+
+use crate::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
+use crate::{CommitError, Memory, ReceivedFile, Source, UploadRoom, UserFiles};
+
+/// Contents that a request has stored.
+///
+/// It keeps their blobs, and their room in the quotas, until it publishes them.
+pub struct UploadBatch {
+    files: UserFiles,
+    room: UploadRoom,
+    /// Length of all contents.
+    length: u64,
+    /// Small blobs that will be written to the log together with the change.
+    inline_blobs: Vec<InlineBlob>,
+    inline_bytes: usize,
+    /// Memory of `inline_blobs`.
+    memory: Memory,
+    /// Small blobs that are already in the log.
+    staged: Vec<StagedBlob>,
+    /// Pins that keep the large blobs.
+    pins: Vec<PinSet>,
+}
+
+impl UserFiles {
+    /// Begins an upload of files that must fit into `room` together.
+    #[must_use]
+    pub fn begin_batch(&self, room: UploadRoom) -> UploadBatch {
+        UploadBatch {
+            files: self.clone(),
+            room,
+            length: 0,
+            inline_blobs: Vec::new(),
+            inline_bytes: 0,
+            memory: self.memory(),
+            staged: Vec::new(),
+            pins: Vec::new(),
+        }
+    }
+}
+
+impl UploadBatch {
+    /// Receives a whole file, and returns its content.
+    ///
+    /// # Errors
+    ///
+    /// Those of the source and of [`UploadRoom::reserve`], or the disk fails.
+    pub async fn receive(&mut self, source: &mut impl Source) -> Result<FileContent, Error> {
+        let ReceivedFile { stored, broken } = self.files.receive(source, &mut self.room, self.length).await?;
+        broken.map_or(Ok(()), Err)?;
+        self.length += stored.length();
+        self.inline_blobs.extend(stored.inline_blobs);
+        self.pins.push(stored.pin);
+        Ok(stored.content)
+    }
+
+    /// Reserves room for bytes that have arrived, before the caller adds them or writes them to a blob.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UploadRoom::reserve`].
+    pub fn reserve(&mut self, bytes: u64) -> Result<(), Error> {
+        self.length += bytes;
+        self.room.reserve(self.length)
+    }
+
+    /// Adds a content that is small enough for the log.
+    ///
+    /// If the small contents need too much memory, they are written to the log now.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fails.
+    pub async fn add_small(&mut self, bytes: Vec<u8>) -> Result<FileContent, Error> {
+        let (store, association) = (self.files.store(), self.files.association());
+        let (content, blob) = store.small_content(bytes)?;
+        let Some(blob) = blob else {
+            return Ok(content);
+        };
+        self.inline_bytes += blob.bytes.len();
+        let has_memory = self.memory.charge(blob.bytes.len()).is_ok();
+        self.inline_blobs.push(blob);
+        if self.inline_bytes > UPLOAD_INLINE_BLOBS_MAX_BYTES || !has_memory {
+            for blob in std::mem::take(&mut self.inline_blobs) {
+                self.staged.push(store.stage(association, blob).await?);
+            }
+            self.inline_bytes = 0;
+            self.memory.clear();
+        }
+        Ok(content)
+    }
+
+    /// Starts the blob of a large content, for [`UploadBatch::add_large`].
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn blob_writer(&self) -> Result<BlobWriter, Error> {
+        Ok(self.files.store().blob_writer(self.files.association()).await?)
+    }
+
+    /// Completes a large blob, and adds its content.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn add_large(&mut self, writer: BlobWriter) -> Result<FileContent, Error> {
+        let (extent, pin) = writer.finish().await?;
+        self.pins.push(pin);
+        Ok(content_of(extent, None))
+    }
+
+    /// Publishes files with the contents of this batch. Their room is free when it returns.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::change`].
+    pub async fn publish(self, files: Vec<NewFile>, make_parents: bool) -> Result<ChangeId, CommitError> {
+        let command = Command::Publish { files, make_parents };
+        self.files.commit(command, self.inline_blobs, self.staged).await
+    }
+}

@@ -1,0 +1,61 @@
+//! Entry of an exchange into the gate, which limits its body and its response from then on.
+
+use filegrid_auth::client_limits::Direction;
+use filegrid_base::error::Error;
+use filegrid_files::{Client, Gate, Grant, UserFiles};
+use filegrid_tree::Protocol;
+
+use super::Exchange;
+
+impl Exchange {
+    /// Enters the gate, and returns the files of the request.
+    ///
+    /// The operation in the log must be set: a transfer counts as a session until it ends. Only the home node
+    /// calls this for requests that concern files.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidToken`] if the user may not connect from this network: a stranger must not learn that the token
+    /// is valid, so only the log has the reason. [`Error::TooManyRequests`] if there are too many sessions.
+    pub async fn enter(&mut self, gate: &Gate, grant: Grant, protocol: Protocol) -> Result<UserFiles, Error> {
+        let client = Client {
+            address: self.client.ip(),
+            protocol,
+            request_id: self.log.request_id,
+        };
+        let direction = Direction::of_request(self.log.operation, self.head.method());
+        let files = match gate.enter(grant, client, direction).await {
+            Err(error @ Error::Forbidden(_)) => {
+                self.log.fail(&error);
+                return Err(Error::InvalidToken("the token is not valid"));
+            }
+            entered => entered?,
+        };
+        self.connection.watch.interrupt_with(Some(files.revocable()));
+        self.memory = Some(files.memory());
+        self.files = Some(files.clone());
+        Ok(files)
+    }
+
+    /// Returns the files of the request.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Internal`] if it has not entered the gate.
+    pub fn files(&self) -> Result<UserFiles, Error> {
+        let missing = || Error::Internal("cannot use files: the request has not entered the gate".to_owned());
+        self.files.clone().ok_or_else(missing)
+    }
+
+    /// Returns the memory and the session of a request that has ended.
+    pub(super) fn leave(&mut self) {
+        self.connection.watch.interrupt_with(None);
+        (self.files, self.memory) = (None, None);
+    }
+
+    /// Returns the reason for an interrupted body: a revocation looks like a client that has disconnected.
+    pub(super) fn reason_of(&self, error: Error) -> Error {
+        let revoked = self.files.as_ref().and_then(|files| files.check_current().err());
+        revoked.unwrap_or(error)
+    }
+}
