@@ -8,6 +8,7 @@ mod events;
 mod ftp;
 mod https;
 mod limits;
+mod matrix;
 mod rest;
 mod sftp;
 mod targets;

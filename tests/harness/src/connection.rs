@@ -1,7 +1,7 @@
 //! HTTP connection that sends bytes unchanged, and its responses.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 
 use serde_json::Value;
 
@@ -70,7 +70,28 @@ impl Connection {
         reply
     }
 
-    fn read_reply(&mut self, method: &str) -> Response {
+    /// Reads the head of the next response, and leaves its body to [`Read`].
+    ///
+    /// Returns `None` if the server has closed the connection.
+    pub fn head(&mut self) -> Option<Response> {
+        self.requests.clear();
+        let is_open = self.reader.fill_buf().is_ok_and(|bytes| !bytes.is_empty());
+        is_open.then(|| self.read_head())
+    }
+
+    /// Returns true, without waiting, if the server has responded or closed a connection without TLS.
+    pub fn has_input(&self) -> bool {
+        let Wire::Plain(stream) = self.reader.get_ref() else {
+            panic!("not plain")
+        };
+        stream.set_nonblocking(true).unwrap();
+        let peeked = stream.peek(&mut [0]);
+        stream.set_nonblocking(false).unwrap();
+        let is_silent = peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        !is_silent || !self.reader.buffer().is_empty()
+    }
+
+    fn read_head(&mut self) -> Response {
         let status_line = self.read_line();
         let status = status_line
             .split(' ')
@@ -87,12 +108,16 @@ impl Connection {
             let (name, value) = line.split_once(": ").unwrap_or_else(|| panic!("{line:?}"));
             fields.push((name.to_ascii_lowercase(), value.to_owned()));
         }
-        let mut reply = Response {
+        Response {
             status,
             fields,
             body: Vec::new(),
-        };
-        if method == "HEAD" || matches!(status, 204 | 304) {
+        }
+    }
+
+    fn read_reply(&mut self, method: &str) -> Response {
+        let mut reply = self.read_head();
+        if method == "HEAD" || matches!(reply.status, 204 | 304) {
             return reply;
         }
         if reply.field("transfer-encoding") == Some("chunked") {
@@ -117,6 +142,12 @@ impl Connection {
     /// Returns true if the server has closed the connection.
     pub fn is_closed(&mut self) -> bool {
         matches!(self.reader.read(&mut [0]), Ok(0) | Err(_))
+    }
+}
+
+impl Read for Connection {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.reader.read(out)
     }
 }
 

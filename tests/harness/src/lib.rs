@@ -16,6 +16,7 @@ pub mod limits;
 mod payload;
 pub mod process;
 pub mod receiver;
+pub mod scp;
 pub mod scripts;
 mod server;
 pub mod sftp;

@@ -73,7 +73,7 @@ impl Server {
     }
 
     /// Opens a connection without TLS to a listener.
-    fn connect_to(&self, listener: &str) -> Connection {
+    pub fn connect_to(&self, listener: &str) -> Connection {
         let stream = TcpStream::connect(("127.0.0.1", self.port_of(listener))).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         Connection::new(Wire::Plain(stream))

@@ -1,0 +1,25 @@
+//! The matrix: every way to the files, tested against every promise of the server.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `table` | the matrix itself: a row for each way, a column for each promise |
+//! | `promises` | a test for each column, which knows no protocol |
+//! | `way`, `ways` | description of a way; the client of each, which knows no promise |
+//! | `completeness` | fails if a route or command touches files and has no row |
+//! | `run` | runs the cells of a column concurrently, and reports all that fail |
+//! | `trial`, `site`, `user` | a way in use: its own association with files, and the user who takes it |
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "a test's thread may sleep and read the clock"
+)]
+
+mod completeness;
+mod promises;
+mod run;
+mod site;
+mod table;
+mod trial;
+mod user;
+mod way;
+mod ways;

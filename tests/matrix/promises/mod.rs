@@ -1,0 +1,12 @@
+//! The columns of the matrix: a test for each promise, which takes every way that the table marks.
+
+mod bandwidth;
+mod break_off;
+mod bystanders;
+mod conditions;
+mod entries;
+mod log;
+mod quota;
+mod revocation;
+mod rights;
+mod root;

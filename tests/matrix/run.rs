@@ -1,0 +1,159 @@
+//! Runs the cells of a column concurrently on one server, and reports every cell that fails.
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use filegrid_harness::Server;
+use serde_json::json;
+
+use super::table::{Column, Plan, TABLE};
+use super::trial::Trial;
+use super::user::Rights;
+use super::way::Way;
+
+/// Time for what the server does at once or within a second. Only a fault reaches it.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two checks of a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Test of a column.
+pub(crate) struct Run {
+    column: Column,
+    /// Number of cells that run at the same time. Most of them wait for the server.
+    threads: usize,
+    settings: Vec<(&'static str, &'static str)>,
+}
+
+/// Cell that is tested.
+pub(crate) struct Cell<'r> {
+    server: &'r Arc<Server>,
+    pub(crate) way: &'static Way,
+}
+
+impl Cell<'_> {
+    /// Creates an association with a user who has all rights.
+    pub(crate) fn trial(&self) -> Trial {
+        self.trial_as(&Rights::all_for(self.way.login))
+    }
+
+    /// Creates an association with a user who has these rights.
+    pub(crate) fn trial_as(&self, rights: &Rights) -> Trial {
+        Trial::new(self.server, self.way, rights)
+    }
+}
+
+impl Run {
+    pub(crate) fn of(column: Column) -> Self {
+        Self {
+            column,
+            threads: 16,
+            // No cell cuts the power.
+            settings: vec![("durability", "relaxed"), ("scrub_mib_s", "0")],
+        }
+    }
+
+    pub(crate) fn threads(self, threads: usize) -> Self {
+        Self { threads, ..self }
+    }
+
+    pub(crate) fn setting(mut self, key: &'static str, value: &'static str) -> Self {
+        self.settings.push((key, value));
+        self
+    }
+
+    /// Runs `test` for each cell of the column.
+    pub(crate) fn test(self, test: fn(&Cell)) {
+        self.test_cases(|_| vec![()], |cell, ()| test(cell));
+    }
+
+    /// Runs `test` for each case that `cases` returns for the way of a cell.
+    ///
+    /// The variable `WAY` selects the rows whose names contain its value.
+    pub(crate) fn test_cases<C: Debug + Send>(
+        self,
+        cases: impl Fn(&Way) -> Vec<C>,
+        test: impl Fn(&Cell, C) + Sync,
+    ) {
+        let selected = std::env::var("WAY").unwrap_or_default();
+        let mut queue = Vec::new();
+        for row in TABLE.iter().filter(|row| row.name.contains(&selected)) {
+            let name = format!("{} × {:?}", row.name, self.column);
+            match row.cells[self.column as usize] {
+                Plan::Skip(reason) => println!("{name} does not apply: {reason}"),
+                Plan::Test => {
+                    let cases = cases(row.way);
+                    assert!(!cases.is_empty(), "{name} has no case: give the table a reason");
+                    let named = |case: C| (format!("{name} ({case:?})").replace(" (())", ""), row.way, case);
+                    queue.extend(cases.into_iter().map(named));
+                }
+            }
+        }
+        let (count, objects) = (queue.len(), tempfile::tempdir().unwrap());
+        let server = Arc::new(self.start_server(objects.path().to_str().unwrap()));
+        let (queue, failures) = (Mutex::new(queue.into_iter()), Mutex::new(Vec::new()));
+        let next = || queue.lock().unwrap().next();
+        let work = || {
+            while let Some((name, way, case)) = next() {
+                let cell = Cell { server: &server, way };
+                if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(&cell, case))) {
+                    failures
+                        .lock()
+                        .unwrap()
+                        .push(format!("{name}: {}", message(&*panic)));
+                }
+            }
+        };
+        std::thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(work))));
+        let mut failures = failures.into_inner().unwrap();
+        failures.sort();
+        let report = failures.join("\n");
+        assert!(
+            failures.is_empty(),
+            "{} of {count} cases fail:\n{report}",
+            failures.len()
+        );
+    }
+
+    /// Starts a server with a storage target in a directory.
+    fn start_server(&self, objects: &str) -> Server {
+        let settings = [&self.settings[..], &[("target_directories", objects)]].concat();
+        let mut server = Server::start_with(&settings);
+        // FTPS clients that break off.
+        server.allow_log("without close_notify");
+        let target = json!({"name": "archive", "kind": "directory", "path": objects});
+        let created = server.ask_admin(server.operator_token(), "POST", "/admin/targets", &target);
+        assert_eq!(created.status, 201, "{}", created.text());
+        server
+    }
+}
+
+/// Returns the message of a panic on one line.
+fn message(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or_default().replace('\n', " ")
+}
+
+/// Polls until `check` returns a value. Panics with `failure` after [`TIMEOUT`].
+#[track_caller]
+pub(crate) fn wait_for<T>(failure: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let started = Instant::now();
+    loop {
+        // The last check begins after the timeout, so that a stalled thread does not fail.
+        let is_last = started.elapsed() > TIMEOUT;
+        if let Some(value) = check() {
+            return value;
+        }
+        assert!(!is_last, "{failure}");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Polls until a condition is true. Panics with `failure` after [`TIMEOUT`].
+#[track_caller]
+pub(crate) fn wait_until(failure: &str, mut is_true: impl FnMut() -> bool) {
+    wait_for(failure, || is_true().then_some(()));
+}
