@@ -21,7 +21,7 @@ pub fn lookup(
     association: AssociationId,
     path: &TreePath,
 ) -> Result<Option<Row>, TreeError> {
-    let Some((name, above)) = path.split_last() else {
+    let Some((above, name)) = path.split_last() else {
         return read_row(view, ROOTS, &root_name(association));
     };
     let Some(mut at) = directory(view, ROOTS, &root_name(association))? else {

@@ -142,7 +142,7 @@ impl Resolver<'_> {
     ) -> Result<(), TreeError> {
         // Before the first operation, so that no copy gets into another one.
         let parents = copies.iter().map(|(_, to)| match to.split_last() {
-            Some((name, above)) => Ok((self.directory(above, false)?, name)),
+            Some((above, name)) => Ok((self.directory(above, false)?, name)),
             None => Err(TreeError::Exists(to.to_string())),
         });
         let parents = parents.collect::<Result<Vec<_>, _>>()?;

@@ -270,7 +270,7 @@ impl<'a> Resolver<'a> {
     /// Returns the parent directory of a path and the last name; `None` for the root.
     fn parent<'p>(&mut self, path: &'p TreePath, make: bool) -> Result<Option<(DirId, &'p str)>, TreeError> {
         match path.split_last() {
-            Some((name, above)) => Ok(Some((self.directory(above, make)?, name))),
+            Some((above, name)) => Ok(Some((self.directory(above, make)?, name))),
             None => Ok(None),
         }
     }

@@ -69,7 +69,7 @@ impl Resolver<'_> {
         } else {
             None
         };
-        let Some((name, above)) = to.split_last() else {
+        let Some((above, name)) = to.split_last() else {
             return Err(TreeError::Exists(to.to_string()));
         };
         let to_directory = self.directory_outside(above, moved, from)?;
