@@ -8,13 +8,6 @@ use filegrid_files::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
 /// The longest change fits with the small files of its upload. It is also the minimum of `log_segment_mib`.
 pub(crate) const LOG_FIRST_SEGMENT_BYTES: u32 = 8 << 20;
 
-/// Memory for bodies and small files of unfinished requests on a node.
-///
-/// Beyond it small files go to the log at once, and other bodies are refused.
-pub(crate) const REQUESTS_MAX_BYTES: usize = 512 << 20;
-/// Part of `REQUESTS_MAX_BYTES` that one association may use.
-pub(crate) const REQUESTS_ASSOCIATION_MAX_BYTES: usize = 64 << 20;
-
 const _: () =
     assert!(CHANGE_MAX_BYTES + UPLOAD_INLINE_BLOBS_MAX_BYTES + (1 << 20) < LOG_FIRST_SEGMENT_BYTES as usize);
 

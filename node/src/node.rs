@@ -11,7 +11,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use filegrid_auth::{self as auth, BootstrapCredentials, Login, RegistryCache, RegistryWriter, SecretBox};
-use filegrid_base::budget::Budget;
 use filegrid_base::mailbox::{Mailbox, mailbox};
 use filegrid_base::metrics::{Health, NO_RELAY};
 use filegrid_base::{clock, uring};
@@ -42,7 +41,7 @@ use futures::channel::{mpsc as asynchronous, oneshot};
 
 use crate::config::{Addresses, Config};
 use crate::context::NodeContext;
-use crate::limits::{OPERATORS_MAX_COUNT, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES};
+use crate::limits::OPERATORS_MAX_COUNT;
 use crate::shard::{self, ShardParts, ShardReady};
 
 /// Thread of a shard. Returns the ends of its logs.
@@ -367,10 +366,7 @@ fn create_context(
     };
     let context = NodeContext {
         disk,
-        gate: SharedGate::new(
-            Arc::clone(&registry),
-            Budget::new(REQUESTS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES),
-        ),
+        gate: SharedGate::new(Arc::clone(&registry)),
         dav_locks: LockTable::new(shared.event_log()),
         shared,
         closed,

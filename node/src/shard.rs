@@ -226,13 +226,15 @@ impl Services {
             Duration::from_secs(config.raw.relay_answer_s),
         );
         let gate = Gate::new(context.gate.clone(), store.clone());
+        gate.wake_streams();
+        let drain = Drain::new();
         let engines = Engines {
             webhooks: Arc::clone(&context.webhooks),
             targets: Arc::clone(&context.targets),
             lifecycle: Arc::clone(&context.lifecycle),
         };
         let admin = Rc::new(Admin {
-            store: store.clone(),
+            gate: gate.clone(),
             registrar: Arc::clone(&context.registrar),
             cluster: Arc::clone(&context.cluster),
             engines: engines.clone(),
@@ -261,7 +263,7 @@ impl Services {
                 is_passive: config.is_passive,
             },
             events: context.shared.event_log(),
-            event_streams: Rc::default(),
+            drain: Rc::clone(&drain),
             engines,
             secrets: Arc::clone(&context.secrets),
             dav,
@@ -270,12 +272,11 @@ impl Services {
         let http = Rc::new(exchange::Shard {
             number: usize::from(shard),
             sweeper: start_sweeper(config.timeouts()),
-            drain: Drain::new(),
+            drain,
             peers: Rc::new(context.handoffs.clone()),
             handshakes: HandshakeLimiter::new(config.raw.handshakes_max as usize),
             proxies: Arc::clone(&config.proxies),
         });
-        Api::wake_event_streams(&api, Rc::clone(&http.drain));
         let ftp = Rc::new(FtpService {
             gate: gate.clone(),
             login: Arc::clone(&context.login),

@@ -47,9 +47,10 @@ use filegrid_files::{Gate, Grant, hide_root};
 use filegrid_http::exchange::{Caller, Exchange, Response, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::Lifecycle;
+use filegrid_net::Drain;
 use filegrid_store::{EventLog, Store};
 use filegrid_targets::Targets;
-use filegrid_tree::{Actor, Origin, PathError, Protocol, TreePath};
+use filegrid_tree::{PathError, Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
 
 use self::login::session;
@@ -59,7 +60,6 @@ use self::upload::tus;
 
 pub use self::admin::Admin;
 pub use self::download::prepared_downloads::PreparedDownloads;
-pub use self::events::streams::EventStreams;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
@@ -113,8 +113,8 @@ pub struct Api {
     pub settings: ApiSettings,
     /// Events of the associations.
     pub events: EventLog,
-    /// Open requests for events.
-    pub event_streams: Rc<EventStreams>,
+    /// State of the node's shutdown.
+    pub drain: Rc<Drain>,
     /// Engines of webhooks and resources.
     pub engines: Engines,
     /// Encrypts the secrets of webhooks.
@@ -182,7 +182,7 @@ impl Api {
             && let Some(node) = self.remote_home(exchange, &principal)?
         {
             if rules.relay == Relay::Stream {
-                return self.relay_events(exchange, node, &principal).await;
+                return self.relay_events(exchange, node).await;
             }
             return self.relay(exchange, node).await;
         }
@@ -223,16 +223,6 @@ impl Api {
             }
             None => Err(error),
         }
-    }
-}
-
-/// Returns the origin of a change that a request makes.
-fn origin_of(exchange: &mut Exchange, actor: Actor) -> Origin {
-    Origin {
-        actor,
-        address: Some(exchange.client().ip().to_canonical()),
-        request_id: exchange.log().request_id.number(),
-        reference: String::new(),
     }
 }
 

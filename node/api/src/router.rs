@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, Framing, RequestHead};
 use filegrid_http::urlencoded::pairs;
 use futures::future::LocalBoxFuture;
@@ -141,6 +142,21 @@ impl RouteRules {
         F: AsyncFn(&S, &mut Exchange, Rc<Principal>) -> Result<(), Error> + Send + Sync + 'static,
     {
         self.route(methods, path, Handler::User(Box::new(handler)))
+    }
+
+    /// Creates a route for API users that uses their files.
+    pub(crate) fn files<S, F>(self, methods: &'static str, path: &str, handler: F) -> Route<S>
+    where
+        F: AsyncFn(&S, &mut Exchange, UserFiles) -> Result<(), Error> + Send + Sync + 'static,
+    {
+        self.user(
+            methods,
+            path,
+            async move |service: &S, exchange: &mut Exchange, _| {
+                let files = exchange.files()?;
+                handler(service, exchange, files).await
+            },
+        )
     }
 
     fn route<S>(self, methods: &'static str, path: &str, handler: Handler<S>) -> Route<S> {

@@ -37,7 +37,7 @@ fn transfers() -> Vec<Route<Api>> {
     // Their handlers relay the requests, because only they can read the association in the URL.
     let secret_url = |operation| RouteRules::new(operation).any_query();
     vec![
-        upload.user("POST", "/api/upload", Api::upload),
+        upload.files("POST", "/api/upload", Api::upload),
         // A misspelt `path` would misplace the file.
         upload
             .only(&["path"])
@@ -61,19 +61,19 @@ fn tree() -> Vec<Route<Api>> {
         ..RouteRules::relayed("events", &[Scope::EventRead])
     };
     vec![
-        list.user("POST", "/api/list/files", Api::list_files),
-        list.user("POST", "/api/list/dirs", Api::list_dirs),
-        list.user("POST", "/api/list/entries", Api::list_entries),
+        list.files("POST", "/api/list/files", Api::list_files),
+        list.files("POST", "/api/list/dirs", Api::list_dirs),
+        list.files("POST", "/api/list/entries", Api::list_entries),
         // The metadata cluster has the tree of every association.
         list.local().user("POST", "/api/list/tree", Api::list_tree),
-        files("mkdir", &[Scope::FileCreate]).user("POST", "/api/mkdir", Api::make_dir),
-        files("move", &[Scope::FileRename]).user("POST", "/api/move", Api::move_files),
-        files("copy", &[Scope::FileCreate]).user("POST", "/api/copy", Api::copy_files),
-        files("delete", &[Scope::FileDelete]).user("POST", "/api/delete", Api::delete),
-        bin.paged().user(GET, "/bin", Api::list_bin),
-        bin.user("DELETE", "/bin", Api::empty_bin),
-        bin.user("DELETE", "/bin/{id}", Api::delete_from_bin),
-        bin.user("POST", "/bin/{id}/restore", Api::restore_from_bin),
+        files("mkdir", &[Scope::FileCreate]).files("POST", "/api/mkdir", Api::make_dir),
+        files("move", &[Scope::FileRename]).files("POST", "/api/move", Api::move_files),
+        files("copy", &[Scope::FileCreate]).files("POST", "/api/copy", Api::copy_files),
+        files("delete", &[Scope::FileDelete]).files("POST", "/api/delete", Api::delete),
+        bin.paged().files(GET, "/bin", Api::list_bin),
+        bin.files("DELETE", "/bin", Api::empty_bin),
+        bin.files("DELETE", "/bin/{id}", Api::delete_from_bin),
+        bin.files("POST", "/bin/{id}/restore", Api::restore_from_bin),
         events.user(GET, "/events", Api::read_events),
     ]
 }

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
-use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::credentials;
 use filegrid_common::registry::{Access, FoundAccount, Registry};
-use filegrid_tree::{AssociationId, PathError, TreePath};
+use filegrid_tree::{AssociationId, TreePath};
 
 use super::login::{Attempt, Login};
 use super::own_uploads::OwnUploads;
@@ -56,26 +55,6 @@ impl AccountPrincipal {
             client,
             version: account.version,
         })
-    }
-
-    /// Converts a path of the client to a path in the association's tree.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::BadRequest`] if the path, including the account's root, is too long.
-    pub fn path(&self, named: &TreePath) -> Result<TreePath, Error> {
-        let path = self.root.join(named);
-        if path.text_bytes() > PATH_MAX_BYTES {
-            return Err(Error::BadRequest(PathError::TooLong.to_string()));
-        }
-        Ok(path)
-    }
-
-    /// Returns a path of the tree as the client sees it, relative to its root.
-    #[must_use]
-    pub fn shown(&self, path: &TreePath) -> String {
-        let below = path.strip_prefix(&self.root);
-        below.as_ref().unwrap_or(path).to_string()
     }
 
     /// Returns true if the account may still use its session.

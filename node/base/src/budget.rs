@@ -54,9 +54,16 @@ impl Share {
     /// Takes more bytes. Returns false, and takes none, if that exceeds a limit.
     #[must_use]
     pub fn grow(&mut self, bytes: usize) -> bool {
+        self.grow_leaving(bytes, 0)
+    }
+
+    /// Works like [`Share::grow`], but only if `spare` bytes stay free.
+    #[must_use]
+    pub fn grow_leaving(&mut self, bytes: usize, spare: usize) -> bool {
         let mut taken = self.budget.taken.lock();
         let own = taken.by_association.get(&self.association).copied().unwrap_or(0);
-        if own + bytes > self.budget.association_max_bytes || taken.all + bytes > self.budget.max_bytes {
+        let needed = bytes.saturating_add(spare);
+        if needed > self.budget.association_max_bytes - own || needed > self.budget.max_bytes - taken.all {
             return false;
         }
         taken.all += bytes;

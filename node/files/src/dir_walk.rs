@@ -6,7 +6,8 @@ use std::rc::Rc;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_tree::{DirId, Row, RowRef, TreePath, View, list_dir, list_dir_back};
+use filegrid_store::kv::Moment;
+use filegrid_tree::{DirId, Row, RowRef, TreeError, TreePath, View, keys, list_dir, list_dir_back, walk};
 
 use crate::{Pattern, UserFiles};
 
@@ -30,7 +31,29 @@ pub struct DirWalk {
     after: Option<String>,
 }
 
+/// A walk over all entries below a directory, each directory before its contents.
+pub struct TreeWalk {
+    snapshot: Snapshot,
+    top: TreePath,
+    /// Path of the last entry that was looked at.
+    after: Option<TreePath>,
+    is_at_end: bool,
+}
+
 impl UserFiles {
+    /// Returns the present moment for [`UserFiles::is_unchanged`]; `None` while rows are being changed.
+    #[must_use]
+    pub fn moment(&self) -> Option<Moment> {
+        self.store().row_changes().now()
+    }
+
+    /// Returns true if no entry of a directory has changed since a moment.
+    #[must_use]
+    pub fn is_unchanged(&self, directory: DirId, since: Moment) -> bool {
+        let changes = self.store().row_changes();
+        changes.are_unchanged(&[changes.entries_of(directory)], since)
+    }
+
     /// Returns the files as they are now.
     ///
     /// A snapshot keeps old rows on the disk, so only a request may hold one.
@@ -87,6 +110,25 @@ impl Snapshot {
         })
     }
 
+    /// Starts a walk over everything below a path. The walk of a write-only account ends at once.
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::walk`].
+    pub fn walk_below(&self, top: &TreePath) -> Result<TreeWalk, Error> {
+        let is_at_end = self.files.is_write_only();
+        if !is_at_end {
+            self.files.require(Scope::FileList)?;
+        }
+        self.files.check_inside(top)?;
+        Ok(TreeWalk {
+            snapshot: self.clone(),
+            top: top.clone(),
+            after: None,
+            is_at_end,
+        })
+    }
+
     /// Returns the rows.
     #[must_use]
     pub fn view(&self) -> &dyn View {
@@ -94,7 +136,86 @@ impl Snapshot {
     }
 }
 
+impl TreeWalk {
+    /// Returns true after the last entry.
+    #[must_use]
+    pub fn is_at_end(&self) -> bool {
+        self.is_at_end
+    }
+
+    /// Works like [`DirWalk::step`], but passes paths in the tree.
+    ///
+    /// # Errors
+    ///
+    /// As for [`DirWalk::step`].
+    pub async fn step(
+        &mut self,
+        visit: &mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        if self.is_at_end {
+            return Ok(());
+        }
+        let Snapshot { files, view } = &self.snapshot;
+        let slice = Slice::begin(Party::Association(files.association())).await;
+        files.check_current()?;
+        let mut last = None;
+        walk(
+            view.as_ref(),
+            files.association(),
+            &self.top,
+            self.after.as_ref(),
+            &mut |path, row| {
+                if path == self.top.as_str() || (visit(path, row).is_continue() && !slice.is_over()) {
+                    return ControlFlow::Continue(());
+                }
+                last = Some(TreePath::from_walk(path));
+                ControlFlow::Break(())
+            },
+        )?;
+        (self.is_at_end, self.after) = (last.is_none(), last);
+        Ok(())
+    }
+}
+
 impl DirWalk {
+    /// Passes the entries with some names to `visit`, instead of walking over all.
+    ///
+    /// # Errors
+    ///
+    /// As for [`DirWalk::step`].
+    pub async fn visit_names(
+        &self,
+        mut names: Vec<String>,
+        visit: &mut dyn FnMut(&str, RowRef<'_>),
+    ) -> Result<(), Error> {
+        let Some(directory) = self.directory else {
+            return Ok(());
+        };
+        // Lookups in the order of the tree share more of its memory.
+        names.sort_unstable();
+        let view = self.view();
+        for name in &names {
+            self.files.pace().await?;
+            let mut visited = Ok(());
+            let found = view.get(&keys::row(directory, name), &mut |bytes| {
+                visited = RowRef::new(bytes).map(|row| {
+                    if self.files.lists(&row) {
+                        visit(name, row);
+                    }
+                });
+            });
+            found.map_err(TreeError::from)?;
+            visited?;
+        }
+        Ok(())
+    }
+
+    fn view(&self) -> Rc<dyn View + Send> {
+        self.view
+            .clone()
+            .unwrap_or_else(|| self.files.store().view().into())
+    }
+
     /// Reverses the order if `is_descending` is true.
     #[must_use]
     pub fn descending(self, is_descending: bool) -> Self {
@@ -135,10 +256,7 @@ impl DirWalk {
         };
         let slice = Slice::begin(Party::Association(self.files.association())).await;
         self.files.check_current()?;
-        let view = self
-            .view
-            .clone()
-            .unwrap_or_else(|| self.files.store().view().into());
+        let view = self.view();
         let view = view.as_ref();
         let mut last = None;
         let each = &mut |name: &str, row: RowRef<'_>| {

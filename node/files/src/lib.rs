@@ -3,10 +3,13 @@
 //! Protocols parse and format, and this crate decides. It must not know a connection or a status code.
 
 mod active_upload;
+mod bin;
+mod continued_content;
 mod current_dir;
 mod dir_walk;
 mod error_paths;
 pub mod events;
+mod file_writer;
 mod gate;
 mod kept_paths;
 pub mod limits;
@@ -23,23 +26,29 @@ mod upload_target;
 mod user_files;
 
 pub use self::active_upload::{ActiveUpload, end_upload};
+pub use self::bin::{BinItem, UserBin};
+pub use self::continued_content::append_to;
 pub use self::current_dir::CurrentDir;
-pub use self::dir_walk::{DirWalk, Snapshot};
+pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::error_paths::{hide_root, hide_root_in_text};
-pub use self::gate::{Client, Delegation, Gate, Grant, Link, Memory, SharedGate, UserFiles};
+pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
+pub use self::gate::{
+    BufferMemory, Client, Delegation, Gate, Grant, Link, Memory, SharedGate, StoredUsage, UserFiles,
+};
 pub use self::kept_paths::KeptPath;
 pub use self::name_pattern::Pattern;
 pub(crate) use self::quota::LimitedSource;
 pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};
-pub use self::read_ahead::{Ahead, copy};
-pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents, receive};
-pub use self::send_file::{Sink, send};
+pub use self::read_ahead::{Ahead, copy, first_bytes};
+pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents};
+pub use self::send_file::Sink;
 pub use self::upload_batch::UploadBatch;
 pub use self::upload_target::{ContinuedUpload, NewContent, UploadTarget, log_unless_kept};
 pub use self::user_files::CommitError;
 // Values that only the gate hands out.
+pub use filegrid_store::kv::Moment;
 pub use filegrid_store::limits::INLINE_MAX_BYTES;
-pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile};
+pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, log_of};
 
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,30 @@ pub(crate) const UPLOAD_CHECKPOINT_BYTES: u64 = 64 << 20;
 ///
 /// Beyond it they go to the log ahead of the change.
 pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
+/// Memory that the unfinished requests of a node keep: bodies, parsed paths, small files and responses.
+///
+/// Beyond it small files go to the log at once, and other requests are refused.
+pub(crate) const REQUESTS_MAX_BYTES: usize = 512 << 20;
+/// Part of `REQUESTS_MAX_BYTES` that one association may use.
+pub(crate) const REQUESTS_ASSOCIATION_MAX_BYTES: usize = 64 << 20;
+/// Memory of a request that is not charged: less than its connection costs.
+pub(crate) const REQUEST_FREE_BYTES: usize = 8 << 10;
+/// Memory for the buffers of transfers on a node. Beyond it transfers get the smallest buffer.
+pub(crate) const BUFFERS_MAX_BYTES: usize = 256 << 20;
+/// Part of `BUFFERS_MAX_BYTES` that one association may use: 80 fast transfers, and 600 others.
+pub(crate) const BUFFERS_ASSOCIATION_MAX_BYTES: usize = 160 << 20;
+/// Smallest buffer of a transfer, which is not charged.
+pub const BUFFER_MIN_BYTES: usize = 16 << 10;
+
+/// Ranges of a file in writing before they are copied into one: some 300 KiB of memory.
+pub(crate) const WRITTEN_PIECES_MAX_COUNT: usize = 4096;
+/// Blobs of a file in writing before they are copied into one: each read between writes ends a blob.
+pub(crate) const WRITTEN_STREAMS_MAX_COUNT: usize = 16;
+/// Overwritten bytes that a file in writing may keep on the disk, beside as many as it has.
+pub(crate) const OVERWRITTEN_MAX_BYTES: u64 = 4 << 20;
+/// Longest gap between the end of a file and a write behind it: zeros are stored for it.
+pub(crate) const HOLE_MAX_BYTES: u64 = 1 << 30;
+
 /// Bytes of a listing that are sent together.
 pub const LISTING_PIECE_BYTES: usize = 64 << 10;
 

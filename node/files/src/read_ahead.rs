@@ -5,6 +5,8 @@ use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_store::{FileChunk, FileReader};
 
+use crate::BufferMemory;
+
 /// Buffer with the last bytes that were read from a file. Each [`FileReader`] needs its own.
 ///
 /// Reads from the disk are larger than requested, so that the next requests find their bytes here.
@@ -49,6 +51,15 @@ impl Ahead {
         Ok(copied)
     }
 
+    /// Drops the buffer unless it fits into the budget. For a file that stays open between requests.
+    pub fn limit_to(&mut self, memory: &mut BufferMemory) {
+        let bytes = self.0.as_ref().map_or(0, |(_, buffer)| buffer.capacity());
+        if memory.fit(bytes) < bytes {
+            self.0 = None;
+            memory.fit(0);
+        }
+    }
+
     /// Reads bytes at offset `at` until `out` is full or the file ends. Returns their number.
     ///
     /// # Errors
@@ -67,6 +78,27 @@ impl Ahead {
         }
         Ok(filled)
     }
+}
+
+/// Passes the first bytes of a file to `inspect`, at most `max_bytes`.
+///
+/// # Errors
+///
+/// Fails like [`Ahead::read`].
+pub async fn first_bytes<T>(
+    content: &FileReader,
+    max_bytes: u64,
+    inspect: impl FnOnce(&[u8]) -> T,
+) -> Result<T, Error> {
+    Ok(match content.read_chunk(0, max_bytes).await? {
+        Some(FileChunk::Bytes(bytes)) => inspect(&bytes),
+        Some(FileChunk::File(range)) => {
+            let mut buffer = AlignedBuf::with_capacity(range.length());
+            buffer.resize_to_fill(range.length());
+            inspect(&range.read_exact(buffer, 0).await?)
+        }
+        None => inspect(&[]),
+    })
 }
 
 /// Copies as many bytes as fit, and returns their number.

@@ -6,20 +6,18 @@ use std::time::Duration;
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
-use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
+use filegrid_base::limits::TRANSFER_BUFFER_MAX_BYTES;
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::uring::{self, AlignedBuf};
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{BlobWriter, InlineBlob, PinSet, Store, content_of};
-use filegrid_tree::{AssociationId, Extent, FileContent};
+use filegrid_tree::{Extent, FileContent};
 use futures::future::{Either, select};
 
-use crate::{LimitedSource, UploadRoom, UserFiles};
+use crate::gate::MIDDLE_BYTES;
+use crate::limits::BUFFER_MIN_BYTES;
+use crate::{BufferMemory, LimitedSource, UploadRoom, UserFiles};
 
-/// Size of the first buffer, enough for a small file.
-const SMALL_BYTES: usize = 16 << 10;
-/// Size of the second buffer: the largest inline blob, and one block to detect that more follows.
-const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
 /// Time after which a client counts as slow if it has not filled a buffer.
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(500);
 
@@ -107,12 +105,7 @@ impl UserFiles {
         length: u64,
     ) -> Result<ReceivedFile, Error> {
         self.require(Scope::FileCreate)?;
-        receive(
-            &mut LimitedSource::new(source, room, length),
-            self.store(),
-            self.association(),
-        )
-        .await
+        receive(&mut LimitedSource::new(source, room, length), self).await
     }
 }
 
@@ -124,14 +117,11 @@ impl UserFiles {
 /// # Errors
 ///
 /// Fails if the disk fails. An error of the source is in the result.
-pub async fn receive(
-    source: &mut impl Source,
-    store: &Store,
-    association: AssociationId,
-) -> Result<ReceivedFile, Error> {
-    let mut buffer = AlignedBuf::with_capacity(SMALL_BYTES);
+pub(crate) async fn receive(source: &mut impl Source, files: &UserFiles) -> Result<ReceivedFile, Error> {
+    let (store, mut memory) = (files.store(), files.buffer_memory());
+    let mut buffer = AlignedBuf::with_capacity(BUFFER_MIN_BYTES);
     let mut filled = fill(source, &mut buffer).await;
-    if matches!(filled, Filled::Full) {
+    if matches!(filled, Filled::Full) && memory.fit(MIDDLE_BYTES) == MIDDLE_BYTES {
         let mut larger = AlignedBuf::with_capacity(MIDDLE_BYTES);
         larger.append(&buffer);
         buffer = larger;
@@ -143,8 +133,8 @@ pub async fn receive(
             broken: filled.broken(),
         });
     }
-    let mut writer = store.blob_writer(association).await?;
-    let broken = large(source, &mut writer, buffer, filled).await?;
+    let mut writer = store.blob_writer(files.association()).await?;
+    let broken = large(source, &mut writer, (buffer, memory), filled).await?;
     let (extent, pin) = writer.finish().await?;
     let stored = StoredFile::pinned(content_of(extent, None), pin);
     Ok(ReceivedFile { stored, broken })
@@ -172,17 +162,18 @@ pub fn content_of_extents(extents: Vec<Extent>) -> FileContent {
 async fn large(
     source: &mut impl Source,
     writer: &mut BlobWriter,
-    mut buffer: AlignedBuf,
+    (mut buffer, mut memory): (AlignedBuf, BufferMemory),
     mut filled: Filled,
 ) -> Result<Option<Error>, Error> {
     while matches!(filled, Filled::Full) {
         writer.write(buffer).await?;
         let is_large = writer.length() >= TRANSFER_BUFFER_MAX_BYTES as u64;
-        buffer = AlignedBuf::with_capacity(if is_large {
+        let wanted = if is_large {
             TRANSFER_BUFFER_MAX_BYTES
         } else {
             MIDDLE_BYTES
-        });
+        };
+        buffer = AlignedBuf::with_capacity(memory.fit(wanted));
         let mut filling = pin!(fill(source, &mut buffer));
         filled = match select(filling.as_mut(), pin!(uring::sleep(SLOW_AFTER))).await {
             Either::Left((filled, _)) => filled,

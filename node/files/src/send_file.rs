@@ -60,14 +60,14 @@ impl UserFiles {
 /// # Errors
 ///
 /// Fails if the peer is gone or too slow, the disk fails, or the file is damaged.
-pub async fn send(
+pub(crate) async fn send(
     user: Option<&UserFiles>,
     sink: &mut impl Sink,
     content: &FileReader,
     range: Range<u64>,
 ) -> Result<(), Error> {
     let mut at = range.start;
-    let mut buffer = None;
+    let (mut buffer, mut memory) = (None, None);
     while at < range.end {
         let mut slice_bytes = (range.end - at).min(SEND_SLICE_BYTES);
         if let Some(user) = user {
@@ -95,7 +95,12 @@ pub async fn send(
                 Some((fd, offset)) if uring::is_cached(fd, offset, chunk.length()) => {
                     sink.send_file(fd, offset, chunk.length()).await?;
                 }
-                _ => send_read(sink, range, &mut buffer).await?,
+                _ => {
+                    let wanted = range.length().min(COLD_READ_BYTES);
+                    let memory = user.map(|user| memory.get_or_insert_with(|| user.buffer_memory()));
+                    let piece_bytes = memory.map_or(wanted, |memory| memory.fit(wanted));
+                    send_read(sink, range, piece_bytes, &mut buffer).await?;
+                }
             },
         }
     }
@@ -112,17 +117,19 @@ fn count(user: Option<&UserFiles>, sink: &impl Sink, bytes: u64) {
     }
 }
 
-/// Reads bytes of a large blob and sends them. `buffer` is kept for the next call.
+/// Reads bytes of a large blob and sends them in pieces. `buffer` is kept for the next call.
 async fn send_read(
     sink: &mut impl Sink,
     range: &BlobRange,
+    piece_bytes: usize,
     buffer: &mut Option<AlignedBuf>,
 ) -> Result<(), Error> {
-    for sent in (0..range.length()).step_by(COLD_READ_BYTES) {
+    for sent in (0..range.length()).step_by(piece_bytes.max(1)) {
         let mut bytes = buffer
             .take()
-            .unwrap_or_else(|| AlignedBuf::with_capacity(COLD_READ_BYTES));
-        bytes.resize_to_fill((range.length() - sent).min(COLD_READ_BYTES));
+            .filter(|bytes| bytes.capacity() >= piece_bytes)
+            .unwrap_or_else(|| AlignedBuf::with_capacity(piece_bytes));
+        bytes.resize_to_fill((range.length() - sent).min(piece_bytes));
         if !range.try_read_cached(&mut bytes, sent)? {
             bytes = range.read_exact(bytes, sent).await?;
         }

@@ -189,6 +189,11 @@ impl UserFiles {
     /// [`Error::Forbidden`] if the user does not have the right, [`Error::Conflict`] if the command would replace,
     /// move or remove the root, or move a path that a retention rule keeps, otherwise those of the committer.
     pub async fn change(&self, command: Command) -> Result<ChangeId, Error> {
+        if matches!(command, Command::Restore { .. } | Command::PurgeBin { .. }) {
+            return Err(Error::Internal(
+                "cannot change an entry of the bin without checking its owner".to_owned(),
+            ));
+        }
         let is_long = is_copy(&command);
         let committed = self.commit(command, Vec::new(), Vec::new());
         if !is_long {

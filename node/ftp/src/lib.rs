@@ -8,7 +8,7 @@
 //! | `data_address`, `reply` | pure: formats of arguments and replies |
 //! | `service`, `session`, `control_connection`, `data_connection`, `abort`, `public_address` | connections |
 //! | `connection_commands`, `file_commands`, `list_commands`, `transfer_commands` | execution of commands |
-//! | `upload`, `upload_prefix` | uploads, and the bytes that they continue |
+//! | `upload` | uploads, and the bytes that they continue |
 //! | `relay_client` | sessions whose files are on another node |
 //! | `relay_server` | sessions whose client is connected to another node |
 //!
@@ -34,7 +34,6 @@ mod session;
 pub mod session_state;
 mod transfer_commands;
 mod upload;
-mod upload_prefix;
 
 pub use self::public_address::{PublicAddresses, Rule};
 pub use self::relay_server::relayed_sessions;

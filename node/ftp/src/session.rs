@@ -438,9 +438,8 @@ impl Session {
     }
 
     fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
-        let user = self.user()?;
-        self.ftp.login.registry().check_home(user.association)?;
-        user.path(below_root)
+        self.ftp.login.registry().check_home(self.user()?.association)?;
+        self.files()?.path(below_root)
     }
 
     /// Returns the reply to a failed command; `None` if the connection has to end without one.
@@ -454,10 +453,10 @@ impl Session {
 
     /// Returns a path of the tree as the client sees it, relative to its root.
     pub(super) fn shown(&self, path: &TreePath) -> String {
-        match &self.account {
-            Some(account) => account.shown(path),
-            None => path.to_string(),
-        }
+        self.files()
+            .map(|files| files.shown(path))
+            .unwrap_or_default()
+            .to_string()
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_files::{
-    CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget,
+    CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget, append_to,
     log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
@@ -16,7 +16,6 @@ use super::abort::Abort;
 use super::data_connection::DataConnection;
 use super::reply::FtpReply;
 use super::session::CommandResult;
-use super::upload_prefix::{Chained, concat, prefix_of};
 use crate::limits::{FTP_APPEND_TRIES_MAX_COUNT, FTP_UNIQUE_TRIES_MAX_COUNT};
 
 /// Upload of one file.
@@ -132,15 +131,9 @@ impl Upload {
         let UploadBase::ResumePoint(point) = base else {
             return files.receive(data, &mut self.room, appended_to).await;
         };
-        let ResumePoint { opened, offset, .. } = point.as_ref();
-        if opened.must_be_copied() {
-            let mut whole = Chained::new(&opened.content, *offset, data);
-            return files.receive(&mut whole, &mut self.room, 0).await;
-        }
-        let prefix = prefix_of(opened, *offset).await?;
-        let mut received = files.receive(data, &mut self.room, *offset).await?;
-        received.stored.content = concat(prefix, &received.stored.content);
-        Ok(received)
+        files
+            .receive_after((&point.opened, point.offset), data, &mut self.room)
+            .await
     }
 
     /// Returns the length of the file to which the received data is appended; 0 for a new file.
@@ -206,7 +199,7 @@ impl Upload {
             };
             let base = match &opened {
                 Some(opened) => {
-                    new.content = concat(prefix_of(opened, opened.row.size).await?, &added.content);
+                    new.content = append_to(opened, &added.content);
                     Precondition::Version(opened.row.version)
                 }
                 None => Precondition::Absent,

@@ -1,5 +1,5 @@
 use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
-use filegrid_sftp::extent_map::{ByteSource, ExtentMap};
+use filegrid_files::{ByteSource, ExtentMap};
 use filegrid_sftp::field_reader::{put_string, put_u32, put_u64};
 use filegrid_sftp::packet::{Packet, PacketError, Request};
 use filegrid_sftp::packet_reader::PacketReader;

@@ -8,9 +8,8 @@ use std::rc::Rc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
-use filegrid_base::uring::AlignedBuf;
 use filegrid_common::calendar::http_date;
-use filegrid_store::{FileChunk, FileReader, OpenFile};
+use filegrid_files::{FileReader, OpenFile, first_bytes};
 use uuid::Uuid;
 
 use super::conditional::{Validators, Verdict, file_etag};
@@ -219,16 +218,7 @@ async fn reply_with_range(
 /// Returns the media type of a file. Reads its first bytes if the name is not enough.
 async fn media_type_of(name: &str, content: &FileReader, size: u64) -> Result<String, Error> {
     if size > 0 && needs_content(name) {
-        match content.read_chunk(0, SNIFF_BYTES).await? {
-            Some(FileChunk::Bytes(bytes)) => return Ok(media_type(name, &bytes)),
-            Some(FileChunk::File(range)) => {
-                let mut buffer = AlignedBuf::with_capacity(range.length());
-                buffer.resize_to_fill(range.length());
-                let buffer = range.read_exact(buffer, 0).await?;
-                return Ok(media_type(name, &buffer));
-            }
-            None => {}
-        }
+        return first_bytes(content, SNIFF_BYTES, |bytes| media_type(name, bytes)).await;
     }
     Ok(media_type(name, b""))
 }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use filegrid_auth::Scope;
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_files::UploadTarget;
 use filegrid_tree::{Protocol, TreeError, TreePath};
 
-use super::handles::OpenHandle;
+use super::handles::{JoinedHandle, OpenHandle};
 use super::packet::{Flags, HandleId};
 use super::queued_request::QueuedRequest;
 use super::read_handle::ReadHandle;
@@ -21,14 +22,49 @@ impl Session {
     pub(super) async fn open(&mut self, id: u32, text: &str, flags: Flags) -> RequestResult {
         let path = self.file_path(text)?;
         self.later.wait_for(&path).await;
-        let open = if flags.changes() {
+        let is_open = self.handles.upload_at(&path).is_some();
+        let open = if is_open && flags.is_exclusive() {
+            return Err(TreeError::Exists(path.to_string()).into());
+        } else if is_open && !flags.truncates() {
+            self.files.require(if flags.changes() {
+                Scope::FileCreate
+            } else {
+                Scope::FileRead
+            })?;
+            OpenHandle::Joined(JoinedHandle {
+                path,
+                writes: flags.changes(),
+                appends: flags.appends(),
+            })
+        } else if flags.changes() {
             OpenHandle::Writing(Box::new(self.open_to_write(path, flags).await?))
         } else {
-            let opened = self.files.open_to_read(&path)?;
-            let protocol = self.files.client().protocol.into();
-            OpenHandle::Reading(Box::new(ReadHandle::new(path, opened, protocol)))
+            self.open_to_read(path)?
         };
         self.opened(id, open)
+    }
+
+    fn open_to_read(&self, path: TreePath) -> Result<OpenHandle, Error> {
+        let opened = self.files.open_to_read(&path)?;
+        Ok(OpenHandle::Reading(Box::new(ReadHandle::new(
+            path,
+            opened,
+            &self.files,
+        ))))
+    }
+
+    /// Opens the published file for a joined handle whose file in writing was closed.
+    pub(super) async fn reopen(&mut self, handle: HandleId) -> Result<(), Error> {
+        let Some(OpenHandle::Joined(joined)) = self.handles.get(handle) else {
+            return Ok(());
+        };
+        let path = joined.path.clone();
+        self.later.wait_for(&path).await;
+        let reading = self.open_to_read(path)?;
+        if let Some(open) = self.handles.get(handle) {
+            *open = reading;
+        }
+        Ok(())
     }
 
     /// Stores an open file or directory and returns the reply with its handle.
@@ -89,7 +125,7 @@ impl Session {
                 self.note(&reading.operation(), None);
                 return Ok(Some(SftpReply::ok(id)));
             }
-            OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
+            OpenHandle::Joined(_) | OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
         };
         let (path, flow) = (upload.path().clone(), Arc::clone(&self.flow));
         let operation = upload.operation();
@@ -100,6 +136,7 @@ impl Session {
     pub(super) async fn read(&mut self, id: u32, handle: HandleId, at: u64, length: u32) -> RequestResult {
         let limit = usize::try_from(length).unwrap_or(usize::MAX);
         let limit = limit.min(SFTP_DATA_MAX_BYTES);
+        self.reopen(handle).await?;
         match self.handles.get(handle) {
             Some(OpenHandle::Reading(reading)) => {
                 let limit = reading.rest(at, limit);
@@ -119,6 +156,9 @@ impl Session {
             Some(OpenHandle::Writing(upload)) => {
                 let mut out = vec![0; limit];
                 let read = upload.read(at, &mut out).await?;
+                // A file that is open for writing is no way around the limit of downloads.
+                let is_over = || self.flow.is_cut() || self.outlet.is_gone();
+                self.files.spend(Direction::Download, read, is_over).await?;
                 if read == 0 {
                     return Ok(Some(SftpReply::eof(id)));
                 }
@@ -134,7 +174,10 @@ impl Session {
     /// Copies a range between two open files (copy-data). A length of 0 means up to the end.
     pub(super) async fn copy(&mut self, id: u32, from: Place, length: u64, to: Place) -> RequestResult {
         let ((from, mut offset), (to, mut at)) = (from, to);
-        if from == to {
+        self.reopen(from).await?;
+        // Two handles may have the same file, whose end a copy would never reach.
+        let mut file_of = |handle| self.handles.get(handle).map(|open| std::ptr::from_ref(&*open));
+        if file_of(from).is_some_and(|source| Some(source) == file_of(to)) {
             return Err(StatusError::new(StatusCode::Failure, "a file is not copied into itself").into());
         }
         let mut rest = if length == 0 { u64::MAX } else { length };
@@ -154,11 +197,10 @@ impl Session {
             if read == 0 {
                 break;
             }
-            let Some(OpenHandle::Writing(upload)) = self.handles.get(to) else {
-                return Err(no_handle().into());
-            };
+            self.files.pace().await?;
+            let (upload, appends) = self.handles.writer(to).ok_or_else(no_handle)?;
             let piece = QueuedRequest::new(piece, &self.flow);
-            upload.write(at, piece, 0..read).await?;
+            upload.write((!appends).then_some(at), piece, 0..read).await?;
             upload.settle().await;
             offset += read as u64;
             at += read as u64;

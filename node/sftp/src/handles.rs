@@ -1,6 +1,7 @@
 //! Open files and directories of a session.
 
 use filegrid_auth::session_log::Operation;
+use filegrid_tree::TreePath;
 
 use super::dir_handle::DirHandle;
 use super::packet::HandleId;
@@ -14,17 +15,26 @@ pub(super) enum OpenHandle {
     Reading(Box<ReadHandle>),
     /// A file for writing.
     Writing(Box<Upload>),
+    /// A file that another handle of the session is writing.
+    Joined(JoinedHandle),
     /// A directory.
     Directory(Box<DirHandle>),
 }
 
+/// Further handle of a file in writing, which programs on a mounted directory open.
+pub(super) struct JoinedHandle {
+    pub(super) path: TreePath,
+    pub(super) writes: bool,
+    pub(super) appends: bool,
+}
+
 impl OpenHandle {
-    /// Returns the transfer for the access log; `None` for a directory.
+    /// Returns the transfer for the access log; `None` for a handle without one.
     pub(super) fn operation(&self) -> Option<Operation> {
         match self {
             Self::Reading(reading) => Some(reading.operation()),
             Self::Writing(upload) => Some(upload.operation()),
-            Self::Directory(_) => None,
+            Self::Joined(_) | Self::Directory(_) => None,
         }
     }
 }
@@ -59,14 +69,77 @@ impl Handles {
         Some(HandleId((u64::from(slot.used) << 32) | place as u64))
     }
 
-    /// Returns the open file or directory of a handle.
+    /// Returns the open file or directory of a handle: for a joined one the file in writing, if any.
     pub(super) fn get(&mut self, handle: HandleId) -> Option<&mut OpenHandle> {
+        if let Some(OpenHandle::Joined(joined)) = &self.slot(handle)?.open {
+            let path = joined.path.clone();
+            if self.upload_at(&path).is_some() {
+                return self
+                    .iter_mut()
+                    .find(|open| matches!(open, OpenHandle::Writing(upload) if upload.is_at(&path)));
+            }
+        }
         self.slot(handle)?.open.as_mut()
     }
 
+    /// Returns the file of a handle that may write, and true if its writes go to the end.
+    pub(super) fn writer(&mut self, handle: HandleId) -> Option<(&mut Upload, bool)> {
+        let appends = match self.slot(handle)?.open.as_ref()? {
+            OpenHandle::Writing(upload) => upload.appends(),
+            OpenHandle::Joined(joined) if joined.writes => joined.appends,
+            _ => return None,
+        };
+        match self.get(handle)? {
+            OpenHandle::Writing(upload) => Some((upload, appends)),
+            _ => None,
+        }
+    }
+
+    /// Returns the file that this session is writing at a path.
+    ///
+    /// It exists for this session, although other clients do not see it yet.
+    pub(super) fn upload_at(&mut self, path: &TreePath) -> Option<&mut Upload> {
+        self.uploads().find(|upload| upload.is_at(path))
+    }
+
+    /// Iterates over the files in writing.
+    pub(super) fn uploads(&mut self) -> impl Iterator<Item = &mut Upload> {
+        self.iter_mut().filter_map(|open| match open {
+            OpenHandle::Writing(upload) => Some(&mut **upload),
+            _ => None,
+        })
+    }
+
+    /// Lets the handles at or below a path follow its move.
+    pub(super) fn follow_move(&mut self, from: &TreePath, to: &TreePath) {
+        let moved = |path: &TreePath| path.strip_prefix(from).map(|below| to.join(&below));
+        for open in self.iter_mut() {
+            match open {
+                OpenHandle::Writing(upload) if let Some(path) = moved(upload.path()) => upload.set_path(path),
+                OpenHandle::Joined(joined) if let Some(path) = moved(&joined.path) => joined.path = path,
+                _ => {}
+            }
+        }
+    }
+
     /// Removes a handle and returns its file or directory.
+    ///
+    /// A file that a further handle writes passes to that one, so that it is published when the last one is closed.
     pub(super) fn remove(&mut self, handle: HandleId) -> Option<OpenHandle> {
-        self.slot(handle)?.open.take()
+        let mut upload = match self.slot(handle)?.open.take()? {
+            OpenHandle::Writing(upload) => upload,
+            other => return Some(other),
+        };
+        for open in self.iter_mut() {
+            if let OpenHandle::Joined(joined) = open
+                && joined.writes
+                && upload.is_at(&joined.path)
+            {
+                upload.set_appends(joined.appends);
+                return Some(std::mem::replace(open, OpenHandle::Writing(upload)));
+            }
+        }
+        Some(OpenHandle::Writing(upload))
     }
 
     fn slot(&mut self, HandleId(number): HandleId) -> Option<&mut Slot> {

@@ -4,7 +4,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `packet`, `attributes`, `reply`, `extent_map` | pure parsers and formatters |
+//! | `packet`, `attributes`, `reply` | pure parsers and formatters |
 //! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH |
 //! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
@@ -12,7 +12,6 @@
 //! | `service`, `session`, `pending_changes` | sessions, each on the shard that owns its association |
 //! | `path_requests`, `handle_requests` | requests by path and by handle |
 //! | `handles`, `read_handle`, `dir_handle`, `write_handle` | open files and directories |
-//! | `file_writer`, `write_queue` | content of a file in writing |
 //! | `scp` | the original SCP protocol (`scp -O`) |
 //!
 //! A connection stays on its SSH thread. Only whole requests and whole replies cross to the shard and back.
@@ -20,8 +19,6 @@
 pub mod attributes;
 mod connection;
 mod dir_handle;
-pub mod extent_map;
-mod file_writer;
 mod flow_control;
 mod handle_requests;
 mod handles;
@@ -45,7 +42,6 @@ mod session_input;
 mod throttled_stream;
 mod unix_socket;
 mod write_handle;
-mod write_queue;
 
 pub use filegrid_base::ssh_packets::{field_reader, packet_reader};
 

@@ -54,16 +54,12 @@ pub(crate) const SSH_IDENTIFICATION_MAX_BYTES: usize = 255;
 pub(crate) const SFTP_AUTH_TRIES_MAX_COUNT: usize = 20;
 /// Unanswered SSH keep-alive messages after which a client counts as gone.
 pub(crate) const SFTP_KEEPALIVES_MAX_COUNT: usize = 3;
-/// Longest gap between the end of a file and a write behind it: zeros are stored for it.
-pub(crate) const SFTP_HOLE_MAX_BYTES: u64 = 1 << 30;
-/// Ranges of a file in writing before they are copied into one: some 300 KiB of memory.
-pub(crate) const SFTP_PIECES_MAX_COUNT: usize = 4096;
-/// Blobs of a file in writing before they are copied into one: each read between writes ends a blob.
-pub(crate) const SFTP_STREAMS_MAX_COUNT: usize = 16;
 
 /// Longest line of SCP: a name and some numbers.
 pub(crate) const SCP_LINE_MAX_BYTES: usize = NAME_MAX_BYTES + 1024;
 /// Maximum depth of directories that SCP sends or receives: the deepest possible path.
 pub(crate) const SCP_DEPTH_MAX_COUNT: usize = PATH_MAX_BYTES / 2;
+/// Paths that the braces of one argument of SCP may stand for.
+pub(crate) const SCP_ALTERNATIVES_MAX_COUNT: usize = 1000;
 
 const _: () = assert!(SFTP_DATA_MAX_BYTES + 64 < SFTP_PACKET_MAX_BYTES);

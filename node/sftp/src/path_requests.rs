@@ -28,6 +28,7 @@ impl Session {
                 Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
             Request::Fstat(handle) => {
+                self.reopen(handle).await?;
                 let attrs = self.fstat(handle)?;
                 Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
@@ -38,6 +39,9 @@ impl Session {
             Request::RemoveDir(path) => {
                 let path = self.path(&path)?;
                 self.files.check_not_root(&path)?;
+                if self.handles.uploads().any(|upload| upload.is_below(&path)) {
+                    return Err(TreeError::NotEmpty(path.to_string()).into());
+                }
                 let what = RemoveKind::EmptyDirectory;
                 let change = Command::Remove {
                     path: path.clone(),
@@ -54,7 +58,7 @@ impl Session {
                 let (from, to) = (self.path(&from)?, self.path(&to)?);
                 self.files.check_not_root(&from)?;
                 self.files.check_not_root(&to)?;
-                if self.open_upload(&from).is_some() {
+                if self.handles.uploads().any(|upload| upload.is_below(&from)) {
                     return self.rename_open(id, from, to, replace).await;
                 }
                 let moves = vec![(from.clone(), to.clone())];
@@ -112,54 +116,53 @@ impl Session {
 
     fn tree_path(&self, below_root: &TreePath) -> Result<TreePath, Error> {
         self.sftp.gate.registry().check_home(self.account.association)?;
-        self.account.path(below_root)
+        self.files.path(below_root)
     }
 
     /// Returns a path of the tree as the client sees it, relative to its root.
     pub(super) fn shown(&self, path: &TreePath) -> String {
-        self.account.shown(path)
+        self.files.shown(path).to_string()
     }
 
-    /// Returns the file that this session is writing at a path.
-    ///
-    /// It exists for this session, although other clients do not see it yet.
-    fn open_upload(&mut self, path: &TreePath) -> Option<&mut Upload> {
-        self.handles.iter_mut().find_map(|open| match open {
-            OpenHandle::Writing(upload) if upload.path() == path => Some(&mut **upload),
-            _ => None,
-        })
-    }
-
-    /// Renames a file that this session is writing.
+    /// Renames a file that this session is writing, or a directory with such files.
     async fn rename_open(&mut self, id: u32, from: TreePath, to: TreePath, replace: bool) -> RequestResult {
         self.later.wait_for(&from).await;
         self.later.wait_for(&to).await;
-        self.files.check_target(&to)?;
         let target = self.upload_target(to.clone());
-        let operation = Operation::new("move", &[from.clone(), to]);
-        if let Some(upload) = self.open_upload(&from) {
-            let renamed = upload.rename(target, replace).await;
-            let failure = renamed.as_ref().err().map(ToString::to_string);
-            self.note(&operation, failure.as_deref());
-            renamed?;
-        }
+        let renamed = match self.handles.upload_at(&from) {
+            Some(upload) => {
+                self.files.check_target(&to)?;
+                upload.rename(target, replace).await
+            }
+            None => {
+                let moves = vec![(from.clone(), to.clone())];
+                self.files
+                    .change(Command::Move { moves, replace })
+                    .await
+                    .map(drop)
+            }
+        };
+        let failure = renamed.as_ref().err().map(ToString::to_string);
+        self.note(
+            &Operation::new("move", &[from.clone(), to.clone()]),
+            failure.as_deref(),
+        );
+        renamed?;
+        self.handles.follow_move(&from, &to);
         Ok(Some(SftpReply::ok(id)))
     }
 
     async fn stat(&mut self, text: &str) -> Result<Attrs, Error> {
         let path = self.path(text)?;
         self.later.wait_for(&path).await;
-        let target = self.upload_target(path);
-        if let Some(upload) = target.resumable()? {
-            return Ok(Attrs::of_file(&upload.row));
+        // A file in writing exists for its own session only.
+        if let Some(upload) = self.handles.upload_at(&path).filter(|upload| upload.is_changed()) {
+            return attrs_of(upload);
         }
-        match self.files.row(&target.path) {
-            Ok(row) => Ok(Attrs::of(row.as_ref())),
-            // A file in writing exists for its own session only.
-            Err(error) => {
-                let upload = self.open_upload(&target.path);
-                upload.and_then(|upload| attrs_of(upload).ok()).ok_or(error)
-            }
+        let target = self.upload_target(path);
+        match target.resumable()? {
+            Some(upload) => Ok(Attrs::of_file(&upload.row)),
+            None => Ok(Attrs::of(self.files.row(&target.path)?.as_ref())),
         }
     }
 
@@ -168,6 +171,7 @@ impl Session {
             OpenHandle::Reading(reading) => Ok(reading.attrs()),
             OpenHandle::Directory(directory) => Ok(directory.attrs()),
             OpenHandle::Writing(upload) => Ok(attrs_of(upload)?),
+            OpenHandle::Joined(_) => Err(no_handle().into()),
         }
     }
 
@@ -185,14 +189,25 @@ impl Session {
         self.opened(id, OpenHandle::Directory(Box::new(directory)))
     }
 
-    /// Removes a file and its resumable upload. Either of them is enough for a success.
+    /// Removes a file, its resumable upload, and the file in writing. One is enough for a success.
     async fn remove(&mut self, id: u32, text: &str) -> RequestResult {
         let path = self.path(text)?;
         self.files.check_not_root(&path)?;
         let target = self.upload_target(path.clone());
         let operation = Operation::new("delete", std::slice::from_ref(&path));
+        let mut was_open = false;
+        // A write-only account removes nothing that was published.
+        if !self.files.is_write_only() || self.files.is_free(&path)? {
+            for upload in self.handles.uploads().filter(|upload| upload.is_at(&path)) {
+                upload.remove().await?;
+                was_open = true;
+            }
+        }
         let removed = async move {
             let was_interrupted = target.end_interrupted().await?;
+            if was_open && target.files.is_free(&target.path)? {
+                return Ok(());
+            }
             let change = Command::Remove {
                 path: target.path,
                 what: RemoveKind::File,
@@ -225,7 +240,7 @@ impl Session {
         if !self.files.may_write() {
             return Err(StatusError::read_only().into());
         }
-        if let Some(upload) = self.open_upload(&path) {
+        if let Some(upload) = self.handles.upload_at(&path) {
             return set_upload(id, upload, changes);
         }
         self.later.wait_for(&path).await;
@@ -266,14 +281,15 @@ impl Session {
     }
 
     async fn set_open(&mut self, id: u32, handle: HandleId, changes: AttrChanges) -> RequestResult {
+        self.reopen(handle).await?;
+        let may_resize = self.handles.writer(handle).is_some();
         let path = match self.handles.get(handle).ok_or_else(no_handle)? {
+            OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
+            _ if changes.size.is_some() && !may_resize => return Err(no_handle().into()),
             OpenHandle::Writing(upload) => return set_upload(id, upload, changes),
             OpenHandle::Reading(reading) => reading.path.clone(),
-            OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
+            OpenHandle::Joined(joined) => joined.path.clone(),
         };
-        if changes.size.is_some() {
-            return Err(no_handle().into());
-        }
         self.set_time(id, path, changes.mtime_ms()).await
     }
 

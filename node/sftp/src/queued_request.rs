@@ -24,6 +24,12 @@ impl QueuedRequest {
     }
 }
 
+impl AsRef<[u8]> for QueuedRequest {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Drop for QueuedRequest {
     fn drop(&mut self) {
         self.flow.release(self.bytes.len());

@@ -6,9 +6,8 @@ use filegrid_auth::session_log::Operation;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, ClientProtocol};
-use filegrid_files::Ahead;
 use filegrid_files::list_format::Attrs;
-use filegrid_store::OpenFile;
+use filegrid_files::{Ahead, BufferMemory, OpenFile, UserFiles};
 use filegrid_tree::TreePath;
 
 /// An open file, with the content that it had when it was opened.
@@ -16,6 +15,8 @@ pub(super) struct ReadHandle {
     pub(super) path: TreePath,
     opened: OpenFile,
     ahead: Ahead,
+    /// Memory of `ahead`.
+    memory: BufferMemory,
     via: ClientProtocol,
     /// Bytes that the client has read.
     read: u64,
@@ -23,12 +24,13 @@ pub(super) struct ReadHandle {
 }
 
 impl ReadHandle {
-    pub(super) fn new(path: TreePath, opened: OpenFile, via: ClientProtocol) -> Self {
+    pub(super) fn new(path: TreePath, opened: OpenFile, files: &UserFiles) -> Self {
         Self {
             path,
             opened,
             ahead: Ahead::default(),
-            via,
+            memory: files.buffer_memory(),
+            via: files.client().protocol.into(),
             read: 0,
             started: clock::monotonic(),
         }
@@ -56,6 +58,7 @@ impl ReadHandle {
     /// Fills `out` from offset `at` and returns the number of bytes, which is lower only at the end.
     pub(super) async fn fill(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
         let filled = self.ahead.fill(&self.opened.content, at, out).await?;
+        self.ahead.limit_to(&mut self.memory);
         self.read += filled as u64;
         metrics::mine().via(self.via).sent.add(filled as u64);
         Ok(filled)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use filegrid_auth::AccountPrincipal;
 use filegrid_auth::client_limits::Direction;
 use filegrid_auth::session_log::{Operation, SessionLog};
-use filegrid_base::access_log::{RequestId, report_error};
+use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::limits::BLOCK_BYTES;
@@ -196,13 +196,7 @@ impl Session {
         };
         // Boxed, so that an idle session does not hold the memory of the largest request.
         let done = Box::pin(self.request(id, request, packet)).await;
-        answer(
-            id,
-            done,
-            (self.log.id, self.files.root()),
-            &self.outlet,
-            &self.flow,
-        )
+        answer(id, done, &self.files, &self.outlet, &self.flow)
     }
 
     async fn request(&mut self, id: u32, request: Request, packet: QueuedRequest) -> RequestResult {
@@ -215,13 +209,11 @@ impl Session {
                 length,
             } => self.read(id, handle, offset, length).await,
             Request::Write { handle, offset, data } => {
-                let Some(OpenHandle::Writing(upload)) = self.handles.get(handle) else {
-                    return Err(no_handle().into());
-                };
+                let (upload, appends) = self.handles.writer(handle).ok_or_else(no_handle)?;
                 self.flow.count(data.len());
                 let is_over = || self.flow.is_cut() || self.outlet.is_gone();
                 self.files.spend(Direction::Upload, data.len(), is_over).await?;
-                upload.write(offset, packet, data).await?;
+                upload.write((!appends).then_some(offset), packet, data).await?;
                 Ok(Some(SftpReply::ok(id)))
             }
             Request::Copy {
@@ -232,9 +224,7 @@ impl Session {
                 at,
             } => self.copy(id, (from, offset), length, (to, at)).await,
             Request::Fsync(handle) => {
-                let Some(OpenHandle::Writing(upload)) = self.handles.get(handle) else {
-                    return Err(no_handle().into());
-                };
+                let (upload, _) = self.handles.writer(handle).ok_or_else(no_handle)?;
                 upload.sync().await?;
                 Ok(Some(SftpReply::ok(id)))
             }
@@ -262,14 +252,14 @@ impl Session {
                     upload.abort().await;
                 }
                 OpenHandle::Reading(reading) => self.note(&reading.operation(), failure),
-                OpenHandle::Directory(_) => {}
+                OpenHandle::Joined(_) | OpenHandle::Directory(_) => {}
             }
         }
     }
 
     /// Shows the operator one of the open files.
     pub(super) fn show_open_file(&self) {
-        let is_file = |open: &&OpenHandle| !matches!(open, OpenHandle::Directory(_));
+        let is_file = |open: &&OpenHandle| matches!(open, OpenHandle::Reading(_) | OpenHandle::Writing(_));
         let open = self.handles.iter().filter(is_file).last();
         self.show(open.and_then(OpenHandle::operation).as_ref());
     }
@@ -283,8 +273,7 @@ impl Session {
 
     /// Writes a finished operation to the access log.
     pub(super) fn note(&self, operation: &Operation, failure: Option<&str>) {
-        let protocol = self.files.client().protocol.into();
-        self.log.write(protocol, &self.account, operation, None, failure);
+        self.files.log(operation, None, failure);
     }
 
     /// Runs a change as a task, so that the session continues with requests for other paths.
@@ -306,19 +295,15 @@ impl Session {
         }
         let over = self.later.add(paths);
         let (outlet, flow) = (Rc::clone(&self.outlet), Arc::clone(&self.flow));
-        let (log, protocol, account) = (
-            self.log,
-            self.files.client().protocol.into(),
-            self.account.clone(),
-        );
+        let files = self.files.clone();
         uring::spawn(async move {
             let changed = change.await;
             let failure = changed.as_ref().err().map(ToString::to_string);
-            log.write(protocol, &account, &operation, None, failure.as_deref());
+            files.log(&operation, None, failure.as_deref());
             let done = changed
                 .map(|()| Some(SftpReply::ok(id)))
                 .map_err(RequestError::from);
-            answer(id, done, (log.id, &account.root), &outlet, &flow);
+            answer(id, done, &files, &outlet, &flow);
             drop(over);
         });
         Ok(None)
@@ -328,13 +313,7 @@ impl Session {
 /// Sends the reply to a request.
 ///
 /// Returns false if the session must end without a reply, because the outcome is unknown.
-fn answer(
-    id: u32,
-    done: RequestResult,
-    (request, root): (RequestId, &TreePath),
-    outlet: &Outlet,
-    flow: &Flow,
-) -> bool {
+fn answer(id: u32, done: RequestResult, files: &UserFiles, outlet: &Outlet, flow: &Flow) -> bool {
     let refused = match done {
         Ok(Some(reply)) => {
             outlet.send(reply);
@@ -343,8 +322,8 @@ fn answer(
         Ok(None) => return true,
         Err(RequestError::Refused(refused)) => refused,
         Err(RequestError::Error(error)) => {
-            report_error(&error, request);
-            let Some(refused) = status_of(&hide_root(error, root)) else {
+            report_error(&error, files.client().request_id);
+            let Some(refused) = status_of(&hide_root(error, files.root())) else {
                 flow.cut();
                 return false;
             };

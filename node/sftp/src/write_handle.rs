@@ -10,8 +10,9 @@ use filegrid_files::{ContinuedUpload, NewContent, UploadRoom, UploadTarget, log_
 use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
 
 use super::attributes::AttrChanges;
-use super::file_writer::FileWriter;
 use super::queued_request::QueuedRequest;
+
+type FileWriter = filegrid_files::FileWriter<QueuedRequest>;
 
 /// Mode in which a file is open for writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +41,8 @@ pub(super) struct Upload {
     room: Option<UploadRoom>,
     /// Reason why the quota has refused a write. The file can then no longer be published.
     refusal: Option<String>,
+    /// True if the session has removed the file, which is then never published.
+    is_removed: bool,
     /// Modification time that the client has set, in Unix milliseconds.
     mtime: Option<i64>,
     /// Number of bytes that the client has written.
@@ -56,6 +59,7 @@ impl Upload {
             continued: None,
             room: None,
             refusal: None,
+            is_removed: false,
             mtime: None,
             written: 0,
             started: clock::monotonic(),
@@ -128,6 +132,46 @@ impl Upload {
         &self.target.path
     }
 
+    /// Returns true if the file is at a path for its session.
+    pub(super) fn is_at(&self, path: &TreePath) -> bool {
+        !self.is_removed && self.target.path == *path
+    }
+
+    /// Returns true if the file is at or below a path for its session.
+    pub(super) fn is_below(&self, path: &TreePath) -> bool {
+        !self.is_removed && self.target.path.starts_with(path)
+    }
+
+    /// Returns true if closing the file would publish a new version.
+    pub(super) fn is_changed(&self) -> bool {
+        let is_existing = self.mode.version.is_some() && !self.mode.truncates;
+        !is_existing || self.continued.is_some() || self.writer.as_ref().is_some_and(FileWriter::is_changed)
+    }
+
+    /// Returns true if writes by the handle that has opened the file go to its end.
+    pub(super) fn appends(&self) -> bool {
+        self.mode.appends
+    }
+
+    /// Passes the file on to another handle, which appends or not.
+    pub(super) fn set_appends(&mut self, appends: bool) {
+        self.mode.appends = appends;
+    }
+
+    /// Follows a directory above the file that was moved.
+    pub(super) fn set_path(&mut self, path: TreePath) {
+        self.target.path = path;
+    }
+
+    /// Removes the file from its path. It can still be read and written until it is closed.
+    pub(super) async fn remove(&mut self) -> Result<(), Error> {
+        // Opens the old content while it exists.
+        self.writer(None)?;
+        self.end_continued().await?;
+        self.is_removed = true;
+        Ok(())
+    }
+
     /// Returns the modification time that the client has set.
     pub(super) fn time(&self) -> Option<i64> {
         self.mtime
@@ -153,14 +197,14 @@ impl Upload {
         }
     }
 
-    /// Writes the bytes in a range of a packet at offset `at`.
+    /// Writes the bytes in a range of a packet at offset `at`, or at the end.
     pub(super) async fn write(
         &mut self,
-        at: u64,
+        at: Option<u64>,
         packet: QueuedRequest,
         data: Range<usize>,
     ) -> Result<(), Error> {
-        let at = if self.mode.appends { self.size()? } else { at };
+        let at = at.map_or_else(|| self.size(), Ok)?;
         let end = at.saturating_add(data.len() as u64);
         let checked = self.check_room(None).and_then(|room| room.reserve(end));
         if let Err(Error::QuotaExceeded(reason)) = &checked {
@@ -234,13 +278,14 @@ impl Upload {
     ///
     /// Calls `may_publish` when all content is on the disk. If that returns false, the file is not published.
     pub(super) async fn close(mut self, may_publish: impl FnOnce() -> bool) -> Result<(), Error> {
+        if self.is_removed {
+            return Ok(());
+        }
         if let Some(reason) = self.refusal.take() {
             // Clients close the file after a refused write, and others would take it for complete.
             return Err(Error::QuotaExceeded(reason));
         }
-        let is_existing = self.mode.version.is_some() && !self.mode.truncates;
-        let is_changed = self.writer.as_ref().is_some_and(FileWriter::is_changed);
-        if is_existing && !is_changed && self.continued.is_none() {
+        if !self.is_changed() {
             if let Some(mtime) = self.mtime {
                 let path = self.target.path;
                 self.target.files.change(Command::SetTime { path, mtime }).await?;
@@ -330,7 +375,7 @@ impl Upload {
     }
 
     async fn sync_writer(&mut self, writer: &mut FileWriter) -> Result<(), Error> {
-        if !writer.is_changed() {
+        if !writer.is_changed() || self.is_removed {
             return Ok(());
         }
         let mut synced = self.keep(writer).await;
@@ -366,7 +411,7 @@ impl Upload {
             return;
         };
         let aborted = writer.abort().await;
-        let is_useful = writer.is_changed() && writer.size() > 0 && writer.is_beginning();
+        let is_useful = !self.is_removed && writer.is_changed() && writer.size() > 0 && writer.is_beginning();
         if aborted.is_ok() && is_useful && self.target.can_resume(self.base()) {
             let kept = self.keep(&mut writer).await;
             log_unless_kept(&self.target.path, kept.map(|content| content.is_some()));

@@ -12,7 +12,7 @@ use filegrid_common::registry::{
     stored_creator,
 };
 use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
-use filegrid_tree::{AssociationId, Command as TreeCommand, Protocol, TreePath};
+use filegrid_tree::{AssociationId, TreePath};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -150,10 +150,7 @@ impl Admin {
         self.registrar.submit(create).await?;
         if node == own {
             // If the node stops here, its next start creates the root.
-            let root = TreeCommand::CreateRoot;
-            self.store
-                .commit(key, Protocol::Api, root, Vec::new(), Vec::new())
-                .await?;
+            self.gate.create_root(key).await?;
         }
         self.reply_association(exchange, 201, key, None).await
     }
@@ -312,7 +309,7 @@ impl Admin {
 
     /// Returns true if the metadata cluster has received the root of an association from its home node.
     async fn has_root(&self, key: AssociationId) -> Result<bool, Error> {
-        let log = self.store.log_of(key);
+        let log = self.gate.log_of(key);
         let tree = self.cluster.tree(key, log, None).await?;
         Ok(tree.page(&TreePath::root(), None, 1).await?.found)
     }
@@ -323,7 +320,7 @@ impl Admin {
         association: AssociationId,
         account: Option<(u64, &str)>,
     ) -> Option<UsageJson> {
-        usage_json(&self.store, self.registrar.registry(), association, account)
+        usage_json(&self.gate, association, account)
     }
 }
 

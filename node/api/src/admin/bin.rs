@@ -2,76 +2,41 @@
 //!
 //! Only the home node has them, so other nodes relay the requests.
 
-use std::sync::Arc;
-
 use filegrid_base::error::Error;
+use filegrid_files::{Grant, UserFiles};
 use filegrid_http::exchange::Exchange;
-use filegrid_store::ChangeSource;
-use filegrid_tree::{Actor, AssociationId, Command, Protocol, TreePath};
-use serde_json::json;
+use filegrid_tree::Protocol;
 
 use super::{Admin, association_key};
-use crate::changes::bin::{RestoreRequest, VisibleBin};
-use crate::request::body;
-use crate::request::pages::PageRequest;
-use crate::{origin_of, parse_path};
+use crate::changes::bin::{read_page, restore};
 
 impl Admin {
     pub(super) async fn list_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let key = association_key(exchange)?;
-        let request = PageRequest::parse(exchange.head())?;
-        let page = self.bin(key, &TreePath::root()).page(&request).await?;
+        let files = self.enter(exchange).await?;
+        let page = read_page(exchange, &files).await?;
         self.json_of(exchange, &page).await
     }
 
     pub(super) async fn restore_from_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let key = association_key(exchange)?;
-        let request: RestoreRequest = body::read(exchange).await?;
-        let to = request.path(parse_path)?;
-        let (entry, old_path) = self.bin(key, &TreePath::root()).find(exchange.parameter(1))?;
-        let path = to.clone().unwrap_or(old_path);
-        let restore = Command::Restore { id: entry.id, to };
-        self.change_bin(exchange, key, restore).await?;
-        self.json_of(exchange, &json!({ "path": path.to_string() })).await
+        let (files, id) = (self.enter(exchange).await?, exchange.parameter(1).to_owned());
+        let (_, restored) = restore(exchange, &files, id).await?;
+        self.json_of(exchange, &restored).await
     }
 
     pub(super) async fn delete_from_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let key = association_key(exchange)?;
-        let (entry, _) = self.bin(key, &TreePath::root()).find(exchange.parameter(1))?;
-        let purge = Command::PurgeBin {
-            ids: vec![entry.id],
-            are_oldest: false,
-        };
-        self.change_bin(exchange, key, purge).await?;
+        let (files, id) = (self.enter(exchange).await?, exchange.parameter(1).to_owned());
+        files.bin()?.purge(id).await?;
         self.no_content(exchange).await
     }
 
     pub(super) async fn empty_bin(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let key = association_key(exchange)?;
-        self.change_bin(exchange, key, Command::EmptyBin).await?;
+        self.enter(exchange).await?.bin()?.empty().await?;
         self.no_content(exchange).await
     }
 
-    fn bin<'a>(&'a self, key: AssociationId, root: &'a TreePath) -> VisibleBin<'a> {
-        VisibleBin {
-            store: &self.store,
-            association: key,
-            root,
-            since_ms: i64::MIN,
-        }
-    }
-
-    async fn change_bin(
-        &self,
-        exchange: &mut Exchange,
-        key: AssociationId,
-        command: Command,
-    ) -> Result<(), Error> {
-        let source = ChangeSource {
-            origin: Some(Arc::new(origin_of(exchange, Actor::Operator))),
-            ..Protocol::Api.into()
-        };
-        let changed = self.store.commit(key, source, command, Vec::new(), Vec::new());
-        changed.await.map(drop).map_err(Error::from)
+    /// Returns the files of the association in the path of a request.
+    async fn enter(&self, exchange: &mut Exchange) -> Result<UserFiles, Error> {
+        let grant = Grant::Operator(association_key(exchange)?);
+        exchange.enter(&self.gate, grant, Protocol::Api).await
     }
 }

@@ -26,9 +26,9 @@ use filegrid_base::error::Error;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_common::registry::{AssociationState, Registry};
+use filegrid_files::Gate;
 use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead, Service};
 use filegrid_http::problem;
-use filegrid_store::Store;
 use filegrid_tree::AssociationId;
 use serde::Serialize;
 
@@ -40,8 +40,8 @@ pub(crate) use self::routes::OPERATOR_ROUTES;
 
 /// REST API of the operator, for a shard.
 pub struct Admin {
-    /// The store.
-    pub store: Store,
+    /// The only way to files.
+    pub gate: Gate,
     /// Submits changes of the registry.
     pub registrar: Arc<RegistryWriter>,
     /// Client of the metadata cluster.

@@ -1,13 +1,9 @@
 //! Limits and usage of associations and accounts, as the operator's API returns them.
 
-use filegrid_auth::RegistryCache;
-use filegrid_base::error::Error;
 use filegrid_common::registry::Limits;
-use filegrid_store::Store;
+use filegrid_files::Gate;
 use filegrid_tree::{AssociationId, TreePath};
 use serde::Serialize;
-
-use crate::internal;
 
 /// Limits in a response. Null means unlimited.
 #[derive(Serialize)]
@@ -54,40 +50,21 @@ pub(crate) struct UsageJson {
 ///
 /// `None` if another node has the files, or if the usage cannot be read.
 pub(crate) fn usage_json(
-    store: &Store,
-    registry: &RegistryCache,
+    gate: &Gate,
     association: AssociationId,
     account: Option<(u64, &str)>,
 ) -> Option<UsageJson> {
-    registry.check_home(association).ok()?;
-    let usage = match account {
-        None => association_usage(store, association),
-        Some((id, root)) => account_usage(store, association, id, root),
-    };
-    usage
+    gate.registry().check_home(association).ok()?;
+    let account = account.map(|(id, root)| (id, TreePath::from_walk(root)));
+    let usage = gate.usage(association, account.as_ref().map(|(id, root)| (*id, root)));
+    let usage = usage
         .inspect_err(|error| tracing::warn!(%association, %error, "cannot read the usage"))
-        .ok()
-}
-
-fn association_usage(store: &Store, association: AssociationId) -> Result<UsageJson, Error> {
-    let usage = store.usage(association)?;
-    Ok(UsageJson {
-        bytes: usage.files.bytes,
-        files: usage.files.entries,
-        archived_bytes: usage.files.archived_bytes,
-        upload_bytes: usage.upload_bytes,
-        bin_bytes: Some(usage.bin.bytes),
-    })
-}
-
-fn account_usage(store: &Store, association: AssociationId, id: u64, root: &str) -> Result<UsageJson, Error> {
-    let root = TreePath::parse(root).map_err(internal)?;
-    let usage = store.usage_of(association, &root)?;
-    Ok(UsageJson {
+        .ok()?;
+    Some(UsageJson {
         bytes: usage.bytes,
         files: usage.entries,
         archived_bytes: usage.archived_bytes,
-        upload_bytes: store.upload_bytes_of(association, id)?,
-        bin_bytes: None,
+        upload_bytes: usage.upload_bytes,
+        bin_bytes: usage.bin_bytes,
     })
 }

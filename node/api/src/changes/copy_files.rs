@@ -1,9 +1,8 @@
 //! `POST /api/copy`.
 
-use std::rc::Rc;
-
-use filegrid_auth::{Principal, Scope};
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::Command;
 use serde::Deserialize;
@@ -21,23 +20,19 @@ struct CopyList {
 }
 
 impl Api {
-    pub(crate) async fn copy_files(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn copy_files(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         // The router has checked the scope of uploads.
-        principal.require(Scope::FileRead)?;
+        files.require(Scope::FileRead)?;
         let request: CopyList = body::read_list(exchange).await?;
-        let mut memory = PathMemory::new(exchange.files()?.memory());
-        let copies = PathPair::tree_paths(request.copies, &principal, &mut memory, exchange.log()).await?;
+        let mut memory = PathMemory::new(files.memory());
+        let copies = PathPair::tree_paths(request.copies, &files, &mut memory, exchange.log()).await?;
         let command = Command::Copy {
             copies,
             is_deep: true,
             replace: false,
             staging: None,
         };
-        let change = exchange.files()?.change(command).await?;
+        let change = exchange.unless_gone(files.change(command)).await?;
         self.done(exchange, &change).await
     }
 }

@@ -2,36 +2,28 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::rc::Rc;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Command, TreePath};
 
+use crate::Api;
 use crate::request::body;
 use crate::request::path_lists::{FileList, PathMemory, check_count};
-use crate::{Api, path_of};
 
 /// Longest list whose missing paths go to the committer, which looks up all paths in one step.
 const SHORT_LIST_MAX_COUNT: usize = 128;
 
 impl Api {
-    pub(crate) async fn delete(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn delete(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let request: FileList = body::read_list(exchange).await?;
-        let files = exchange.files()?;
-        let mut memory = PathMemory::new(exchange.files()?.memory());
+        let mut memory = PathMemory::new(files.memory());
         let (mut paths, mut deleted) = (Vec::new(), Subtrees::default());
-        let (count, mut slice) = (request.paths.iter().len(), Slice::first());
+        let count = request.paths.iter().len();
         for (index, text) in request.paths.iter().enumerate() {
-            slice.renew(Party::Association(principal.association)).await;
-            let path = path_of(&principal, text)?;
+            files.pace().await?;
+            let path = files.parse_path(text)?;
             if index == 0 {
                 let log = exchange.log();
                 (log.path, log.more) = (path.to_string(), count - 1);

@@ -1,9 +1,7 @@
 //! `POST /api/mkdir`.
 
-use std::rc::Rc;
-
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::Command;
 
@@ -11,17 +9,13 @@ use crate::Api;
 use crate::request::body;
 
 impl Api {
-    pub(crate) async fn make_dir(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn make_dir(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let command = Command::MakeDir {
-            path: body::read_path(exchange, &principal).await?,
+            path: body::read_path(exchange, &files).await?,
             parents: true,
             existing_ok: true,
         };
-        let change = exchange.files()?.change(command).await?;
+        let change = files.change(command).await?;
         self.done(exchange, &change).await
     }
 }

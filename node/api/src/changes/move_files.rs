@@ -1,17 +1,14 @@
 //! `POST /api/move`.
 
-use std::rc::Rc;
-
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, RequestLog};
 use filegrid_tree::{Command, TreePath};
 use serde::Deserialize;
 
 use crate::request::body;
 use crate::request::path_lists::{PathMemory, check_count};
-use crate::{Api, check_length, parse_path, path_of};
+use crate::{Api, parse_path};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -29,19 +26,15 @@ pub(crate) struct PathPair {
 }
 
 impl Api {
-    pub(crate) async fn move_files(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn move_files(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let request: MoveList = body::read_list(exchange).await?;
-        let mut memory = PathMemory::new(exchange.files()?.memory());
-        let moves = PathPair::tree_paths(request.moves, &principal, &mut memory, exchange.log()).await?;
+        let mut memory = PathMemory::new(files.memory());
+        let moves = PathPair::tree_paths(request.moves, &files, &mut memory, exchange.log()).await?;
         let command = Command::Move {
             moves,
             replace: false,
         };
-        let change = exchange.files()?.change(command).await?;
+        let change = files.change(command).await?;
         self.done(exchange, &change).await
     }
 }
@@ -50,15 +43,15 @@ impl PathPair {
     /// Returns the old and the new paths in the tree, and logs them.
     pub(crate) async fn tree_paths(
         list: Vec<Self>,
-        principal: &Principal,
+        files: &UserFiles,
         memory: &mut PathMemory,
         log: &mut RequestLog,
     ) -> Result<Vec<(TreePath, TreePath)>, Error> {
         check_count(list.len())?;
-        let (mut pairs, mut slice) = (Vec::new(), Slice::first());
+        let mut pairs = Vec::new();
         for pair in list {
-            slice.renew(Party::Association(principal.association)).await;
-            let (from, to) = pair.paths(principal)?;
+            files.pace().await?;
+            let (from, to) = pair.paths(files)?;
             memory.reserve(&from)?;
             memory.reserve(&to)?;
             pairs.push((from, to));
@@ -71,13 +64,13 @@ impl PathPair {
     /// Returns the old and the new path.
     ///
     /// A new path without a leading `/` begins in the directory of the old one.
-    fn paths(&self, principal: &Principal) -> Result<(TreePath, TreePath), Error> {
-        let from = path_of(principal, &self.from)?;
+    fn paths(&self, files: &UserFiles) -> Result<(TreePath, TreePath), Error> {
+        let from = files.parse_path(&self.from)?;
         let to = if self.to.starts_with('/') {
-            path_of(principal, &self.to)?
+            files.parse_path(&self.to)?
         } else {
             let name = parse_path(&self.to)?;
-            check_length(from.parent().unwrap_or_default().join(&name))?
+            files.path(&files.shown(&from).parent().unwrap_or_default().join(&name))?
         };
         Ok((from, to))
     }

@@ -2,22 +2,19 @@
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_auth::Principal;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::{clock, uring};
-use filegrid_files::events::{ClientEvent, EventCursor, EventFilter, ServerEvent, next_events, oldest};
+use filegrid_files::events::{ClientEvent, EventCursor, EventFilter, OpenStream, ServerEvent, UserEvents};
 use filegrid_http::exchange::{BodyLength, Exchange, RequestHead};
 use filegrid_http::urlencoded::pairs;
-use filegrid_store::Notice;
 use filegrid_tree::TreePath;
-use futures::future::select;
+use futures::future::{Either, select};
 use serde::Serialize;
 
-use super::streams::OpenStream;
 use crate::limits::{EVENTS_HEARTBEAT, EVENTS_PAGE_MAX_COUNT, EVENTS_PATTERNS_FREE_BYTES, EVENTS_WAIT_MAX_S};
 use crate::request::query;
 use crate::{Api, unavailable};
@@ -152,8 +149,8 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request = FeedRequest::parse(exchange.head(), &principal.root)?;
-        let association = principal.association;
-        let mut memory = exchange.files()?.memory();
+        let files = exchange.files()?;
+        let mut memory = files.memory();
         let pattern_bytes = request.filter.memory_bytes();
         if memory
             .charge(pattern_bytes.saturating_sub(EVENTS_PATTERNS_FREE_BYTES))
@@ -163,14 +160,14 @@ impl Api {
                 "too many requests with long patterns are open: use shorter ones",
             ));
         }
-        let last = self.events.enable(association).await?;
+        let (last, events) = (files.store_events().await?, files.events()?);
         let skips_expired = request.start == FeedStart::Oldest;
         let cursor = match request.start {
-            FeedStart::Oldest => oldest(&self.events, association)?,
+            FeedStart::Oldest => events.oldest()?,
             FeedStart::Now => EventCursor::after(last),
             FeedStart::After(cursor) => cursor,
         };
-        let stream = self.event_streams.open(&principal, exchange.client().ip(), false);
+        let stream = files.open_stream();
         let now = clock::monotonic();
         let feed = FeedResponse {
             api: self,
@@ -182,13 +179,29 @@ impl Api {
             wait: request.wait,
             cursor,
             skips_expired,
-            notice_position: self.events.notice_position(),
+            events,
             is_at_end: false,
             is_empty: true,
             active_at: now,
             sent_at: now,
         };
         feed.send_all(&stream).await
+    }
+
+    /// Relays a request for events, which may last until this node stops.
+    pub(crate) async fn relay_events(&self, exchange: &mut Exchange, node: u64) -> Result<(), Error> {
+        if let Either::Left((relayed, _)) =
+            select(pin!(self.relay(exchange, node)), pin!(self.drain.begun())).await
+        {
+            return relayed;
+        }
+        if exchange.is_started() {
+            return exchange.finish().await;
+        }
+        Err(Error::Unavailable {
+            detail: "the node is stopping".to_owned(),
+            retry_after: Duration::from_secs(DRAIN_RETRY_S),
+        })
     }
 }
 
@@ -206,8 +219,7 @@ struct FeedResponse<'a> {
     cursor: EventCursor,
     /// True before the first read from the oldest event on, which may expire until then.
     skips_expired: bool,
-    /// Position after the last event without a sequence.
-    notice_position: u64,
+    events: UserEvents,
     is_at_end: bool,
     is_empty: bool,
     /// Time of the last event, or of the request.
@@ -219,7 +231,10 @@ struct FeedResponse<'a> {
 impl FeedResponse<'_> {
     /// Sends events until the page is complete or the stream must end.
     async fn send_all(mut self, stream: &OpenStream) -> Result<(), Error> {
-        while !stream.must_end() && self.principal.expires_s() > clock::now_s() {
+        while !stream.must_end()
+            && !self.api.drain.is_draining()
+            && self.principal.expires_s() > clock::now_s()
+        {
             let Some(events) = self.read().await? else {
                 break;
             };
@@ -246,11 +261,8 @@ impl FeedResponse<'_> {
 
     /// Reads the next events. Returns `None` if the client was so slow that they are no longer stored.
     async fn read(&mut self) -> Result<Option<Vec<ClientEvent>>, Error> {
-        let association = self.principal.association;
-        // Other associations have their turns between two reads.
-        let _slice = Slice::begin(Party::Association(association)).await;
         let max = self.left.min(BATCH_MAX_COUNT);
-        let batch = next_events(&self.api.events, association, &self.filter, &self.cursor, max)?;
+        let batch = self.events.next(&self.filter, &self.cursor, max).await?;
         let skips_expired = std::mem::take(&mut self.skips_expired);
         if batch.expired.is_some() && !skips_expired {
             return if self.exchange.is_started() {
@@ -277,7 +289,7 @@ impl FeedResponse<'_> {
         }
         let event = async {
             let (changed, is_due) = (pin!(stream.changed()), pin!(uring::sleep(pause)));
-            select(changed, is_due).await;
+            select(select(changed, is_due), pin!(self.api.drain.begun())).await;
         };
         self.exchange.wait_for(event).await.is_some()
     }
@@ -305,18 +317,13 @@ impl FeedResponse<'_> {
 
     /// Sends the new events without a sequence. Nobody gets them later, so they do not change the position.
     async fn send_notices(&mut self) -> Result<(), Error> {
-        let (notices, position) = self.api.events.notices_after(self.notice_position);
-        self.notice_position = position;
-        let is_shown = |notice: &&Arc<Notice>| {
-            notice.association == self.principal.association && self.filter.shows_notice(notice)
-        };
-        let shown: Vec<_> = notices.iter().filter(is_shown).take(self.left).collect();
-        if shown.is_empty() {
+        let notices = self.events.notices(&self.filter, self.left);
+        if notices.is_empty() {
             return Ok(());
         }
         let (mut piece, cursor) = (Vec::new(), self.cursor.clone());
-        for notice in shown {
-            self.add_event(&mut piece, &ServerEvent::of(notice), &cursor);
+        for notice in notices {
+            self.add_event(&mut piece, &ServerEvent::of(&notice), &cursor);
         }
         self.start().await?;
         self.sent_at = clock::monotonic();
@@ -376,7 +383,7 @@ impl FeedResponse<'_> {
         if self.format == FeedFormat::Page {
             if self.is_empty {
                 // The rights may have changed while the request was waiting.
-                self.api.check_event_rights(&self.principal)?;
+                self.exchange.files()?.check_stream()?;
                 let page = format!("{{\"items\":[],\"cursor\":\"{}\"}}", self.cursor);
                 return self.api.json(self.exchange, 200, page.into_bytes()).await;
             }

@@ -1,4 +1,3 @@
 //! `/events`: the change feed.
 
 pub(crate) mod feed;
-pub(crate) mod streams;

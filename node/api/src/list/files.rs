@@ -1,10 +1,9 @@
 //! `POST /api/list/files`: lists the files of a directory.
 
 use std::ops::ControlFlow;
-use std::rc::Rc;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Row, TreeError};
 use serde::Serialize;
@@ -23,13 +22,9 @@ struct Entry<'a> {
 }
 
 impl Api {
-    pub(crate) async fn list_files(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
-        let path = body::read_path(exchange, &principal).await?;
-        let snapshot = exchange.files()?.snapshot();
+    pub(crate) async fn list_files(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
+        let path = body::read_path(exchange, &files).await?;
+        let snapshot = files.snapshot();
         let directory = match snapshot.row(&path)? {
             Some(Row::Dir(row)) => Some(row.id),
             Some(Row::File(_)) => return Err(TreeError::NotDirectory(path.to_string()).into()),

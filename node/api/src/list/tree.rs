@@ -8,14 +8,14 @@ use filegrid_base::error::Error;
 use filegrid_base::{clock, uring};
 use filegrid_cluster::limits::LIST_AFTER_TIMEOUT_MS;
 use filegrid_cluster::metadata::TreeReader;
-use filegrid_files::events::{EventCursor, oldest};
+use filegrid_files::events::EventCursor;
 use filegrid_http::exchange::{BodyLength, Exchange};
 use filegrid_meta::node_api::{ChangeId, TreeEntry, TreePage};
 use filegrid_tree::{RowRef, TreeError, TreePath};
 use serde::{Deserialize, Serialize};
 
+use crate::Api;
 use crate::request::body;
-use crate::{Api, path_of, root_prefix, strip_root};
 
 /// Interval at which a list waits until the cluster has the changes of the home node.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -60,8 +60,9 @@ impl Api {
         exchange: &mut Exchange,
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
+        let files = exchange.files()?;
         let request: Request = body::read(exchange).await?;
-        let path = path_of(&principal, request.path.as_deref().unwrap_or("/"))?;
+        let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
         exchange.log().set_paths([&path]);
         let mut left = parse_limit(request.limit)?;
         let mut after = request
@@ -74,11 +75,11 @@ impl Api {
         let has_position = after.is_none() && principal.scopes.has(Scope::EventRead);
         let own_event = if has_position && self.cluster.is_home(association) {
             // A listing must work even if the log does not accept the change.
-            self.events.enable(principal.association).await.ok()
+            files.store_events().await.ok()
         } else {
             None
         };
-        let log = self.store.log_of(principal.association);
+        let log = self.gate.log_of(association);
         let tree = self.cluster.tree(association, log, change).await?;
         let mut page = tree.page(&path, after.as_ref(), left).await?;
         if has_position && !page.stores_events && own_event.is_none() {
@@ -107,7 +108,7 @@ impl Api {
             // or no longer. Without a lag the page contains all events that have expired.
             (Some(own), Some(known)) => {
                 let expired = if lag_ms == 0 {
-                    oldest(&self.events, principal.association)?.sequence
+                    files.events()?.oldest()?.sequence
                 } else {
                     0
                 };
@@ -119,7 +120,6 @@ impl Api {
             head = head.field("Filegrid-Cursor", &EventCursor::after(last_event).to_string());
         }
         exchange.start(head, BodyLength::Chunked).await?;
-        let prefix = root_prefix(&principal);
         let mut piece = if is_ndjson { Vec::new() } else { vec![b'['] };
         let mut is_first = true;
         loop {
@@ -128,7 +128,7 @@ impl Api {
                 if !std::mem::take(&mut is_first) && !is_ndjson {
                     piece.push(b',');
                 }
-                write_json(&mut piece, strip_root(&prefix, entry.path), &entry);
+                write_json(&mut piece, files.shown_text(entry.path), &entry);
                 if is_ndjson {
                     piece.push(b'\n');
                 }
@@ -142,7 +142,7 @@ impl Api {
             exchange.write(&piece).await?;
             piece.clear();
             // Writes that fit into the socket buffer never wait, so other tasks would not run.
-            uring::yield_now().await;
+            files.pace().await?;
             page = tree.page(&path, after.as_ref(), left).await?;
         }
         if !is_ndjson {

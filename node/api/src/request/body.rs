@@ -1,9 +1,9 @@
 //! Request bodies: JSON objects, or forms with the same fields.
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Edit;
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::TreePath;
 use serde::de::{DeserializeOwned, Error as _};
@@ -11,7 +11,6 @@ use serde::{Deserialize, Deserializer};
 
 use super::{field_names, form};
 use crate::limits::LIST_BODY_MAX_BYTES;
-use crate::path_of;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// UTF-8 byte order mark, with which many Windows tools begin JSON.
@@ -68,9 +67,9 @@ pub(crate) async fn read_list<T: DeserializeOwned>(exchange: &mut Exchange) -> R
 }
 
 /// Reads the body of a request that names one path, and logs the path.
-pub(crate) async fn read_path(exchange: &mut Exchange, principal: &Principal) -> Result<TreePath, Error> {
+pub(crate) async fn read_path(exchange: &mut Exchange, files: &UserFiles) -> Result<TreePath, Error> {
     let request: Params = read(exchange).await?;
-    let path = path_of(principal, request.path.as_deref().unwrap_or("/"))?;
+    let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
     exchange.log().set_paths([&path]);
     Ok(path)
 }

@@ -86,6 +86,15 @@ impl PathMemory {
     /// [`Error::TooLarge`] if this request needs too much, [`Error::Unavailable`] if all of the association do.
     pub(crate) fn reserve(&mut self, path: &TreePath) -> Result<(), Error> {
         let bytes = NAME_BYTES * (path.depth() + 1) + 2 * path.text_bytes();
+        self.charge(bytes)
+    }
+
+    /// Reserves memory that belongs to the paths.
+    ///
+    /// # Errors
+    ///
+    /// As for [`PathMemory::reserve`].
+    pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes += bytes;
         if self.bytes > LIST_PATHS_MAX_BYTES {
             let detail = "the paths of the list have too many names together; send several shorter lists";

@@ -8,8 +8,8 @@ use std::borrow::Cow;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
+use filegrid_files::ChangeId;
 use filegrid_http::exchange::{Exchange, Response, ResponseHead};
-use filegrid_store::ChangeId;
 use serde::Serialize;
 
 use self::secret_urls::with_secrecy_fields;

@@ -2,19 +2,18 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::multipart::boundary_of;
 use filegrid_http::upload_body::check_space;
 use filegrid_tree::{NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
-use super::multipart::{MultipartUpload, UploadedFile};
+use super::multipart::MultipartUpload;
 use crate::request::{body, field_names};
-use crate::{Api, check_length, path_of};
+use crate::{Api, parse_path};
 
 /// Bytes of a form that may not belong to files.
 ///
@@ -41,6 +40,7 @@ struct Mapping {
 
 /// Directory and properties of the files of a field.
 struct FieldTarget {
+    /// Directory from the root of the user on.
     directory: TreePath,
     /// Name that replaces those of the parts.
     name: Option<TreePath>,
@@ -51,11 +51,7 @@ struct FieldTarget {
 }
 
 impl Api {
-    pub(crate) async fn upload(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn upload(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let query = exchange.head().query().unwrap_or_default();
         // Other parameters are ignored, but without this one the files would be stored in the wrong directory.
         if form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name.eq_ignore_ascii_case("path")) {
@@ -63,8 +59,8 @@ impl Api {
             return Err(Error::BadRequest(detail.to_owned()));
         }
         let mut upload = self.receive_form(exchange).await?;
-        let files = new_files(&principal, &mut upload)?;
-        self.publish(exchange, upload.batch, files).await
+        let new = new_files(&files, &mut upload).await?;
+        self.publish(exchange, upload.batch, new).await
     }
 
     /// Receives a form.
@@ -96,7 +92,7 @@ fn boundary(exchange: &Exchange) -> Result<String, Error> {
 /// Returns the uploaded files with their paths in the tree.
 ///
 /// The field `meta` maps each field to a directory. Without it, all files go to the root.
-fn new_files(principal: &Principal, upload: &mut MultipartUpload) -> Result<Vec<NewFile>, Error> {
+async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Vec<NewFile>, Error> {
     let meta = upload.meta.take().map(|mut meta| {
         field_names::normalize::<Meta>(&mut meta);
         let json = meta.strip_prefix(body::BYTE_ORDER_MARK).unwrap_or(&meta);
@@ -105,17 +101,17 @@ fn new_files(principal: &Principal, upload: &mut MultipartUpload) -> Result<Vec<
     });
     let Some(meta) = meta.transpose()? else {
         let root = FieldTarget {
-            directory: path_of(principal, "/")?,
+            directory: TreePath::root(),
             name: None,
             modified_at: None,
             is_used: Cell::default(),
         };
-        return upload.files.drain(..).map(|file| new_file(&root, file)).collect();
+        return place(files, upload, |_| Ok(&root)).await;
     };
     let mut targets: BTreeMap<String, FieldTarget> = BTreeMap::new();
     for mapping in meta.files {
         let target = FieldTarget {
-            directory: path_of(principal, &mapping.path)?,
+            directory: parse_path(&mapping.path)?,
             name: mapping.name.as_deref().map(parse_name).transpose()?,
             modified_at: mapping.modified_at,
             is_used: Cell::default(),
@@ -134,14 +130,10 @@ fn new_files(principal: &Principal, upload: &mut MultipartUpload) -> Result<Vec<
         )));
     }
     let unmapped = |field: &str| Error::BadRequest(format!("meta does not map the field {field}"));
-    upload
-        .files
-        .drain(..)
-        .map(|file| {
-            let target = targets.get(&file.field);
-            new_file(target.ok_or_else(|| unmapped(&file.field))?, file)
-        })
-        .collect()
+    place(files, upload, |field| {
+        targets.get(field).ok_or_else(|| unmapped(field))
+    })
+    .await
 }
 
 /// Parses the name of a file in `meta`. Unlike the name of a part, it has no folders.
@@ -156,12 +148,24 @@ fn parse_name(name: &str) -> Result<TreePath, Error> {
     Ok(path)
 }
 
-fn new_file(target: &FieldTarget, file: UploadedFile) -> Result<NewFile, Error> {
-    let name = target.name.as_ref().unwrap_or(&file.path);
-    Ok(NewFile {
-        path: check_length(target.directory.join(name))?,
-        content: file.content,
-        base: Precondition::Any,
-        mtime: target.modified_at,
-    })
+/// Returns the uploaded files in the targets of their fields.
+async fn place<'t>(
+    files: &UserFiles,
+    upload: &mut MultipartUpload,
+    target_of: impl Fn(&str) -> Result<&'t FieldTarget, Error>,
+) -> Result<Vec<NewFile>, Error> {
+    let mut placed = Vec::with_capacity(upload.files.len());
+    for file in upload.files.drain(..) {
+        files.pace().await?;
+        let target = target_of(&file.field)?;
+        let path = files.path(&target.directory.join(target.name.as_ref().unwrap_or(&file.path)))?;
+        upload.memory.reserve(&path)?;
+        placed.push(NewFile {
+            path,
+            content: file.content,
+            base: Precondition::Any,
+            mtime: target.modified_at,
+        });
+    }
+    Ok(placed)
 }

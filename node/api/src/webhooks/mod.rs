@@ -95,7 +95,7 @@ impl Api {
         };
         // A refused webhook must not let the association store events.
         self.registrar.current().resolve(&create(&webhook))?;
-        webhook.begin = self.events.enable(principal.association).await?;
+        webhook.begin = exchange.files()?.store_events().await?;
         self.registrar.submit(create(&webhook)).await?;
         let created = NewWebhookJson {
             webhook: WebhookJson::new(&webhook, &root_prefix(&principal)),

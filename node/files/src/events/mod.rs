@@ -9,6 +9,8 @@ mod feed;
 mod filter;
 mod path_patterns;
 mod server_event;
+mod streams;
+mod user_events;
 
 #[cfg(test)]
 mod tests;
@@ -18,3 +20,6 @@ pub use self::cursor::EventCursor;
 pub use self::feed::{ChecksumState, EventBatch, checksum_of, directory_path, next_events, oldest};
 pub use self::filter::{EventFilter, QUOTA_REACHED};
 pub use self::server_event::ServerEvent;
+pub(crate) use self::streams::EventStreams;
+pub use self::streams::OpenStream;
+pub use self::user_events::UserEvents;

@@ -7,9 +7,12 @@
 //! |---|---|
 //! | `grant` | kinds of credentials, and the check that one is still valid |
 //! | `rights` | root, scopes and write-only accounts |
-//! | `resources` | memory, time of the shard and bandwidth |
+//! | `resources`, `buffers` | memory, time of the shard and bandwidth |
+//! | `operator` | work on whole associations |
 
+mod buffers;
 mod grant;
+mod operator;
 mod resources;
 mod rights;
 
@@ -21,6 +24,7 @@ use std::sync::Arc;
 use filegrid_auth::client_limits::{
     ClientLimits, ClientUsage, Direction, LimitedUser, SessionPermit, Throttle,
 };
+use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_auth::{OwnUploads, RegistryCache, Scopes};
 use filegrid_base::access_log::RequestId;
 use filegrid_base::budget::Budget;
@@ -29,9 +33,16 @@ use filegrid_base::fair_queue::Slice;
 use filegrid_store::Store;
 use filegrid_tree::{AssociationId, Protocol, TreePath};
 
+pub use self::buffers::BufferMemory;
+pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::{Delegation, Grant, Link};
+pub use self::operator::StoredUsage;
 pub use self::resources::Memory;
 pub(crate) use self::rights::CreatedEntry;
+use crate::events::EventStreams;
+use crate::limits::{
+    BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES,
+};
 use crate::reservations::Reservations;
 
 /// State that the gates of all shards share.
@@ -39,17 +50,19 @@ use crate::reservations::Reservations;
 pub struct SharedGate {
     registry: Arc<RegistryCache>,
     memory: Arc<Budget>,
+    buffers: Arc<Budget>,
     usage: Arc<ClientUsage>,
     reservations: Arc<Reservations>,
 }
 
 impl SharedGate {
-    /// Creates the state of a node. `memory` is the budget of its requests.
+    /// Creates the state of a node.
     #[must_use]
-    pub fn new(registry: Arc<RegistryCache>, memory: Arc<Budget>) -> Self {
+    pub fn new(registry: Arc<RegistryCache>) -> Self {
         Self {
             registry,
-            memory,
+            memory: Budget::new(REQUESTS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES),
+            buffers: Budget::new(BUFFERS_MAX_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES),
             usage: Arc::default(),
             reservations: Arc::default(),
         }
@@ -64,6 +77,7 @@ struct ShardGate {
     store: Store,
     limits: Rc<ClientLimits>,
     shared: SharedGate,
+    streams: Rc<EventStreams>,
 }
 
 /// Client of a request or session, as events and the access log name it.
@@ -113,6 +127,7 @@ impl Gate {
             store,
             limits,
             shared,
+            streams: Rc::default(),
         }))
     }
 
@@ -168,6 +183,10 @@ impl Gate {
         &self.0.store
     }
 
+    pub(crate) fn streams(&self) -> &Rc<EventStreams> {
+        &self.0.streams
+    }
+
     pub(crate) fn reservations(&self) -> &Arc<Reservations> {
         &self.0.shared.reservations
     }
@@ -202,6 +221,24 @@ impl UserFiles {
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.0.client
+    }
+
+    /// Writes an operation of a session to the access log.
+    ///
+    /// A request has one line, which its connection writes.
+    pub fn log(&self, operation: &Operation, status: Option<u16>, failure: Option<&str>) {
+        if let Grant::Session(account) = self.grant() {
+            let Client {
+                address,
+                protocol,
+                request_id,
+            } = self.0.client;
+            let log = SessionLog {
+                id: request_id,
+                client: address,
+            };
+            log.write(protocol.into(), account, operation, status, failure);
+        }
     }
 
     /// Returns the shard that would serve changes with less work, if it is not this one.

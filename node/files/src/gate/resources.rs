@@ -8,10 +8,15 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 
 use super::UserFiles;
+use crate::limits::REQUEST_FREE_BYTES;
 
 /// Memory that a request holds, from the budget of its association. Dropping it returns the bytes.
 #[derive(Debug)]
-pub struct Memory(Share);
+pub struct Memory {
+    share: Share,
+    /// Bytes that may still be kept without a charge, so that small requests take no lock.
+    free_bytes: usize,
+}
 
 impl Memory {
     /// Charges bytes that the request is about to keep.
@@ -20,7 +25,11 @@ impl Memory {
     ///
     /// [`Error::Unavailable`] if the requests of the association, or of the node, hold too much.
     pub fn charge(&mut self, bytes: usize) -> Result<(), Error> {
-        if self.0.grow(bytes) {
+        if let Some(free_bytes) = self.free_bytes.checked_sub(bytes) {
+            self.free_bytes = free_bytes;
+            return Ok(());
+        }
+        if self.share.grow(bytes) {
             return Ok(());
         }
         Err(Error::Unavailable {
@@ -32,7 +41,7 @@ impl Memory {
 
     /// Returns all bytes to the budget.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.share.clear();
     }
 }
 
@@ -40,7 +49,10 @@ impl UserFiles {
     /// Returns an empty account of memory, for all that a client makes the node keep.
     #[must_use]
     pub fn memory(&self) -> Memory {
-        Memory(self.0.gate.0.shared.memory.share(self.association()))
+        Memory {
+            share: self.0.gate.0.shared.memory.share(self.association()),
+            free_bytes: REQUEST_FREE_BYTES,
+        }
     }
 
     /// Lets other associations have their turns if this user has worked for a time slice.

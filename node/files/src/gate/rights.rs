@@ -30,6 +30,22 @@ impl UserFiles {
         Ok(path)
     }
 
+    /// Works like [`UserFiles::path`] for the text of a path.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`] if the text is no path, or too long.
+    pub fn parse_path(&self, text: &str) -> Result<TreePath, Error> {
+        self.path(&TreePath::parse(text).map_err(|error| Error::BadRequest(error.to_string()))?)
+    }
+
+    /// Works like [`UserFiles::shown`] for the text of a path.
+    #[must_use]
+    pub fn shown_text<'p>(&self, path: &'p str) -> &'p str {
+        let below = path.strip_prefix(self.root().as_str().trim_end_matches('/'));
+        below.filter(|below| below.starts_with('/')).unwrap_or("/")
+    }
+
     /// Returns a path of the tree as the client sees it, from its root on.
     #[must_use]
     pub fn shown(&self, path: &TreePath) -> TreePath {

@@ -1,11 +1,19 @@
 //! Entry of an exchange into the gate, which limits its body and its response from then on.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
+use filegrid_base::uring;
 use filegrid_files::{Client, Gate, Grant, UserFiles};
 use filegrid_tree::Protocol;
+use futures::future::{Either, select};
 
 use super::Exchange;
+
+/// Time after which work counts as long.
+const LONG_WORK: Duration = Duration::from_secs(1);
 
 impl Exchange {
     /// Enters the gate, and returns the files of the request.
@@ -45,6 +53,21 @@ impl Exchange {
     pub fn files(&self) -> Result<UserFiles, Error> {
         let missing = || Error::Internal("cannot use files: the request has not entered the gate".to_owned());
         self.files.clone().ok_or_else(missing)
+    }
+
+    /// Runs long work, and drops it if the client disconnects.
+    ///
+    /// The first second does not count: some clients close their sending direction behind each request.
+    ///
+    /// # Errors
+    ///
+    /// Those of `work`, or [`Error::Disconnected`].
+    pub async fn unless_gone<T>(&mut self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let mut work = pin!(work);
+        if let Either::Left((done, _)) = select(work.as_mut(), pin!(uring::sleep(LONG_WORK))).await {
+            return done;
+        }
+        self.wait_for(work).await.unwrap_or(Err(Error::Disconnected))
     }
 
     /// Returns the memory and the session of a request that has ended.

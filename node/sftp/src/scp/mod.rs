@@ -1,5 +1,6 @@
 //! Original SCP protocol, used by `scp -O` and by clients older than OpenSSH 9.
 
+mod braces;
 mod channel_io;
 pub mod command;
 mod sink;

@@ -140,7 +140,7 @@ async fn take(
             .await?;
         if failed.is_none() {
             // After a failure the client still sends the rest of the file.
-            failed = upload.write(written, bytes, range).await.err();
+            failed = upload.write(Some(written), bytes, range).await.err();
         }
         written += length;
     }

@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
-use filegrid_files::Pattern;
-use filegrid_tree::{Row, RowRef, TreePath, list_dir, lookup};
+use filegrid_files::{DirWalk, Pattern};
+use filegrid_tree::{Row, RowRef, TreePath};
 
 use super::super::read_handle::ReadHandle;
 use super::super::session::Session;
+use super::braces;
 use super::channel_io::{Pipe, Stop};
 use super::command::{Line, Scp};
 use crate::limits::SCP_DEPTH_MAX_COUNT;
@@ -18,8 +19,8 @@ use crate::limits::SCP_DEPTH_MAX_COUNT;
 enum Next {
     Path(TreePath),
     End,
-    /// Entries of a directory after a name.
-    Rest(TreePath, Option<String>),
+    /// Remaining entries of a directory.
+    Rest(TreePath, DirWalk),
 }
 
 /// Sends the requested files.
@@ -31,7 +32,25 @@ pub(super) async fn source(session: &mut Session, pipe: &mut Pipe, scp: &Scp) ->
         return Err(Stop::Say("this account cannot read files".to_owned()));
     }
     for text in &scp.paths {
-        send_named(session, pipe, scp, text).await?;
+        // A name with braces means itself if it exists.
+        let is_literal = || {
+            session
+                .path(text)
+                .is_ok_and(|path| session.files.row(&path).is_ok())
+        };
+        if !text.contains('{') || is_literal() {
+            send_named(session, pipe, scp, text).await?;
+            continue;
+        }
+        match braces::expand(text) {
+            Ok(texts) => {
+                for text in texts {
+                    session.files.pace().await?;
+                    send_named(session, pipe, scp, &text).await?;
+                }
+            }
+            Err(error) => pipe.refuse(error)?,
+        }
     }
     Ok(())
 }
@@ -86,40 +105,26 @@ async fn send_all(session: &Session, pipe: &mut Pipe, scp: &Scp, path: TreePath)
                         && send_line(pipe, &Line::Directory { name }).await?
                     {
                         next.push(Next::End);
-                        next.push(Next::Rest(path, None));
+                        next.push(Next::Rest(path, session.files.walk(Some(row.id), None)?));
                     }
                 }
-                Ok(_) => pipe.trouble(&format!("{path} is not a regular file")),
+                Ok(_) => pipe.trouble(&format!("{} is not a regular file", session.shown(&path))),
                 Err(error) => pipe.refuse(error)?,
             },
-            Next::Rest(directory, after) => {
-                if let Some(name) = first_behind(session, &directory, after.as_deref())? {
-                    let below = TreePath::from_walk(&name);
-                    next.push(Next::Rest(directory.clone(), Some(name)));
-                    next.push(Next::Path(directory.join(&below)));
-                }
+            Next::Rest(_, walk) if walk.is_at_end() => {}
+            Next::Rest(directory, mut walk) => {
+                let mut first = None;
+                walk.step(&mut |name, _| {
+                    first = Some(directory.join(&TreePath::from_walk(name)));
+                    ControlFlow::Break(())
+                })
+                .await?;
+                next.push(Next::Rest(directory, walk));
+                next.extend(first.map(Next::Path));
             }
         }
     }
     Ok(())
-}
-
-/// Returns the first name after another in a directory.
-fn first_behind(
-    session: &Session,
-    directory: &TreePath,
-    after: Option<&str>,
-) -> Result<Option<String>, Error> {
-    let view = session.files.store().view();
-    let Some(Row::Dir(row)) = lookup(view.as_ref(), session.files.association(), directory)? else {
-        return Ok(None);
-    };
-    let mut first = None;
-    list_dir(view.as_ref(), row.id, after, &mut |name, _| {
-        first = Some(name.to_owned());
-        ControlFlow::Break(())
-    })?;
-    Ok(first)
 }
 
 fn time(mtime: i64) -> Line {
@@ -156,7 +161,7 @@ async fn send_file(
     {
         return Ok(());
     }
-    let mut reading = ReadHandle::new(path, opened, session.files.client().protocol.into());
+    let mut reading = ReadHandle::new(path, opened, &session.files);
     session.show(Some(&reading.operation()));
     let mut at = 0;
     while at < size {

@@ -5,24 +5,20 @@ mod sorted_list;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::rc::Rc;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_files::limits::NAME_MAX_BYTES;
-use filegrid_files::{DirWalk, Pattern, UserFiles};
+use filegrid_files::{DirWalk, Moment, Pattern, UserFiles};
 use filegrid_http::exchange::Exchange;
-use filegrid_store::kv::Moment;
-use filegrid_tree::{Row, RowRef, TreeError, TreePath, View, keys};
+use filegrid_tree::{Row, RowRef, TreePath};
 use serde::{Deserialize, Serialize};
 
 use self::order::{SortField, SortOrder, SortPlace};
 use self::sorted_list::{ListKey, SortPermit, SortedList};
 use super::tree::hex;
+use crate::Api;
 use crate::limits::ENTRIES_PAGE_MAX_COUNT;
 use crate::request::body;
-use crate::{Api, path_of};
 
 /// Body of `POST /api/list/entries`.
 #[derive(Deserialize)]
@@ -199,30 +195,6 @@ impl PageBuilder {
         Ok(())
     }
 
-    /// Reads the entries with some names.
-    async fn read_names(
-        &mut self,
-        view: &dyn View,
-        party: Party,
-        list: &ListKey,
-        names: &[String],
-    ) -> Result<(), Error> {
-        // Lookups in the order of the tree share more of its memory.
-        let mut names: Vec<_> = names.iter().collect();
-        names.sort_unstable();
-        let mut slice = Slice::begin(party).await;
-        for name in names {
-            slice.renew(party).await;
-            let mut added = Ok(());
-            view.get(&keys::row(list.directory, name), &mut |bytes| {
-                added = RowRef::new(bytes).map(|row| self.add(name, &row));
-            })
-            .map_err(TreeError::from)?;
-            added?;
-        }
-        Ok(())
-    }
-
     /// Returns true if no further entry can change the page.
     fn is_complete(&self) -> bool {
         self.start().is_some() && self.following > self.limit
@@ -242,15 +214,11 @@ impl PageBuilder {
 }
 
 impl Api {
-    pub(crate) async fn list_entries(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn list_entries(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
         let request: EntriesRequest = body::read(exchange).await?;
-        let path = path_of(&principal, request.path.as_deref().unwrap_or("/"))?;
+        let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
         exchange.log().set_paths([&path]);
-        let page = self.read_page(&exchange.files()?, &path, request).await?;
+        let page = self.read_page(&files, &path, request).await?;
         self.json_of(exchange, &page).await
     }
 
@@ -287,7 +255,7 @@ impl Api {
             following: 0,
             page: BTreeMap::new(),
         };
-        let since = self.store.row_changes().now();
+        let since = files.moment();
         let snapshot = files.snapshot();
         let directory = match snapshot.row(path)? {
             Some(file @ Row::File(_)) => {
@@ -307,9 +275,7 @@ impl Api {
             order,
             pattern: pattern_text,
         };
-        let party = Party::Association(files.association());
-        self.read_sorted(&mut page, (snapshot.view(), since), party, list, walk)
-            .await?;
+        self.read_sorted(&mut page, (files, since), list, walk).await?;
         Ok(page.finish())
     }
 
@@ -317,12 +283,11 @@ impl Api {
     async fn read_sorted(
         &self,
         page: &mut PageBuilder,
-        (view, since): (&dyn View, Option<Moment>),
-        party: Party,
+        (files, since): (&UserFiles, Option<Moment>),
         list: ListKey,
         mut walk: DirWalk,
     ) -> Result<(), Error> {
-        let known = SortedList::find(&list, self.store.row_changes());
+        let known = SortedList::find(&list, |since| files.is_unchanged(list.directory, since));
         let is_known = known.is_some();
         let last = page.cursor.as_ref().map(|cursor| cursor.last.clone());
         let mut names = None;
@@ -347,7 +312,10 @@ impl Api {
             }
         }
         match names {
-            Some(names) => page.read_names(view, party, &list, &names).await?,
+            Some(names) => {
+                walk.visit_names(names, &mut |name, row| page.add(name, &row))
+                    .await?
+            }
             None => page.read_directory(walk).await?,
         }
         match (page.last(), since) {

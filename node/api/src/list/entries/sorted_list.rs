@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
 
-use filegrid_store::kv::{Moment, RowChanges};
+use filegrid_files::Moment;
 use filegrid_tree::DirId;
 
 use super::order::{SortOrder, SortPlace};
@@ -87,10 +87,9 @@ impl SortedList {
     }
 
     /// Returns the known part of a list; `None` if there is none, or its directory has changed.
-    pub(super) fn find(key: &ListKey, changes: &RowChanges) -> Option<Rc<Self>> {
+    pub(super) fn find(key: &ListKey, is_unchanged: impl FnOnce(Moment) -> bool) -> Option<Rc<Self>> {
         let list = LISTS.with_borrow(|lists| lists.iter().find(|list| list.key == *key).cloned())?;
-        let is_current = changes.are_unchanged(&[changes.entries_of(key.directory)], list.since);
-        is_current.then_some(list)
+        is_unchanged(list.since).then_some(list)
     }
 
     /// Frees the memory of a list.
@@ -183,8 +182,14 @@ mod tests {
         let mut batch = KvBatch::default();
         batch.delete(keys::row(key(1).directory, "a"));
         rows.write(batch).unwrap();
-        assert!(SortedList::find(&key(1), rows.changes()).is_none());
-        let unchanged = SortedList::find(&key(2), rows.changes()).unwrap();
+        let changes = rows.changes();
+        let find = |key: ListKey| {
+            SortedList::find(&key, |since| {
+                changes.are_unchanged(&[changes.entries_of(key.directory)], since)
+            })
+        };
+        assert!(find(key(1)).is_none());
+        let unchanged = find(key(2)).unwrap();
         assert_eq!(unchanged.names_after(&place(0), 1), None);
     }
 }

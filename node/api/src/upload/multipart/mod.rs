@@ -9,7 +9,7 @@ mod receive_buffer;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
-use filegrid_files::{UploadBatch, UploadRoom};
+use filegrid_files::{UploadBatch, UploadRoom, UserFiles};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::multipart::{MultipartError, MultipartParser, ParserEvent, PartHead};
 use filegrid_tree::{FileContent, TreePath};
@@ -17,6 +17,10 @@ use filegrid_tree::{FileContent, TreePath};
 use self::part::{OpenPart, PartContent};
 use self::receive_buffer::ReceiveBuffer;
 use crate::limits::{FIELD_NAME_MAX_BYTES, PARTS_MAX_COUNT};
+use crate::request::path_lists::PathMemory;
+
+/// Memory of a file without its names: its entry in a list that grows, its extent and its blob.
+const FILE_BYTES: usize = 2 * size_of::<UploadedFile>() + 256;
 
 /// Uploaded file that is stored but not published.
 pub(crate) struct UploadedFile {
@@ -36,6 +40,8 @@ pub(crate) struct MultipartUpload {
     pub(crate) meta: Option<Vec<u8>>,
     /// Blobs of the files.
     pub(crate) batch: UploadBatch,
+    /// Memory of the names and of `meta`.
+    pub(crate) memory: PathMemory,
 }
 
 impl MultipartUpload {
@@ -61,18 +67,26 @@ impl MultipartUpload {
         boundary: &str,
         room: UploadRoom,
     ) -> Result<Self, Error> {
+        let files = exchange.files()?;
         let mut upload = Self {
             files: Vec::new(),
             meta: None,
-            batch: exchange.files()?.begin_batch(room),
+            batch: files.begin_batch(room),
+            memory: PathMemory::new(files.memory()),
         };
-        upload.read(exchange, boundary).await?;
+        upload.read(exchange, &files, boundary).await?;
         Ok(upload)
     }
 
-    async fn read(&mut self, exchange: &mut Exchange, boundary: &str) -> Result<(), Error> {
+    async fn read(
+        &mut self,
+        exchange: &mut Exchange,
+        files: &UserFiles,
+        boundary: &str,
+    ) -> Result<(), Error> {
         let mut parser = MultipartParser::new(boundary);
-        let mut buffer = ReceiveBuffer::new(exchange.body_remaining());
+        let mut buffer = ReceiveBuffer::new(exchange.body_remaining(), files.buffer_memory());
+        let mut gathered = files.buffer_memory();
         let mut open: Option<OpenPart> = None;
         loop {
             if buffer.rest().is_empty() && !buffer.receive(exchange, open.as_mut()).await? {
@@ -89,6 +103,9 @@ impl MultipartUpload {
                     buffer.skip(consumed);
                     exchange.show_file(head.filename.as_deref().unwrap_or_default());
                     open = Some(self.begin(head)?);
+                    if !self.files.is_empty() {
+                        files.pace().await?;
+                    }
                 }
                 ParserEvent::Data { consumed } => {
                     if let Some(part) = open.as_mut() {
@@ -96,8 +113,12 @@ impl MultipartUpload {
                             let received = &metrics::mine().via(exchange.via()).received;
                             received.add(consumed as u64);
                             self.batch.reserve(consumed as u64)?;
+                        } else if part.is_meta() {
+                            // The text, and the mappings that are parsed of it.
+                            self.memory.charge(4 * consumed)?;
                         }
-                        part.payload(&mut buffer, consumed, &self.batch).await?;
+                        part.payload(&mut buffer, consumed, &self.batch, &mut gathered)
+                            .await?;
                     }
                 }
                 ParserEvent::PartEnd { consumed } => {
@@ -162,6 +183,8 @@ impl MultipartUpload {
                 head.field
             )));
         }
+        self.memory
+            .charge(FILE_BYTES + head.field.len() + path.text_bytes())?;
         self.files.push(UploadedFile {
             field: head.field,
             path,

@@ -3,7 +3,8 @@
 use filegrid_base::error::Error;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_files::{BlobWriter, INLINE_MAX_BYTES, UploadBatch};
+use filegrid_files::limits::BUFFER_MIN_BYTES;
+use filegrid_files::{BlobWriter, BufferMemory, INLINE_MAX_BYTES, UploadBatch};
 use filegrid_http::multipart::PartHead;
 
 use super::receive_buffer::ReceiveBuffer;
@@ -63,6 +64,11 @@ impl OpenPart {
         !matches!(self.target, Target::Meta(_) | Target::Nowhere)
     }
 
+    /// Returns true for the field `meta`.
+    pub(super) fn is_meta(&self) -> bool {
+        matches!(self.target, Target::Meta(_))
+    }
+
     /// Returns the writer of a file that is too large for the log.
     pub(super) fn writer(&mut self) -> Option<&mut BlobWriter> {
         match &mut self.target {
@@ -72,12 +78,21 @@ impl OpenPart {
     }
 
     /// Consumes the next `bytes` of the receive buffer as payload.
+    ///
+    /// `memory` is that of a file that may still fit into the log.
     pub(super) async fn payload(
         &mut self,
         buffer: &mut ReceiveBuffer,
         bytes: usize,
         batch: &UploadBatch,
+        memory: &mut BufferMemory,
     ) -> Result<(), Error> {
+        let max_bytes = match &self.target {
+            Target::Gathered(gathered) if gathered.len() + bytes > BUFFER_MIN_BYTES => {
+                memory.fit(INLINE_MAX_BYTES)
+            }
+            _ => BUFFER_MIN_BYTES,
+        };
         match &mut self.target {
             Target::Nowhere => {
                 buffer.take(bytes);
@@ -90,7 +105,7 @@ impl OpenPart {
                 meta.extend_from_slice(buffer.take(bytes));
                 Ok(())
             }
-            Target::Gathered(gathered) if gathered.len() + bytes <= INLINE_MAX_BYTES => {
+            Target::Gathered(gathered) if gathered.len() + bytes <= max_bytes => {
                 if gathered.capacity() - gathered.len() < bytes {
                     // One allocation serves the rest of the file. Memory that is never written to costs nothing.
                     let ends_here = bytes < buffer.rest().len();
@@ -108,15 +123,15 @@ impl OpenPart {
             Target::Gathered(gathered) => {
                 let mut writer = batch.blob_writer().await?;
                 // A whole number of blocks goes first, so that later payload is aligned in the receive buffer.
-                let mut first = AlignedBuf::with_capacity(INLINE_MAX_BYTES);
+                let mut first = AlignedBuf::with_capacity(max_bytes);
                 first.append(gathered);
-                let taken = INLINE_MAX_BYTES - gathered.len();
+                let taken = max_bytes - gathered.len();
                 first.append(buffer.take(taken));
                 buffer.drop_seen();
                 buffer.skip(bytes - taken);
                 metrics::mine()
                     .payload_copied
-                    .add((INLINE_MAX_BYTES + bytes - taken) as u64);
+                    .add((max_bytes + bytes - taken) as u64);
                 writer.write(first).await?;
                 self.target = Target::Large(writer);
                 Ok(())

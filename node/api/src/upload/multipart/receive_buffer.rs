@@ -6,14 +6,15 @@ use filegrid_base::error::Error;
 use filegrid_base::limits::{BLOCK_BYTES, TRANSFER_BUFFER_MAX_BYTES};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_base::{clock, metrics};
-use filegrid_files::BlobWriter;
+use filegrid_files::limits::BUFFER_MIN_BYTES;
+use filegrid_files::{BlobWriter, BufferMemory};
 use filegrid_http::exchange::Exchange;
 
 use super::part::OpenPart;
 use crate::limits::TRANSFER_BUFFER_MIN_BYTES;
 
 /// Size for a small body or a slow transfer.
-const TINY_BYTES: usize = 16 << 10;
+const TINY_BYTES: usize = BUFFER_MIN_BYTES;
 /// Size for a transfer whose speed is not known yet.
 const FIRST_BYTES: usize = TRANSFER_BUFFER_MIN_BYTES + BLOCK_BYTES;
 /// Size for a fast transfer.
@@ -34,6 +35,7 @@ const SHRINK_AFTER: Duration = Duration::from_millis(500);
 /// Before `at` lies payload of a large part that is not written yet, and after it bytes that are not parsed yet.
 pub(super) struct ReceiveBuffer {
     buffer: AlignedBuf,
+    memory: BufferMemory,
     at: usize,
     /// Number of body bytes received so far.
     received: u64,
@@ -46,7 +48,7 @@ pub(super) struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    pub(super) fn new(expected: Option<u64>) -> Self {
+    pub(super) fn new(expected: Option<u64>, mut memory: BufferMemory) -> Self {
         let remaining = expected.unwrap_or(u64::MAX);
         let bytes = if remaining <= TINY_BYTES as u64 {
             TINY_BYTES
@@ -54,7 +56,8 @@ impl ReceiveBuffer {
             FIRST_BYTES
         };
         Self {
-            buffer: AlignedBuf::with_capacity(bytes),
+            buffer: AlignedBuf::with_capacity(memory.fit(bytes)),
+            memory,
             at: 0,
             received: 0,
             remaining,
@@ -155,7 +158,8 @@ impl ReceiveBuffer {
 
     /// Moves all bytes to a buffer of another size.
     fn resize(&mut self, bytes: usize) {
-        let mut other = buffer_for(bytes.max(self.buffer.len() + BLOCK_BYTES));
+        let needed = self.buffer.len() + BLOCK_BYTES;
+        let mut other = AlignedBuf::with_capacity(self.memory.fit(size_for(bytes.max(needed))).max(needed));
         other.append(&self.buffer);
         self.buffer = other;
         self.since = clock::monotonic();
@@ -188,8 +192,7 @@ impl ReceiveBuffer {
     }
 }
 
-/// Returns an empty buffer of the smallest size that has room for `bytes`.
-fn buffer_for(bytes: usize) -> AlignedBuf {
-    let size = SIZES.into_iter().find(|size| *size >= bytes);
-    AlignedBuf::with_capacity(size.unwrap_or(bytes))
+/// Returns the smallest size that has room for `bytes`.
+fn size_for(bytes: usize) -> usize {
+    SIZES.into_iter().find(|size| *size >= bytes).unwrap_or(bytes)
 }

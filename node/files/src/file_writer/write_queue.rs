@@ -8,28 +8,25 @@ use std::task::{Poll, Waker};
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::{Source, copy};
 
-use super::queued_request::QueuedRequest;
+use crate::{Source, copy};
 
 /// Bytes that wait to be stored.
 ///
 /// They count as queued requests of the client until then: a slow disk slows the client down and does not
 /// fill the memory.
-#[derive(Default)]
-pub(super) struct WriteQueue(RefCell<State>);
+pub(super) struct WriteQueue<P>(RefCell<State<P>>);
 
-#[derive(Default)]
-struct State {
-    chunks: VecDeque<Chunk>,
+struct State<P> {
+    chunks: VecDeque<Chunk<P>>,
     end: Option<End>,
     waker: Option<Waker>,
     /// Woken when the queue is empty.
     settled: Option<Waker>,
 }
 
-struct Chunk {
-    packet: QueuedRequest,
+struct Chunk<P> {
+    packet: P,
     data: Range<usize>,
 }
 
@@ -43,9 +40,18 @@ enum End {
     Over,
 }
 
-impl WriteQueue {
+impl<P: AsRef<[u8]>> WriteQueue<P> {
+    pub(super) fn new() -> Self {
+        Self(RefCell::new(State {
+            chunks: VecDeque::new(),
+            end: None,
+            waker: None,
+            settled: None,
+        }))
+    }
+
     /// Queues the bytes in a range of a packet.
-    pub(super) fn push(&self, packet: QueuedRequest, data: Range<usize>) {
+    pub(super) fn push(&self, packet: P, data: Range<usize>) {
         let mut state = self.0.borrow_mut();
         if state.end.is_none() {
             state.chunks.push_back(Chunk { packet, data });
@@ -88,7 +94,7 @@ impl WriteQueue {
     }
 }
 
-impl State {
+impl<P: AsRef<[u8]>> State<P> {
     fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -99,7 +105,7 @@ impl State {
     fn take(&mut self, out: &mut [u8]) -> usize {
         let mut taken = 0;
         while let (Some(chunk), Some(spare)) = (self.chunks.front_mut(), out.get_mut(taken..)) {
-            let bytes = chunk.packet.bytes().get(chunk.data.clone()).unwrap_or_default();
+            let bytes = chunk.packet.as_ref().get(chunk.data.clone()).unwrap_or_default();
             let n = copy(bytes, spare);
             taken += n;
             chunk.data.start += n;
@@ -116,18 +122,18 @@ impl State {
 }
 
 /// Reading end of a [`WriteQueue`].
-pub(super) struct WriteQueueReader {
-    feed: Rc<WriteQueue>,
+pub(super) struct WriteQueueReader<P> {
+    feed: Rc<WriteQueue<P>>,
     via: ClientProtocol,
 }
 
-impl WriteQueueReader {
-    pub(super) fn new(feed: Rc<WriteQueue>, via: ClientProtocol) -> Self {
+impl<P> WriteQueueReader<P> {
+    pub(super) fn new(feed: Rc<WriteQueue<P>>, via: ClientProtocol) -> Self {
         Self { feed, via }
     }
 }
 
-impl Source for WriteQueueReader {
+impl<P: AsRef<[u8]>> Source for WriteQueueReader<P> {
     fn via(&self) -> Option<ClientProtocol> {
         Some(self.via)
     }
@@ -148,7 +154,7 @@ impl Source for WriteQueueReader {
     }
 }
 
-impl Drop for WriteQueueReader {
+impl<P> Drop for WriteQueueReader<P> {
     fn drop(&mut self) {
         let mut state = self.feed.0.borrow_mut();
         if state.end.is_none() {

@@ -5,32 +5,40 @@
 //! file, its content consists of these ranges and ranges of the old content. It is copied into one blob only
 //! if there are too many ranges, or ranges that nobody has written.
 
+mod extent_map;
+mod write_queue;
+
 use std::ops::Range;
 use std::rc::Rc;
 
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::uring;
-use filegrid_files::{
-    Ahead, NewContent, ReceivedFile, Source, StoredFile, UserFiles, content_of_extents, copy, receive,
-};
 use filegrid_store::limits::FILE_EXTENTS_MAX_COUNT;
 use filegrid_store::{FileReader, InlineBlob, OpenFile};
 use filegrid_tree::{Extent, FileContent};
 use futures::channel::oneshot;
 
-use super::extent_map::{ByteSource, ExtentMap, MappedRange};
-use super::queued_request::QueuedRequest;
-use super::write_queue::{WriteQueue, WriteQueueReader};
-use crate::limits::{SFTP_HOLE_MAX_BYTES, SFTP_PIECES_MAX_COUNT, SFTP_STREAMS_MAX_COUNT};
+use self::extent_map::MappedRange;
+pub use self::extent_map::{ByteSource, ExtentMap};
+use self::write_queue::{WriteQueue, WriteQueueReader};
+use crate::limits::{
+    HOLE_MAX_BYTES, OVERWRITTEN_MAX_BYTES, WRITTEN_PIECES_MAX_COUNT, WRITTEN_STREAMS_MAX_COUNT,
+};
+use crate::receive_file::receive;
+use crate::{
+    Ahead, BufferMemory, NewContent, ReceivedFile, Source, StoredFile, UserFiles, content_of_extents, copy,
+};
 
-/// Content of a file in writing.
-pub(super) struct FileWriter {
+/// Content of a file in writing. `P` is a received packet, which is dropped when its bytes are stored.
+pub struct FileWriter<P: AsRef<[u8]>> {
+    /// Memory of the inline streams.
+    memory: BufferMemory,
     files: UserFiles,
     old: Option<OpenFile>,
     pieces: ExtentMap,
     streams: Vec<Stream>,
-    running: Option<WriteStream>,
+    running: Option<WriteStream<P>>,
     changed: bool,
     /// True if written bytes are lost. The file can then no longer be published.
     failed: bool,
@@ -51,19 +59,21 @@ enum Bytes {
 }
 
 /// The stream that receives writes.
-struct WriteStream {
-    feed: Rc<WriteQueue>,
+struct WriteStream<P: AsRef<[u8]>> {
+    feed: Rc<WriteQueue<P>>,
     arrived: oneshot::Receiver<Result<ReceivedFile, Error>>,
     length: u64,
 }
 
-impl FileWriter {
+impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
     /// Starts from the content of `old`, or from an empty file.
-    pub(super) fn new(files: UserFiles, old: Option<OpenFile>) -> Self {
+    #[must_use]
+    pub fn new(files: UserFiles, old: Option<OpenFile>) -> Self {
         let pieces = old
             .as_ref()
             .map_or_else(ExtentMap::default, |old| ExtentMap::old(old.row.size));
         Self {
+            memory: files.buffer_memory(),
             files,
             old,
             pieces,
@@ -75,17 +85,20 @@ impl FileWriter {
     }
 
     /// Returns the length of the file.
-    pub(super) fn size(&self) -> u64 {
+    #[must_use]
+    pub fn size(&self) -> u64 {
         self.pieces.size()
     }
 
     /// Returns true if the content differs from that of the opened file.
-    pub(super) fn is_changed(&self) -> bool {
+    #[must_use]
+    pub fn is_changed(&self) -> bool {
         self.changed
     }
 
     /// See [`ExtentMap::is_beginning`].
-    pub(super) fn is_beginning(&self) -> bool {
+    #[must_use]
+    pub fn is_beginning(&self) -> bool {
         self.pieces.is_beginning()
     }
 
@@ -93,22 +106,19 @@ impl FileWriter {
     ///
     /// # Errors
     ///
-    /// The disk has failed, or the gap between the end of the file and `at` exceeds [`SFTP_HOLE_MAX_BYTES`].
-    pub(super) async fn write(
-        &mut self,
-        at: u64,
-        packet: QueuedRequest,
-        data: Range<usize>,
-    ) -> Result<(), Error> {
+    /// The disk has failed, or the gap between the end of the file and `at` exceeds `HOLE_MAX_BYTES`.
+    pub async fn write(&mut self, at: u64, packet: P, data: Range<usize>) -> Result<(), Error> {
         let length = data.len() as u64;
         let end = at.checked_add(length).filter(|end| *end <= i64::MAX as u64);
         if length == 0 {
             return Ok(());
         }
-        if end.is_none() || at.saturating_sub(self.size()) > SFTP_HOLE_MAX_BYTES {
+        if end.is_none() || at.saturating_sub(self.size()) > HOLE_MAX_BYTES {
             return Err(hole());
         }
-        if self.pieces.count() >= SFTP_PIECES_MAX_COUNT {
+        // The quota counts the length of the file, so a client must not fill the disk by overwriting it.
+        let is_wasteful = self.written_bytes() / 2 > self.size() + OVERWRITTEN_MAX_BYTES / 2;
+        if self.pieces.count() >= WRITTEN_PIECES_MAX_COUNT || is_wasteful {
             self.consolidate().await?;
         }
         let running = self.running.as_ref();
@@ -127,8 +137,14 @@ impl FileWriter {
         Ok(())
     }
 
+    /// Returns the length of all streams.
+    fn written_bytes(&self) -> u64 {
+        let finished: u64 = self.streams.iter().map(|stream| stream.stored.length()).sum();
+        finished + self.running.as_ref().map_or(0, |running| running.length)
+    }
+
     /// Waits until all written bytes have left the queue.
-    pub(super) async fn settle(&self) {
+    pub async fn settle(&self) {
         if let Some(running) = &self.running {
             running.feed.settle().await;
         }
@@ -138,9 +154,9 @@ impl FileWriter {
     ///
     /// # Errors
     ///
-    /// The gap would exceed [`SFTP_HOLE_MAX_BYTES`].
-    pub(super) fn resize(&mut self, size: u64) -> Result<(), Error> {
-        if size.saturating_sub(self.size()) > SFTP_HOLE_MAX_BYTES {
+    /// The gap would exceed `HOLE_MAX_BYTES`.
+    pub fn resize(&mut self, size: u64) -> Result<(), Error> {
+        if size.saturating_sub(self.size()) > HOLE_MAX_BYTES {
             return Err(hole());
         }
         self.changed |= size != self.size();
@@ -153,11 +169,9 @@ impl FileWriter {
     /// # Errors
     ///
     /// The disk has failed.
-    pub(super) async fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
+    pub async fn read(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
         self.finish().await?;
-        if self.streams.len() >= SFTP_STREAMS_MAX_COUNT {
-            self.consolidate().await?;
-        }
+        self.limit_streams().await?;
         let mut filled = 0;
         while let Some(rest) = out.get_mut(filled..)
             && let Some(piece) = self.pieces.piece(at + filled as u64, rest.len() as u64)
@@ -169,6 +183,21 @@ impl FileWriter {
             filled += read;
         }
         Ok(filled)
+    }
+
+    /// Copies the finished streams into one if they are too many, or take too much memory.
+    async fn limit_streams(&mut self) -> Result<(), Error> {
+        // An inline stream is in memory twice.
+        let inline = self.streams.iter().map(|stream| match &stream.bytes {
+            Bytes::Inline(bytes) => 2 * bytes.len(),
+            Bytes::Large(_) => 0,
+        });
+        let bytes = inline.sum();
+        let is_charged = self.memory.fit(bytes) == bytes;
+        if self.streams.len() >= WRITTEN_STREAMS_MAX_COUNT || (!is_charged && self.streams.len() > 1) {
+            self.consolidate().await?;
+        }
+        Ok(())
     }
 
     /// Reads the first bytes of a range. All streams must be finished.
@@ -237,7 +266,11 @@ impl FileWriter {
     }
 
     /// Aborts the current stream and keeps the bytes that it has received.
-    pub(super) async fn abort(&mut self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed.
+    pub async fn abort(&mut self) -> Result<(), Error> {
         let Some(mut running) = self.running.take() else {
             return Ok(());
         };
@@ -253,7 +286,7 @@ impl FileWriter {
     /// # Errors
     ///
     /// The disk has failed.
-    pub(super) async fn build_content(&mut self) -> Result<NewContent, Error> {
+    pub async fn build_content(&mut self) -> Result<NewContent, Error> {
         self.finish().await?;
         let few = self.pieces.count() <= FILE_EXTENTS_MAX_COUNT;
         let extents = if few { self.extents().await? } else { None };
@@ -361,15 +394,18 @@ impl FileWriter {
     }
 
     /// Copies the whole content into one stream.
-    pub(super) async fn consolidate(&mut self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed.
+    pub async fn consolidate(&mut self) -> Result<(), Error> {
         self.finish().await?;
         let mut all = All {
             writing: self,
             at: 0,
             ahead: (ByteSource::Zero, Ahead::default()),
         };
-        let ReceivedFile { stored, broken } =
-            receive(&mut all, self.files.store(), self.files.association()).await?;
+        let ReceivedFile { stored, broken } = receive(&mut all, &self.files).await?;
         broken.map_or(Ok(()), Err)?;
         if let Some(old) = &self.old {
             old.content.verify_rest().await?;
@@ -381,7 +417,7 @@ impl FileWriter {
     }
 
     /// Drops inline blobs of `content`, which a resumable upload has already written to the log.
-    pub(super) fn drop_logged_blobs(&mut self, content: &FileContent) {
+    pub fn drop_logged_blobs(&mut self, content: &FileContent) {
         for stream in &mut self.streams {
             let used = |blob: &InlineBlob| content.extents.iter().any(|extent| extent.blob == blob.id);
             stream.stored.inline_blobs.retain(|blob| !used(blob));
@@ -392,18 +428,18 @@ impl FileWriter {
 fn hole() -> Error {
     Error::TooLarge(format!(
         "nothing is written so far behind the end of a file: at most {} MiB",
-        SFTP_HOLE_MAX_BYTES >> 20
+        HOLE_MAX_BYTES >> 20
     ))
 }
 
-impl WriteStream {
+impl<P: AsRef<[u8]> + 'static> WriteStream<P> {
     fn start(files: &UserFiles) -> Self {
-        let (store, association) = (files.store().clone(), files.association());
-        let feed = Rc::new(WriteQueue::default());
+        let files = files.clone();
+        let feed = Rc::new(WriteQueue::new());
         let (sender, arrived) = oneshot::channel();
         let mut fed = WriteQueueReader::new(Rc::clone(&feed), files.client().protocol.into());
         uring::spawn(async move {
-            let arrived = receive(&mut fed, &store, association).await;
+            let arrived = receive(&mut fed, &files).await;
             // The session may have dropped the file.
             let _ = sender.send(arrived);
         });
@@ -421,7 +457,7 @@ impl WriteStream {
     }
 }
 
-impl Drop for WriteStream {
+impl<P: AsRef<[u8]>> Drop for WriteStream<P> {
     fn drop(&mut self) {
         // The receiving task must not take the end of a dropped session for the end of the file.
         self.feed.abort();
@@ -429,14 +465,14 @@ impl Drop for WriteStream {
 }
 
 /// Reads the whole content of a file in writing, in order.
-struct All<'a> {
-    writing: &'a FileWriter,
+struct All<'a, P: AsRef<[u8]>> {
+    writing: &'a FileWriter<P>,
     at: u64,
     /// Bytes that were read ahead, and their source.
     ahead: (ByteSource, Ahead),
 }
 
-impl Source for All<'_> {
+impl<P: AsRef<[u8]> + 'static> Source for All<'_, P> {
     async fn read_unless_paused(&mut self, out: &mut [u8]) -> Result<Option<usize>, Error> {
         let Some(piece) = self.writing.pieces.piece(self.at, out.len() as u64) else {
             return Ok(Some(0));

@@ -4,23 +4,57 @@ use std::os::fd::BorrowedFd;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::{Ahead, Sink, Source, content_of_extents, send};
-use filegrid_files::{FileReader, OpenFile};
+use filegrid_store::{FileReader, OpenFile};
 use filegrid_tree::{Extent, FileContent};
 
-use super::data_connection::DataConnection;
+use crate::send_file::send;
+use crate::{Ahead, ReceivedFile, Sink, Source, UploadRoom, UserFiles, content_of_extents};
+
+impl UserFiles {
+    /// Works like [`UserFiles::receive`] for a file that begins with `offset` bytes of another one.
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::receive`].
+    pub async fn receive_after(
+        &self,
+        (opened, offset): (&OpenFile, u64),
+        source: &mut impl Source,
+        room: &mut UploadRoom,
+    ) -> Result<ReceivedFile, Error> {
+        if opened.must_be_copied() {
+            return self
+                .receive(&mut Chained::new(&opened.content, offset, source), room, 0)
+                .await;
+        }
+        let prefix = prefix_of(opened, offset).await?;
+        let mut received = self.receive(source, room, offset).await?;
+        received.stored.content = concat(prefix, &received.stored.content);
+        Ok(received)
+    }
+}
+
+/// Returns the content of a file followed by `added`. The file must not be one that has to be copied.
+#[must_use]
+pub fn append_to(opened: &OpenFile, added: &FileContent) -> FileContent {
+    concat(whole(opened), added)
+}
+
+fn whole(opened: &OpenFile) -> FileContent {
+    FileContent {
+        extents: opened.row.extents.clone(),
+        size: opened.row.size,
+        crc32: opened.row.crc32,
+        sha256: None,
+    }
+}
 
 /// Returns the content of the first `size` bytes of a file that has at least as many.
 ///
 /// If that cuts an extent, the extent is verified, and its first bytes get a CRC32 of their own.
-pub(super) async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileContent, Error> {
+async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileContent, Error> {
     if size == opened.row.size {
-        return Ok(FileContent {
-            extents: opened.row.extents.clone(),
-            size,
-            crc32: opened.row.crc32,
-            sha256: None,
-        });
+        return Ok(whole(opened));
     }
     let (mut extents, mut start) = (Vec::new(), 0);
     for extent in &opened.row.extents {
@@ -47,7 +81,7 @@ pub(super) async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileConten
 }
 
 /// Returns a prefix followed by `added`.
-pub(super) fn concat(mut prefix: FileContent, added: &FileContent) -> FileContent {
+fn concat(mut prefix: FileContent, added: &FileContent) -> FileContent {
     if prefix.size == 0 {
         return added.clone();
     }
@@ -81,16 +115,16 @@ impl Sink for Summing {
 }
 
 /// Source that returns the first bytes of a file, then those that the client sends.
-pub(super) struct Chained<'a> {
+struct Chained<'a, S> {
     content: &'a FileReader,
     ahead: Ahead,
     at: u64,
     size: u64,
-    data: &'a mut DataConnection,
+    data: &'a mut S,
 }
 
-impl<'a> Chained<'a> {
-    pub(super) fn new(content: &'a FileReader, size: u64, data: &'a mut DataConnection) -> Self {
+impl<'a, S> Chained<'a, S> {
+    fn new(content: &'a FileReader, size: u64, data: &'a mut S) -> Self {
         Self {
             content,
             ahead: Ahead::default(),
@@ -101,7 +135,7 @@ impl<'a> Chained<'a> {
     }
 }
 
-impl Source for Chained<'_> {
+impl<S: Source> Source for Chained<'_, S> {
     fn via(&self) -> Option<ClientProtocol> {
         // Metrics count only bytes that the client has sent, not those that are copied.
         (self.at == self.size).then(|| Source::via(self.data)).flatten()

@@ -1,0 +1,153 @@
+//! The bin as a user sees it: what was deleted below the root of the user.
+
+use filegrid_auth::Scope;
+use filegrid_base::error::Error;
+use filegrid_store::{ChangeId, DeletedEntry};
+use filegrid_tree::{Command, Deletion, Row, TreePath};
+
+use crate::UserFiles;
+
+/// Entries that are read in one step, or removed by one change.
+const STEP_COUNT: usize = 250;
+
+/// Bin of a user.
+pub struct UserBin<'f> {
+    files: &'f UserFiles,
+    /// Time from which on the user sees deletions, in Unix milliseconds.
+    since_ms: i64,
+}
+
+/// Entry that a user sees in the bin.
+pub struct BinItem {
+    /// ID in the bin.
+    pub id: String,
+    /// Path that it had, from the root of the user on.
+    pub path: TreePath,
+    /// True for a directory.
+    pub is_directory: bool,
+    /// Bytes of a file, or of all files in a directory.
+    pub bytes: u64,
+    /// Time and cause of the deletion.
+    pub deletion: Deletion,
+}
+
+impl UserFiles {
+    /// Returns the bin of the user.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`] if the user may not delete, or the tree cannot be read.
+    pub fn bin(&self) -> Result<UserBin<'_>, Error> {
+        self.require(Scope::FileDelete)?;
+        // Another customer may have had an earlier directory with the path of the root.
+        let since_ms = match self.row(self.root())? {
+            _ if self.root().is_root() => i64::MIN,
+            Some(Row::Dir(row)) => row.created_at,
+            Some(Row::File(row)) => row.created_at,
+            None => i64::MAX,
+        };
+        Ok(UserBin {
+            files: self,
+            since_ms,
+        })
+    }
+}
+
+impl UserBin<'_> {
+    /// Reads at most `max` entries after the ID `last`, the newest first, and moves that position.
+    ///
+    /// Returns those that the user sees; `None` after the last entry.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::pace`], or the tree cannot be read.
+    pub async fn next(&self, last: &mut Option<String>, max: usize) -> Result<Option<Vec<BinItem>>, Error> {
+        self.files.pace().await?;
+        let (store, association) = (self.files.store(), self.files.association());
+        let entries = store.list_bin(association, last.as_deref(), max.min(STEP_COUNT))?;
+        let Some(oldest) = entries.last() else {
+            return Ok(None);
+        };
+        *last = Some(oldest.entry.id.clone());
+        let visible = entries.into_iter().filter_map(|DeletedEntry { entry, bytes }| {
+            Some(BinItem {
+                path: self.path_of(&entry.deletion)?,
+                id: entry.id,
+                is_directory: matches!(entry.row, Row::Dir(_)),
+                bytes,
+                deletion: entry.deletion,
+            })
+        });
+        Ok(Some(visible.collect()))
+    }
+
+    /// Returns the path in the tree that an entry had.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotFound`], also if the user does not see the entry.
+    pub fn old_path(&self, id: &str) -> Result<TreePath, Error> {
+        let entry = self.files.store().find_in_bin(self.files.association(), id)?;
+        let path = entry.and_then(|entry| self.path_of(&entry.deletion));
+        let path = path.ok_or_else(|| Error::NotFound(format!("the bin has no entry {id}")))?;
+        Ok(self.files.root().join(&path))
+    }
+
+    /// Moves an entry to a path, by default its old one.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
+    pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
+        self.old_path(&id)?;
+        self.commit(Command::Restore { id, to }).await
+    }
+
+    /// Removes an entry for good.
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserBin::restore`].
+    pub async fn purge(&self, id: String) -> Result<(), Error> {
+        self.old_path(&id)?;
+        self.purge_all(vec![id]).await
+    }
+
+    /// Removes all entries that the user sees for good.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::change`].
+    pub async fn empty(&self) -> Result<(), Error> {
+        if self.files.root().is_root() {
+            return self.commit(Command::EmptyBin).await.map(drop);
+        }
+        let mut last = None;
+        while let Some(items) = self.next(&mut last, STEP_COUNT).await? {
+            if !items.is_empty() {
+                self.purge_all(items.into_iter().rev().map(|item| item.id).collect())
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn purge_all(&self, ids: Vec<String>) -> Result<(), Error> {
+        let are_oldest = false;
+        self.commit(Command::PurgeBin { ids, are_oldest }).await.map(drop)
+    }
+
+    async fn commit(&self, command: Command) -> Result<ChangeId, Error> {
+        Ok(self.files.commit(command, Vec::new(), Vec::new()).await?)
+    }
+
+    /// Returns the old path of an entry from the root on; `None` if the user does not see the entry.
+    fn path_of(&self, deletion: &Deletion) -> Option<TreePath> {
+        if deletion.time_ms < self.since_ms {
+            return None;
+        }
+        let path = TreePath::from_walk(&deletion.path).strip_prefix(self.files.root())?;
+        // The user has emptied its root, but someone else has deleted the directory itself.
+        Some(path).filter(|path| !path.is_root() || deletion.is_emptied)
+    }
+}

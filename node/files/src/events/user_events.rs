@@ -1,0 +1,82 @@
+//! Events of a user's association.
+
+use std::sync::Arc;
+
+use filegrid_auth::Scope;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_store::{EventLog, Notice};
+
+use super::{EventBatch, EventCursor, EventFilter, next_events, oldest};
+use crate::UserFiles;
+
+/// Reader for the events of a user.
+pub struct UserEvents {
+    files: UserFiles,
+    log: EventLog,
+    /// Position after the last event without a sequence.
+    notice_position: u64,
+}
+
+impl UserFiles {
+    /// Makes the association store its events, and returns the sequence of the last one.
+    ///
+    /// # Errors
+    ///
+    /// If the log does not accept the change.
+    pub async fn store_events(&self) -> Result<u64, Error> {
+        Ok(self.store().event_log().enable(self.association()).await?)
+    }
+
+    /// Returns a reader for the events.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Forbidden`] if the user may not read them.
+    pub fn events(&self) -> Result<UserEvents, Error> {
+        self.require(Scope::EventRead)?;
+        let log = self.store().event_log();
+        Ok(UserEvents {
+            files: self.clone(),
+            notice_position: log.notice_position(),
+            log,
+        })
+    }
+}
+
+impl UserEvents {
+    /// Returns the position before the oldest stored event.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn oldest(&self) -> Result<EventCursor, Error> {
+        oldest(&self.log, self.files.association())
+    }
+
+    /// Waits for the turn of the association, and works like [`next_events`].
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub async fn next(
+        &self,
+        filter: &EventFilter,
+        cursor: &EventCursor,
+        max: usize,
+    ) -> Result<EventBatch, Error> {
+        let association = self.files.association();
+        Slice::begin(Party::Association(association)).await;
+        next_events(&self.log, association, filter, cursor, max)
+    }
+
+    /// Returns the new events without a sequence, at most `max`. Nobody gets the others later.
+    pub fn notices(&mut self, filter: &EventFilter, max: usize) -> Vec<Arc<Notice>> {
+        let (notices, position) = self.log.notices_after(self.notice_position);
+        self.notice_position = position;
+        let is_shown = |notice: &&Arc<Notice>| {
+            notice.association == self.files.association() && filter.shows_notice(notice)
+        };
+        notices.iter().filter(is_shown).take(max).cloned().collect()
+    }
+}

@@ -1,0 +1,58 @@
+//! Memory of the buffers through which files pass.
+//!
+//! A transfer never fails for lack of it: it gets a smaller buffer, and a file that could have stayed in memory goes to
+//! the disk. So thousands of stalled transfers cost little, and the few fast ones have large buffers.
+
+use filegrid_base::budget::Share;
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_store::limits::INLINE_MAX_BYTES;
+
+use super::UserFiles;
+use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES};
+
+/// Size of a buffer for the largest inline blob, and one block to detect that more follows.
+pub(crate) const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
+
+/// Memory of one buffer, from the budget of its association. Dropping it returns the bytes.
+#[derive(Debug)]
+pub struct BufferMemory {
+    share: Share,
+    bytes: usize,
+}
+
+impl UserFiles {
+    /// Returns the account of a buffer.
+    #[must_use]
+    pub fn buffer_memory(&self) -> BufferMemory {
+        BufferMemory {
+            share: self.0.gate.0.shared.buffers.share(self.association()),
+            bytes: 0,
+        }
+    }
+}
+
+impl BufferMemory {
+    /// Returns the size of a buffer that replaces the last one: `wanted`, or less if memory is short.
+    ///
+    /// A smaller size is a multiple of [`BLOCK_BYTES`].
+    pub fn fit(&mut self, wanted: usize) -> usize {
+        if wanted == self.bytes {
+            return wanted;
+        }
+        self.share.clear();
+        // Large buffers only add speed, so they leave half of the budget to the others.
+        let spare = if wanted > MIDDLE_BYTES {
+            BUFFERS_ASSOCIATION_MAX_BYTES / 2
+        } else {
+            0
+        };
+        self.bytes = if wanted <= BUFFER_MIN_BYTES || self.share.grow_leaving(wanted, spare) {
+            wanted
+        } else if wanted > MIDDLE_BYTES && self.share.grow(MIDDLE_BYTES) {
+            MIDDLE_BYTES
+        } else {
+            BUFFER_MIN_BYTES
+        };
+        self.bytes
+    }
+}
