@@ -1,12 +1,11 @@
 //! Runs a member of the metadata cluster: options, configuration, start, stop.
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
 use filegrid_common::data_dir::write_ports;
-use filegrid_common::log_filter;
+use filegrid_common::log_format;
 use filegrid_common::service_manager::ServiceManager;
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::cli::Cli;
@@ -23,14 +22,7 @@ fn main() -> ExitCode {
     // The data has secrets. Copies of its files in other directories must not be readable by other users
     // either.
     umask(Mode::RWXG | Mode::RWXO);
-    let (filter, warning) = log_filter::from_variable("FILEGRID_META_LOG");
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr);
-    log.with_ansi(std::io::stderr().is_terminal()).init();
-    if let Some(warning) = warning {
-        tracing::warn!("{warning}");
-    }
+    log_format::start("FILEGRID_META_LOG", false);
     filegrid_common::report_exit!(run(Cli::parse()))
 }
 

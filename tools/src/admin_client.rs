@@ -149,9 +149,9 @@ impl AdminClient {
     /// `path` may have a query.
     pub(crate) fn list_all(&self, path: &str) -> Result<Page, String> {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let mut all: Page = read(&self.get(path)?)?;
+        let mut all: Page = read_exactly(self.get(path)?)?;
         while let Some(cursor) = all.cursor.take() {
-            let next: Page = read(&self.get(&format!("{path}{separator}cursor={cursor}"))?)?;
+            let next: Page = read_exactly(self.get(&format!("{path}{separator}cursor={cursor}"))?)?;
             all.items.extend(next.items);
             all.cursor = next.cursor;
             all.unavailable_nodes.extend(next.unavailable_nodes);
@@ -307,15 +307,31 @@ fn result_of((status, text): (StatusCode, String)) -> Result<Value, String> {
             Err(error) => Err(unreadable(&error)),
         };
     }
-    let detail = body
-        .ok()
-        .and_then(|body| Some(body.get("detail")?.as_str()?.to_owned()));
+    let detail = body.ok().and_then(|body| read(body.get("detail")?).ok());
     Err(detail.unwrap_or_else(|| format!("the node replied with status {status}")))
 }
 
-/// Converts the JSON of a response.
+/// Converts the JSON of a response for the output as text, in which no value may add a line.
+///
+/// `main` escapes all other characters.
 pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
-    T::deserialize(value).map_err(|error| unreadable(&error))
+    let mut value = value.clone();
+    escape_line_feeds(&mut value);
+    read_exactly(value)
+}
+
+/// Converts the JSON of a response, and keeps its texts as they are.
+pub(crate) fn read_exactly<T: DeserializeOwned>(value: Value) -> Result<T, String> {
+    serde_json::from_value(value).map_err(|error| unreadable(&error))
+}
+
+fn escape_line_feeds(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = text.replace('\n', "\\n"),
+        Value::Array(items) => items.iter_mut().for_each(escape_line_feeds),
+        Value::Object(fields) => fields.values_mut().for_each(escape_line_feeds),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
 }
 
 fn unreadable(error: &serde_json::Error) -> String {

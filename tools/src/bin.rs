@@ -51,7 +51,7 @@ impl AdminClient {
         let path = format!("{}/{id}/restore", path_of(association));
         let json = self.create(&path, &to.map_or_else(|| json!({}), |to| json!({ "to": to })))?;
         let restored: RestoredInfo = read(&json)?;
-        let text = format!("restored {}\n", restored.path.escape_debug());
+        let text = format!("restored {}\n", restored.path);
         Ok(CommandOutput::new(text, json))
     }
 
@@ -82,15 +82,14 @@ fn path_of(association: AssociationId) -> String {
 }
 
 fn line(entry: &EntryInfo, now_ms: i64) -> String {
-    // Names of a customer must not control the terminal.
     format!(
         "{} {} {}, {}, deleted {} ago by {}\n",
         entry.id,
         entry.r#type,
-        entry.path.escape_debug(),
+        entry.path,
         size(entry.size),
         age((now_ms - entry.deleted_at).max(0) / 60_000),
-        entry.deleted_by.escape_debug()
+        entry.deleted_by
     )
 }
 

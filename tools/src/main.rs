@@ -1,8 +1,11 @@
 //! `filegridctl`: parses arguments, runs the command and prints its result.
+//!
+//! Names and paths of customers must not control the terminal, so all output is escaped here.
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use filegrid_common::safe_text::{escape_json, escape_lines};
 use filegridctl::cli::Cli;
 
 #[global_allocator]
@@ -13,15 +16,15 @@ fn main() -> ExitCode {
     // With --json, programs parse standard error as one object.
     if !cli.json {
         for warning in filegridctl::settings::mistyped_variables() {
-            eprintln!("filegridctl: {warning}");
+            eprintln!("filegridctl: {}", escape_lines(&warning));
         }
     }
     match cli.run() {
         Ok(report) => {
             if cli.json {
-                println!("{}", report.json);
+                println!("{}", escape_json(&report.json.to_string()));
             } else {
-                print!("{}", report.text);
+                print!("{}", escape_lines(&report.text));
             }
             if report.failed {
                 return ExitCode::FAILURE;
@@ -29,9 +32,10 @@ fn main() -> ExitCode {
         }
         Err(why) => {
             if cli.json {
-                eprintln!("{}", serde_json::json!({ "error": why }));
+                let error = serde_json::json!({ "error": why });
+                eprintln!("{}", escape_json(&error.to_string()));
             } else {
-                eprintln!("filegridctl: {why}");
+                eprintln!("filegridctl: {}", escape_lines(&why));
             }
             return ExitCode::FAILURE;
         }

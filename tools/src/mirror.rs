@@ -103,9 +103,8 @@ fn line(mirror: &MirrorInfo) -> String {
         let (objects, missing, seconds) = (status.objects, status.missing, status.lag_seconds);
         let _ = write!(text, ", {objects} objects, {missing} missing, {seconds} s behind");
     }
-    // A name of a customer's directory must not control the terminal.
     let path = format!("{}{}", mirror.root.trim_end_matches('/'), mirror.path);
-    text + &format!(": {} to target {}\n", path.escape_debug(), mirror.target)
+    text + &format!(": {path} to target {}\n", mirror.target)
 }
 
 fn details(mirror: &MirrorInfo) -> String {
@@ -119,15 +118,13 @@ fn details(mirror: &MirrorInfo) -> String {
         "{} bytes at the target, {} events unread, {} files excluded, {} foreign objects\n",
         status.bytes, status.lag_events, status.excluded, status.foreign_objects
     );
-    let comparing = status.comparing.as_ref();
-    let comparing = comparing.map(|path| format!("{}", path.escape_debug()));
     let held = status.held_deletes.as_ref();
-    let held = held.map(|held| format!("{}, such as that of {}", held.count, held.example.escape_debug()));
+    let held = held.map(|held| format!("{}, such as that of {}", held.count, held.example));
     let conflicts = (status.conflicts > 0).then(|| status.conflicts.to_string());
     for (name, value) in [
         ("copies nothing", &status.stopped_reason),
         ("last error", &status.last_error),
-        ("compares all files, now at", &comparing),
+        ("compares all files, now at", &status.comparing),
         ("deletes that wait for a confirmation", &held),
         ("objects that stay until a user decides", &conflicts),
     ] {
@@ -137,7 +134,7 @@ fn details(mirror: &MirrorInfo) -> String {
     }
     for object in &mirror.missing_objects {
         let reason = object.reason.as_deref().unwrap_or("waits for its turn");
-        let _ = writeln!(text, "missing {}: {reason}", object.path.escape_debug());
+        let _ = writeln!(text, "missing {}: {reason}", object.path);
     }
     text
 }

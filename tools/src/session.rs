@@ -98,7 +98,12 @@ fn output<T: DeserializeOwned>(
 }
 
 fn session_line(session: &SessionInfo, now_ms: i64) -> String {
-    let mut text = format!("{} {} {}", session.id, session.protocol, shown(&session.user));
+    let mut text = format!(
+        "{} {} {}",
+        session.id,
+        session.protocol,
+        or_unknown(&session.user)
+    );
     // Writing to a String cannot fail.
     if let Some(association) = session.association_key {
         let _ = write!(text, " of association {association}");
@@ -113,7 +118,7 @@ fn session_line(session: &SessionInfo, now_ms: i64) -> String {
         session.operation.as_deref().unwrap_or("idle")
     );
     if let Some(path) = &session.path {
-        let _ = write!(text, " {}", shown(path));
+        let _ = write!(text, " {}", or_unknown(path));
     }
     text + "\n"
 }
@@ -127,24 +132,20 @@ fn failure_line(failure: &FailureInfo, now_ms: i64) -> String {
     );
     if !failure.path.is_empty() {
         // Writing to a String cannot fail.
-        let _ = write!(text, " {}", shown(&failure.path));
+        let _ = write!(text, " {}", failure.path);
     }
     text + &format!(
         " by {} from {}, node {}, request {}: {}\n",
-        shown(&failure.user),
+        or_unknown(&failure.user),
         failure.client_address,
         failure.node,
         failure.request_id,
-        shown(&failure.reason)
+        or_unknown(&failure.reason)
     )
 }
 
-/// Returns a text of a client so that it cannot control the terminal.
-fn shown(text: &str) -> String {
-    if text.is_empty() {
-        return "unknown".to_owned();
-    }
-    text.escape_debug().to_string()
+fn or_unknown(text: &str) -> &str {
+    if text.is_empty() { "unknown" } else { text }
 }
 
 fn seconds(since_ms: i64, now_ms: i64) -> i64 {
@@ -161,11 +162,11 @@ mod tests {
     fn lines_show_transfers_and_escape_texts_of_clients() {
         let mut session = json!({
             "id": "00000000000000ab", "node": "00c0ffee00c0ffee", "protocol": "FTP", "associationKey": null,
-            "user": "an\u{1b}na", "clientAddress": "192.0.2.7", "startedAt": 1000, "operation": null, "path": null,
+            "user": "an\nna", "clientAddress": "192.0.2.7", "startedAt": 1000, "operation": null, "path": null,
             "bytes": 5,
         });
         let line = |session: &Value| session_line(&read(session).unwrap(), 6500);
-        let start = "00000000000000ab FTP an\\u{1b}na from 192.0.2.7, node 00c0ffee00c0ffee, 5 s, 5 bytes, ";
+        let start = "00000000000000ab FTP an\\nna from 192.0.2.7, node 00c0ffee00c0ffee, 5 s, 5 bytes, ";
         assert_eq!(line(&session), format!("{start}idle\n"));
         session["operation"] = "upload".into();
         session["path"] = "/in/a.pdf".into();

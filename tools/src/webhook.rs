@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::admin_client::{AdminClient, Page, list_output, read};
+use crate::admin_client::{AdminClient, Page, list_output, read, read_exactly};
 use crate::output::{CommandOutput, home_node, joined};
 
 /// Webhook in a reply, with the fields that people see.
@@ -72,7 +72,7 @@ impl AdminClient {
         if let Some(status) = &webhook.status {
             text += &details(status);
             let query = state.map_or_else(String::new, |state| format!("?state={state}"));
-            let page: Page = read(&self.get(&format!("/admin/webhooks/{id}/deliveries{query}"))?)?;
+            let page: Page = read_exactly(self.get(&format!("/admin/webhooks/{id}/deliveries{query}"))?)?;
             for item in &page.items {
                 text += &delivery_line(&read(item)?);
             }
@@ -136,9 +136,8 @@ fn details(status: &WebhookProgress) -> String {
 }
 
 fn delivery_line(delivery: &DeliveryInfo) -> String {
-    // A name of a customer's file must not control the terminal.
     let path = delivery.path.as_deref();
-    let path = path.map_or_else(String::new, |path| format!(" {}", path.escape_debug()));
+    let path = path.map_or_else(String::new, |path| format!(" {path}"));
     let error = delivery
         .attempts
         .last()

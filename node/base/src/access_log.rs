@@ -8,6 +8,7 @@
 mod failures;
 mod transfers;
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt::{self, Display};
 use std::io::Write as _;
@@ -19,6 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use filegrid_common::safe_text::{escape_json, hide_secrets};
 use filegrid_common::{calendar, threads};
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
@@ -115,7 +117,7 @@ impl<'de> Deserialize<'de> for RequestId {
     }
 }
 
-/// One line of the access log. Texts of clients are cut at `ACCESS_LOG_TEXT_MAX_BYTES`.
+/// One line of the access log. Texts of clients lose their secrets, and are cut and escaped.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
     /// ID of the request; for FTP and SFTP the ID of the session.
@@ -199,17 +201,19 @@ impl Entry<'_> {
     ///
     /// The operator's API lists recent failures in any case.
     pub fn write(&self) {
-        if let Some(reason) = self.failure {
-            failures::keep(self, reason);
+        let (user, path, to) = (shown(self.user), shown(self.path), shown(self.to));
+        let failure = self.failure.map(shown);
+        let entry = Entry {
+            user: &user,
+            path: &path,
+            to: &to,
+            failure: failure.as_deref(),
+            ..*self
+        };
+        if let Some(reason) = entry.failure {
+            failures::keep(&entry, reason);
         }
         if let Some(writer) = WRITER.get().filter(|writer| writer.is_enabled) {
-            let entry = Self {
-                user: cut(self.user),
-                path: cut(self.path),
-                to: cut(self.to),
-                failure: self.failure.map(cut),
-                ..*self
-            };
             writer.append(|line| match writer.format {
                 Format::Text => entry.write_text(line, &Now, self.duration()),
                 Format::Json => entry.write_json(line, self.duration()),
@@ -284,6 +288,10 @@ impl Entry<'_> {
             result: self.result(),
             reason: self.failure,
         };
+        let texts = [self.user, self.path, self.to, self.failure.unwrap_or_default()];
+        if !texts.into_iter().all(is_plain) {
+            return writeln!(line, "{}", escape_json(&serde_json::to_string(&json)?));
+        }
         serde_json::to_writer(&mut *line, &json)?;
         writeln!(line)
     }
@@ -302,18 +310,23 @@ fn push<const N: usize>(line: &mut Vec<u8>, texts: [&str; N]) {
 
 /// Appends a text of a client in quotes, and escapes it if necessary.
 fn push_quoted(line: &mut Vec<u8>, text: &str) -> std::io::Result<()> {
-    let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
-    if !text.bytes().all(is_plain) {
+    if !is_plain(text) {
         return write!(line, "{text:?}");
     }
     push(line, ["\"", text, "\""]);
     Ok(())
 }
 
-/// Cuts a text of a client to `ACCESS_LOG_TEXT_MAX_BYTES`.
-fn cut(text: &str) -> &str {
+/// Returns true for a text that no format has to escape.
+fn is_plain(text: &str) -> bool {
+    text.bytes()
+        .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\'))
+}
+
+/// Cuts a text of a client to `ACCESS_LOG_TEXT_MAX_BYTES`, and hides its secrets.
+fn shown(text: &str) -> Cow<'_, str> {
     let end = text.floor_char_boundary(ACCESS_LOG_TEXT_MAX_BYTES);
-    text.get(..end).unwrap_or_default()
+    hide_secrets(text.get(..end).unwrap_or_default())
 }
 
 /// Logs or counts an error that the operator must know of. Call this when the client gets its reply.
@@ -500,9 +513,9 @@ mod tests {
     #[test]
     fn long_texts_are_cut_between_characters() {
         let text = "ü".repeat(ACCESS_LOG_TEXT_MAX_BYTES);
-        assert_eq!(cut(&text).len(), ACCESS_LOG_TEXT_MAX_BYTES);
-        assert_eq!(cut(&format!("a{text}")).len(), ACCESS_LOG_TEXT_MAX_BYTES - 1);
-        assert_eq!(cut("a"), "a");
+        assert_eq!(shown(&text).len(), ACCESS_LOG_TEXT_MAX_BYTES);
+        assert_eq!(shown(&format!("a{text}")).len(), ACCESS_LOG_TEXT_MAX_BYTES - 1);
+        assert_eq!(shown("a"), "a");
     }
 
     #[test]

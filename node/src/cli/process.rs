@@ -1,6 +1,6 @@
 //! Process of the node: log, signals, limits and restarts.
 
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_base::access_log::{self, Format};
 use filegrid_common::config_loader::mistyped_variables;
-use filegrid_common::log_filter;
+use filegrid_common::log_format;
 use filegrid_store::kv::is_panic_of_damage;
 use rustix::process::{Gid, Resource, Rlimit, Uid, geteuid, getrlimit, setrlimit};
 use rustix::thread::{set_thread_gid, set_thread_uid};
@@ -21,17 +21,11 @@ use crate::node::Node;
 
 /// Starts to write the log to standard error, and logs the warnings about the configuration.
 pub fn start_log(config: Option<&Config>) {
-    let (filter, unknown_level) = log_filter::from_variable("FILEGRID_LOG");
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr);
-    match config.map_or(Format::Text, |config| config.log_format) {
-        Format::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
-        Format::Json => log.json().flatten_event(true).init(),
-    }
+    let is_json = config.is_some_and(|config| config.log_format == Format::Json);
+    log_format::start("FILEGRID_LOG", is_json);
     let mistyped = mistyped_variables::<RawConfig>(VARIABLE_PREFIX);
     let of_values = config.iter().flat_map(|config| &config.warnings);
-    for warning in unknown_level.iter().chain(&mistyped).chain(of_values) {
+    for warning in mistyped.iter().chain(of_values) {
         tracing::warn!("{warning}");
     }
 }

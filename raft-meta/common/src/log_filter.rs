@@ -24,8 +24,7 @@ const MODULES_OF_CRATES: [(&str, &[&str]); 7] = [
 ];
 
 /// Returns the filter in a variable, or the default. For a mistake, also returns a warning to log.
-#[must_use]
-pub fn from_variable(name: &str) -> (EnvFilter, Option<String>) {
+pub(crate) fn from_variable(name: &str) -> (EnvFilter, Option<String>) {
     let Some(text) = std::env::var_os(name) else {
         return (EnvFilter::new(LOG_FILTER), None);
     };
@@ -96,9 +95,15 @@ macro_rules! report_exit {
         use std::io::Write as _;
         match $ended {
             Ok(()) => return ExitCode::SUCCESS,
-            Err(cause) if tracing::enabled!(tracing::Level::ERROR) => tracing::error!("{cause}"),
+            // The error of a configuration file points at the mistake from the line below it.
+            Err(cause) if tracing::enabled!(tracing::Level::ERROR) => {
+                cause.lines().for_each(|line| tracing::error!("{line}"));
+            }
             // Nothing else can report a closed standard error.
-            Err(cause) => drop(writeln!(std::io::stderr(), "{}: {cause}", env!("CARGO_BIN_NAME"))),
+            Err(cause) => {
+                let cause = $crate::safe_text::escape_lines(&$crate::safe_text::hide_secrets(&cause));
+                drop(writeln!(std::io::stderr(), "{}: {cause}", env!("CARGO_BIN_NAME")));
+            }
         }
         ExitCode::FAILURE
     }};

@@ -6,7 +6,9 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::time::Duration;
 
-use super::{Entry, Format, WRITER, cut};
+use filegrid_common::safe_text::is_unsafe;
+
+use super::{Entry, Format, WRITER, shown};
 use crate::metrics::ClientProtocol;
 
 /// Target by which `FILEGRID_LOG` selects these lines, for example `info,transfer=off`.
@@ -46,8 +48,13 @@ impl Transfer<'_> {
         time: &impl Display,
         duration: Duration,
     ) -> std::io::Result<()> {
-        let (protocol, peer, user, bytes) = (entry.protocol.name(), entry.client, entry.user, entry.bytes);
-        let (verb, path, done) = (self.verb, cut(self.path), self.done);
+        let (protocol, peer, user, bytes) = (
+            entry.protocol.name(),
+            entry.client,
+            shown(entry.user),
+            entry.bytes,
+        );
+        let (verb, path, done) = (self.verb, shown(self.path), self.done);
         write!(
             line,
             "{time}  INFO {TARGET}: protocol={protocol:?} peer={peer} user={user:?} verb={verb:?} "
@@ -60,7 +67,7 @@ impl Transfer<'_> {
             );
         }
         // This path has no quotes, unless a client could add lines or fields with it.
-        if path.contains(|character: char| character.is_control() || character == '=') {
+        if path.contains(|character: char| is_unsafe(character) || character == '=') {
             return writeln!(line, "path={path:?} bytes={bytes} done={done:?}");
         }
         writeln!(line, "path={path} bytes={bytes} done={done:?}")
