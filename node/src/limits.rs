@@ -24,7 +24,7 @@ pub(crate) const QUARANTINE_LOOK_S: u64 = 3600;
 pub(crate) const SCRUB_PAUSE_MS: u64 = 60_000;
 /// Pause of the scrub between two steps of its search for the next large blob.
 pub(crate) const SCRUB_LOOK_PAUSE_MS: u64 = 10;
-/// Maximum number of connections to the operator API.
+/// Maximum number of connections to the operator API and the metrics. Those without a token make room.
 pub(crate) const OPERATORS_MAX_COUNT: usize = 64;
 /// Minimum bytes of a body per stall window, in either direction; a slower transfer is aborted.
 pub(crate) const STALL_MIN_BYTES: u64 = 1024;

@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use filegrid_common::newcomers::Newcomers;
 use filegrid_common::{clock, expiry};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
@@ -64,22 +65,25 @@ impl HealthServer {
     }
 
     async fn serve_by(self, seen: impl Fn() -> Seen + Clone + Send + Sync + 'static) {
-        let mut connections = JoinSet::new();
+        let (mut connections, newcomers) = (JoinSet::new(), Newcomers::default());
         loop {
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 Some(_) = connections.join_next() => continue,
             };
             match accepted {
-                Ok((stream, _)) if connections.len() < PROBES_MAX_COUNT => {
+                Ok((stream, from)) => {
+                    let Some(newcomer) = newcomers.add_within(PROBES_MAX_COUNT, &stream, from.ip()) else {
+                        continue;
+                    };
                     let seen = seen.clone();
                     let timeout = Duration::from_secs(PROBE_TIMEOUT_S);
                     // Clients that disconnect or are too slow will retry.
                     connections.spawn(async move {
                         let _ = tokio::time::timeout(timeout, answer(stream, &seen)).await;
+                        drop(newcomer);
                     });
                 }
-                Ok(_) => {}
                 // Most likely there are no free descriptors. They return when a connection ends.
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
             }
@@ -433,15 +437,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_connection_more_than_there_may_be_is_closed() {
+    async fn the_oldest_silent_connection_makes_room() {
         let (address, serving) = start().await;
         let mut idle = Vec::new();
         for _ in 0..PROBES_MAX_COUNT {
             idle.push(TcpStream::connect(address).await.unwrap());
         }
         let mut over = TcpStream::connect(address).await.unwrap();
-        assert_eq!(over.read(&mut [0]).await.unwrap(), 0);
-        drop(idle);
+        over.write_all(b"GET /livez HTTP/1.1\r\n\r\n").await.unwrap();
+        assert_eq!(over.read(&mut [0]).await.unwrap(), 1);
+        assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0);
         serving.abort();
     }
 

@@ -100,7 +100,7 @@ pub(crate) const LOGIN_REPORTS_KEPT_MAX_COUNT: usize = 65_536;
 /// Time for which a failed login is kept: the longest delay that it causes for a client.
 pub(crate) const LOGIN_REPORTS_KEPT_S: u64 = 300;
 
-/// Connections for health checks and metrics. Further ones are closed at once.
+/// Connections for health checks and metrics. The oldest one makes room for another.
 pub(crate) const PROBES_MAX_COUNT: usize = 16;
 /// Longest head of such a request: clients send some hundred bytes.
 pub(crate) const PROBE_HEAD_MAX_BYTES: usize = 8 << 10;

@@ -88,3 +88,19 @@ fn clients_behind_a_proxy_need_tls() {
     let secure = format!("{remote}\r\nX-Forwarded-Proto: https");
     assert_eq!(list_by(&server, Wire::Plain, &secure).status, 200);
 }
+
+#[test]
+fn no_cache_may_store_the_json_of_the_operator() {
+    let server = Server::start();
+    for (method, body, status) in [
+        ("POST", json!({"name": "maria"}), 201),
+        ("GET", Value::Null, 200),
+        ("PUT", Value::Null, 405),
+    ] {
+        let reply = server.ask_admin(server.operator_token(), method, "/admin/operators", &body);
+        assert_eq!(
+            (reply.status, reply.field("cache-control")),
+            (status, Some("no-store"))
+        );
+    }
+}

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, Health};
-use filegrid_http::exchange::{Exchange, Response, ResponseHead, Service};
+use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead, Service};
 use filegrid_http::problem;
 
 use crate::internal;
@@ -32,6 +32,11 @@ pub struct HealthService {
 impl Service for HealthService {
     /// Monitoring systems send requests every few seconds.
     const IS_LOGGED: bool = false;
+
+    /// Anybody can send requests here, and the listener shares its limit with that of the operator.
+    fn settles(&self, _: &RequestHead) -> bool {
+        false
+    }
 
     async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
         match self.route(exchange).await {

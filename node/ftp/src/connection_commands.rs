@@ -34,6 +34,9 @@ impl Session {
                     self.handle.list(&self.log, self.protocol().into());
                 }
                 self.account = Some(account);
+                if let Some(permit) = &mut self.connection_permit {
+                    permit.settle();
+                }
                 FtpReply::new(230, "Logged in").into()
             }
             Err(error @ Error::Unavailable { .. }) => {

@@ -45,6 +45,8 @@ pub(super) struct Session {
     pub(super) account: Option<AccountPrincipal>,
     pub(super) handle: Rc<SessionHandle>,
     pub(super) handshakes: Option<FtpTlsConfigs>,
+    /// Permit of the control connection, unless another node relays the session.
+    pub(super) connection_permit: Option<ConnectionPermit>,
     /// Relay to the node that has the files, if that is another one.
     pub(super) relay: Option<FtpRelay>,
     /// Opens data connections if the client is connected to another node.
@@ -84,7 +86,6 @@ impl From<Error> for CommandResult {
 
 /// Serves a connection to its end. If `implicit`, a TLS handshake comes before the greeting.
 pub(super) async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: ConnectionPermit, implicit: bool) {
-    let _permit = permit;
     let Ok(local) = socket.local() else { return };
     socket.keep_for_long();
     fair_queue::turn(Party::Network(network(socket.peer().ip()))).await;
@@ -110,6 +111,7 @@ pub(super) async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: Connectio
     let connection = Connection::new(socket, tls, watch, Vec::new());
     let mut session = Session::new(ftp, connection, state, ends, log);
     session.handshakes = handshakes;
+    session.connection_permit = Some(permit);
     session.run(FtpReply::new(220, "filegrid")).await;
 }
 
@@ -152,6 +154,7 @@ impl Session {
             ends,
             account: None,
             handshakes: None,
+            connection_permit: None,
             relay: None,
             data_sockets: None,
             failures: 0,

@@ -75,8 +75,8 @@ impl Acceptor {
 
     /// Accepts connections until draining begins, and then those that are already pending.
     ///
-    /// `serve` serves a connection until it closes. Connections beyond the limits get the reply `too_many` if the
-    /// socket accepts it without waiting.
+    /// `serve` serves a connection until it closes, and [settles](ConnectionPermit::settle) it. Connections beyond the
+    /// limits get the reply `too_many` if the socket accepts it without waiting.
     pub async fn listen<F, S>(&self, listener: Listener, too_many: &'static [u8], serve: S)
     where
         F: Future<Output = ()> + 'static,
@@ -142,7 +142,7 @@ impl Acceptor {
             };
             let (admission, serve) = (Arc::clone(&self.admission), Rc::clone(serve));
             if !self.proxies.contains(socket.peer().ip()) {
-                match admission.admit(socket.peer().ip()) {
+                match admission.admit_newcomer(&socket) {
                     Some(permit) => self.start(serve(socket, permit)),
                     None => drop(socket.try_send(too_many, false)),
                 }
@@ -157,7 +157,7 @@ impl Acceptor {
                     // `close_idle` has already run, so a connection without a request would stay open.
                     socket.shutdown(Shutdown::Read);
                 }
-                match admission.admit(socket.peer().ip()) {
+                match admission.admit_newcomer(&socket) {
                     Some(permit) => serve(socket, permit).await,
                     None => drop(socket.try_send(too_many, false)),
                 }

@@ -1,4 +1,6 @@
 //! Connection limits, in total and per client network.
+//!
+//! At the total limit, a [newcomer](Newcomers) makes room for the next connection.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,50 +8,26 @@ use std::sync::Arc;
 
 use filegrid_base::client_network::network;
 use filegrid_base::metrics::{ClientProtocol, Open};
+use filegrid_base::uring::Socket;
+use filegrid_common::newcomers::{Newcomer, Newcomers};
 use parking_lot::Mutex;
 
-/// Counter of open connections, shared by all shards. Only opening and closing a connection lock it.
-pub struct ConnectionLimiter(Mutex<NetworkCounts>);
+use crate::limits::NEWCOMERS_MAX_COUNT;
 
-/// Counts with limits, in total and per client network.
+/// Counter of open connections, shared by all shards. Only opening and closing a connection lock it.
 #[derive(Debug)]
-pub(crate) struct NetworkCounts {
+pub struct ConnectionLimiter {
     max: usize,
     max_per_network: usize,
-    total: usize,
-    by_network: HashMap<IpAddr, usize>,
+    counts: Mutex<Counts>,
+    newcomers: Newcomers,
 }
 
-impl NetworkCounts {
-    pub(crate) fn new(max: usize, max_per_network: usize) -> Self {
-        Self {
-            max,
-            max_per_network,
-            total: 0,
-            by_network: HashMap::new(),
-        }
-    }
-
-    /// Counts a client and returns its network; `None` if a limit is reached.
-    pub(crate) fn add(&mut self, address: IpAddr) -> Option<IpAddr> {
-        let network = network(address);
-        let from_here = self.by_network.get(&network).copied().unwrap_or(0);
-        if self.total >= self.max || from_here >= self.max_per_network {
-            return None;
-        }
-        self.total += 1;
-        self.by_network.insert(network, from_here + 1);
-        Some(network)
-    }
-
-    /// Removes a client of a network that [`NetworkCounts::add`] has returned.
-    pub(crate) fn remove(&mut self, network: IpAddr) {
-        self.total = self.total.saturating_sub(1);
-        match self.by_network.get_mut(&network) {
-            Some(count @ 2..) => *count -= 1,
-            _ => drop(self.by_network.remove(&network)),
-        }
-    }
+#[derive(Debug, Default)]
+struct Counts {
+    /// It exceeds the limit until the task of a displaced newcomer has ended.
+    total: usize,
+    by_network: HashMap<IpAddr, usize>,
 }
 
 /// Permit for one open connection, released when dropped.
@@ -58,6 +36,8 @@ pub struct ConnectionPermit {
     network: IpAddr,
     /// Entry in the metric of open connections.
     open: Option<Open>,
+    /// Set while another connection may displace this one.
+    newcomer: Option<Newcomer>,
 }
 
 impl ConnectionPermit {
@@ -67,35 +47,83 @@ impl ConnectionPermit {
         self.open = Some(Open::new(via));
         self
     }
+
+    /// Returns true if the connection may be closed to make room for another one.
+    #[must_use]
+    pub fn is_newcomer(&self) -> bool {
+        self.newcomer.is_some()
+    }
+
+    /// Lets the connection keep its place, because its client has shown that it may use the listener.
+    pub fn settle(&mut self) {
+        self.newcomer = None;
+    }
 }
 
 impl ConnectionLimiter {
     /// Creates a limiter for `max` connections in total and `max_per_network` from one network.
     #[must_use]
     pub fn new(max: usize, max_per_network: usize) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(NetworkCounts::new(max, max_per_network))))
+        Arc::new(Self {
+            max,
+            // A network that may have all connections must be able to displace its own newcomers.
+            max_per_network: if max_per_network < max {
+                max_per_network
+            } else {
+                usize::MAX
+            },
+            counts: Mutex::default(),
+            newcomers: Newcomers::default(),
+        })
     }
 
     /// Returns a permit for a connection from `address`, or `None` if a limit is reached.
     #[must_use]
     pub fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
-        let network = self.0.lock().add(address)?;
-        Some(ConnectionPermit {
-            admission: self.clone(),
+        self.count(address).map(|(permit, _)| permit)
+    }
+
+    /// Works like [`Self::admit`] for a connection that is a newcomer until [`ConnectionPermit::settle`].
+    pub(crate) fn admit_newcomer(self: &Arc<Self>, socket: &Socket) -> Option<ConnectionPermit> {
+        let (mut permit, total) = self.count(socket.peer().ip())?;
+        if total > self.max.saturating_sub(NEWCOMERS_MAX_COUNT) {
+            permit.newcomer = Some(self.newcomers.add(socket, permit.network)?);
+        }
+        Some(permit)
+    }
+
+    /// Counts a connection, and returns its permit with the new total.
+    fn count(self: &Arc<Self>, address: IpAddr) -> Option<(ConnectionPermit, usize)> {
+        let (network, mut counts) = (network(address), self.counts.lock());
+        let from_here = counts.by_network.get(&network).copied().unwrap_or(0);
+        if from_here >= self.max_per_network || (counts.total >= self.max && !self.newcomers.make_room()) {
+            return None;
+        }
+        counts.total += 1;
+        counts.by_network.insert(network, from_here + 1);
+        let permit = ConnectionPermit {
+            admission: Arc::clone(self),
             network,
             open: None,
-        })
+            newcomer: None,
+        };
+        Some((permit, counts.total))
     }
 
     /// Returns the number of open connections.
     #[must_use]
     pub fn open(&self) -> usize {
-        self.0.lock().total
+        self.counts.lock().total
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.admission.0.lock().remove(self.network);
+        let mut counts = self.admission.counts.lock();
+        counts.total = counts.total.saturating_sub(1);
+        match counts.by_network.get_mut(&self.network) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(counts.by_network.remove(&self.network)),
+        }
     }
 }

@@ -28,6 +28,10 @@ pub(crate) const TLS_SESSIONS_MAX_COUNT: usize = 10_000;
 pub const RUN_MAX_BYTES: u64 = 1 << 20;
 /// Pause after a failed `accept`, so that a lack of descriptors causes no busy loop.
 pub const ACCEPT_RETRY_MS: u64 = 50;
+/// Last places of a connection limit, in which newcomers make room for others.
+///
+/// Each takes a second descriptor. Connections below these places cost nothing more, and cannot take them.
+pub(crate) const NEWCOMERS_MAX_COUNT: usize = 128;
 /// First buffer of a request: a head and a small body fit.
 pub(crate) const CONNECTION_BUFFER_BYTES: usize = 16 << 10;
 

@@ -1,7 +1,5 @@
 //! TLS handshakes on sockets, with a timeout and a limit on concurrent ones.
 
-use std::cell::RefCell;
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,7 +8,7 @@ use filegrid_base::uring::Socket;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ServerConfig;
 
-use super::connection_limit::NetworkCounts;
+use super::connection_limit::ConnectionLimiter;
 use super::timeouts::{ConnectionTimer, Phase};
 use crate::tls::{FIRST_BYTE, Handshake, Session, TlsError, TlsRole};
 
@@ -19,9 +17,9 @@ use crate::tls::{FIRST_BYTE, Handshake, Session, TlsError, TlsRole};
 /// It prevents one client from blocking all others.
 const ADDRESS_SHARE: usize = 4;
 
-/// Limiter of concurrent handshakes of a shard.
+/// Limiter of concurrent handshakes of a shard. Each is a newcomer, which makes room for another one.
 #[derive(Debug)]
-pub struct HandshakeLimiter(RefCell<NetworkCounts>);
+pub struct HandshakeLimiter(Arc<ConnectionLimiter>);
 
 /// Failure of a TLS handshake.
 #[derive(Debug, thiserror::Error)]
@@ -52,31 +50,11 @@ pub struct TlsConnection {
     pub is_acme_challenge: bool,
 }
 
-struct HandshakePermit<'a> {
-    handshakes: &'a HandshakeLimiter,
-    network: IpAddr,
-}
-
 impl HandshakeLimiter {
     /// Creates a limiter for `max` concurrent handshakes, a quarter of them from one network.
     #[must_use]
     pub fn new(max: usize) -> Rc<Self> {
-        let counts = NetworkCounts::new(max, max.div_ceil(ADDRESS_SHARE));
-        Rc::new(Self(RefCell::new(counts)))
-    }
-
-    fn begin(&self, address: IpAddr) -> Option<HandshakePermit<'_>> {
-        let network = self.0.borrow_mut().add(address)?;
-        Some(HandshakePermit {
-            handshakes: self,
-            network,
-        })
-    }
-}
-
-impl Drop for HandshakePermit<'_> {
-    fn drop(&mut self) {
-        self.handshakes.0.borrow_mut().remove(self.network);
+        Rc::new(Self(ConnectionLimiter::new(max, max.div_ceil(ADDRESS_SHARE))))
     }
 }
 
@@ -95,7 +73,8 @@ pub async fn accept_tls(
 ) -> Result<TlsConnection, HandshakeError> {
     let result = async {
         let _permit = handshakes
-            .begin(socket.peer().ip())
+            .0
+            .admit_newcomer(socket)
             .ok_or(HandshakeError::TooMany)?;
         run_handshake(Handshake::new(config, early)?, socket, watch).await
     };

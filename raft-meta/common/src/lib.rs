@@ -18,6 +18,7 @@ pub mod key_file;
 pub mod limits;
 pub mod log_filter;
 pub mod log_format;
+pub mod newcomers;
 pub mod public_keys;
 pub mod registry;
 pub mod rpc;

@@ -127,7 +127,7 @@ pub(crate) const REQUESTS_QUEUED_MAX_BYTES: usize = 8 << 20;
 pub(crate) const WATCH_QUEUED_MAX_COUNT: usize = 256;
 /// Connections of a member: enough for all nodes, members and operators.
 pub(crate) const CONNECTIONS_MAX_COUNT: usize = 1024;
-/// Connections that are not authenticated yet.
+/// Connections that are not authenticated yet. The oldest one makes room for another.
 pub(crate) const HANDSHAKES_MAX_COUNT: usize = 64;
 /// Timeout for the hello of a client, TLS handshake included.
 pub(crate) const HANDSHAKE_TIMEOUT_S: u64 = 5;

@@ -27,7 +27,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_common::registry::{AssociationState, Registry};
 use filegrid_files::Gate;
-use filegrid_http::exchange::{Caller, Exchange, Response, ResponseHead, Service};
+use filegrid_http::exchange::{Caller, Exchange, RequestHead, Response, ResponseHead, Service};
 use filegrid_http::problem;
 use filegrid_tree::AssociationId;
 use serde::Serialize;
@@ -67,12 +67,21 @@ impl<T> From<T> for ChangedJson<T> {
 }
 
 impl Service for Admin {
+    fn settles(&self, head: &RequestHead) -> bool {
+        let authorization = head.header("authorization");
+        self.registrar.authenticate_operator(authorization).is_ok()
+    }
+
     async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let Err(error) = self.route(exchange).await else {
             return Ok(());
         };
         report_error(&error, exchange.log().request_id);
-        problem::send_error(exchange, error).await
+        exchange.log().fail(&error);
+        match problem::error_response(&error, exchange.log().request_id) {
+            Some(response) if !exchange.is_started() => reply(exchange, response).await,
+            _ => Err(error),
+        }
     }
 }
 
@@ -112,13 +121,19 @@ impl Admin {
     ) -> Result<(), Error> {
         let head = ResponseHead::new(status).field("Content-Type", "application/json");
         let body = to_json(value)?.into();
-        exchange.reply(Response { head, body }).await
+        reply(exchange, Response { head, body }).await
     }
 
     /// Replies that the request is done and returns nothing.
     pub(crate) async fn no_content(&self, exchange: &mut Exchange) -> Result<(), Error> {
         exchange.reply(empty(ResponseHead::new(204))).await
     }
+}
+
+/// Sends JSON, which may contain tokens and keys: no cache may store it.
+async fn reply(exchange: &mut Exchange, Response { head, body }: Response) -> Result<(), Error> {
+    let head = head.field("Cache-Control", "no-store");
+    exchange.reply(Response { head, body }).await
 }
 
 /// Returns the name of the operator who has sent a request.

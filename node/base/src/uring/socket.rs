@@ -263,6 +263,12 @@ impl Socket {
     }
 }
 
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.poll.as_fd()
+    }
+}
+
 /// Sets keep-alive and timeouts so that the loss of the other machine is detected in half a minute.
 ///
 /// Ignores errors, which mean that the connection is already closed.

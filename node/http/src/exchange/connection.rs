@@ -38,6 +38,11 @@ pub trait Service: 'static {
     /// True if each request gets a line in the access log.
     const IS_LOGGED: bool = true;
 
+    /// Returns true if a request earns its connection a lasting place on a full listener.
+    fn settles(&self, _head: &RequestHead) -> bool {
+        true
+    }
+
     /// Handles one request.
     ///
     /// # Errors
@@ -213,7 +218,7 @@ async fn serve<S: Service>(
     service: Rc<S>,
     mut connection: Connection,
     mut relay: Option<Relay>,
-    permit: ConnectionPermit,
+    mut permit: ConnectionPermit,
 ) {
     let mut moves = Moves::default();
     loop {
@@ -229,6 +234,9 @@ async fn serve<S: Service>(
             Ok(None) => return close_idle(&connection),
             Err(error) => return refuse_head::<S>(connection, origin.as_ref(), &error).await,
         };
+        if permit.is_newcomer() && service.settles(&head) {
+            permit.settle();
+        }
         let draining = shard.drain.is_draining();
         let crowded = origin.as_ref().is_some_and(|origin| origin.permit.is_none());
         let mut exchange = exchange(connection, &shard.proxies, head, origin, !draining);

@@ -35,7 +35,7 @@ pub struct RelayServer<S> {
 
 impl<S: Service> RelayServer<S> {
     /// Serves a connection of another node until it closes.
-    pub async fn serve(self: Rc<Self>, socket: Socket, permit: ConnectionPermit) {
+    pub async fn serve(self: Rc<Self>, socket: Socket, mut permit: ConnectionPermit) {
         socket.notice_loss();
         let socket = Rc::new(socket);
         let timer = self.shard.sweeper.watch(Rc::clone(&socket));
@@ -50,6 +50,7 @@ impl<S: Service> RelayServer<S> {
         let Some(header) = next_relay_header(&mut connection).await else {
             return;
         };
+        permit.settle();
         let log = SessionLog {
             id: header.request_id,
             client: header.peer.ip().to_canonical(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::connection::{put, read_frame, read_hello, write_frames};
@@ -20,6 +20,7 @@ use crate::limits::{
     HANDSHAKES_MAX_COUNT, HELLO_MAX_BYTES, PEER_TIMEOUT_S, REQUESTS_QUEUED_MAX_BYTES,
     REQUESTS_QUEUED_MAX_COUNT,
 };
+use crate::newcomers::{Newcomer, Newcomers};
 
 /// Accepts connections and serves their requests.
 pub struct Listener {
@@ -105,18 +106,19 @@ impl Listener {
             service,
         };
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX_COUNT));
-        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX_COUNT));
+        let handshakes = Newcomers::default();
         let mut tasks = JoinSet::new();
         loop {
             // Connections over the limit wait in the kernel's queue.
-            let (Ok(connection), Ok(handshake)) = (
-                Arc::clone(&connections).acquire_owned().await,
-                Arc::clone(&handshakes).acquire_owned().await,
-            ) else {
+            let Ok(connection) = Arc::clone(&connections).acquire_owned().await else {
                 return;
             };
             match self.socket.accept().await {
                 Ok((stream, from)) => {
+                    let Some(handshake) = handshakes.add_within(HANDSHAKES_MAX_COUNT, &stream, from.ip())
+                    else {
+                        continue;
+                    };
                     tune(&stream);
                     let server = server.clone();
                     tasks.spawn(async move {
@@ -137,7 +139,7 @@ impl Listener {
 }
 
 impl Server {
-    async fn connection(&self, stream: TcpStream, handshake: OwnedSemaphorePermit) -> Result<(), String> {
+    async fn connection(&self, stream: TcpStream, handshake: Newcomer) -> Result<(), String> {
         let limit = Duration::from_secs(HANDSHAKE_TIMEOUT_S);
         let (stream, decoder, peer) = tokio::time::timeout(limit, self.handshake(stream))
             .await
