@@ -6,12 +6,13 @@ use std::rc::Rc;
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
+use filegrid_common::safe_text::hide_secrets;
 use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, Framing, RequestHead};
 use filegrid_http::urlencoded::pairs;
 use futures::future::LocalBoxFuture;
 
-use crate::response::secret_urls::shown_path;
+use crate::request::json::shown_name;
 use crate::upload::tus::method_of;
 
 /// Methods of a route that only reads.
@@ -251,6 +252,7 @@ impl<S> Route<S> {
             let names = self.rules.query.names();
             let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
             if let Some((name, _)) = parameters.find(|(name, _)| !names.contains(&name.as_ref())) {
+                let name = shown_name(&name);
                 return Err(Error::BadRequest(format!("the parameter {name} is unknown")));
             }
         }
@@ -301,7 +303,7 @@ fn lookup<'r, S>(routes: &'r [Route<S>], head: &RequestHead) -> Result<(&'r Rout
             if route.methods.split(", ").any(|known| known == method) {
                 // `DELETE /bin/$ID` with an empty variable must not empty the bin.
                 if method == "DELETE" && head.path().ends_with('/') && !route.path.ends_with('}') {
-                    let path = shown_path(head);
+                    let path = head.path();
                     return Err(Error::NotFound(format!("there is no ID at the end of {path}")));
                 }
                 return Ok((route, parameters));
@@ -310,7 +312,9 @@ fn lookup<'r, S>(routes: &'r [Route<S>], head: &RequestHead) -> Result<(&'r Rout
         }
     }
     if allowed.is_empty() {
-        return Err(Error::NotFound(format!("there is no route {}", shown_path(head))));
+        // Clients may log the reply.
+        let path = hide_secrets(head.path());
+        return Err(Error::NotFound(format!("there is no route {path}")));
     }
     Err(Error::MethodNotAllowed {
         allow: allowed.join(", "),

@@ -9,12 +9,17 @@ use filegrid_tree::TreePath;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 
-use super::{field_names, form};
+use super::{form, json};
 use crate::limits::LIST_BODY_MAX_BYTES;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// UTF-8 byte order mark, with which many Windows tools begin JSON.
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+// Clients see the message of a deserializer only if it begins with "expected".
+const NO_NUMBER: &str = "expected a whole number from 0 on";
+const NO_FLAG: &str = "expected true or false";
+const TOO_LARGE: &str = "expected a number that is not too large";
 
 /// `{"Params":"/dir"}`.
 #[derive(Debug, Default, Deserialize)]
@@ -49,6 +54,11 @@ pub(crate) async fn read_object(exchange: &mut Exchange, max_bytes: usize) -> Re
         // serde would accept an array, and assign its values to the fields by their order.
         "" | "application/json" if body.trim_ascii_start().starts_with(b"{") => Ok(body),
         "" | "application/json" => Err(Error::BadRequest("the body is not a JSON object".to_owned())),
+        // `curl -d` labels everything as a form.
+        FORM if body.trim_ascii_start().starts_with(b"{") => Err(Error::BadRequest(
+            "the body is labelled as a form, but this looks like JSON; send Content-Type: application/json"
+                .to_owned(),
+        )),
         FORM => form::to_json(&body),
         other => Err(Error::UnsupportedMedia(format!(
             "{other} is not understood: send application/json or application/x-www-form-urlencoded"
@@ -80,8 +90,7 @@ pub(crate) async fn read_up_to<T: DeserializeOwned>(
     max_bytes: usize,
 ) -> Result<T, Error> {
     let mut object = read_object(exchange, max_bytes).await?;
-    field_names::normalize::<T>(&mut object);
-    serde_json::from_slice(&object).map_err(|error| Error::BadRequest(format!("the body: {error}")))
+    json::parse("the body", &mut object)
 }
 
 /// Deserializes a number, which forms send as text.
@@ -105,7 +114,7 @@ pub(crate) fn number_edit<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
     let Some(number) = optional_number(deserializer)? else {
         return Ok(Edit::Clear);
     };
-    let value = T::try_from(number).map_err(|_| D::Error::custom(format!("{number} is too large")))?;
+    let value = T::try_from(number).map_err(|_| D::Error::custom(TOO_LARGE))?;
     Ok(Edit::Set(value))
 }
 
@@ -126,7 +135,9 @@ pub(crate) fn list_edit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Ed
 /// Returns 0 for null and for an empty text.
 pub(crate) fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
     let time_ms = optional_number(deserializer)?.unwrap_or(0);
-    i64::try_from(time_ms).map(Some).map_err(D::Error::custom)
+    i64::try_from(time_ms)
+        .map(Some)
+        .map_err(|_| D::Error::custom(TOO_LARGE))
 }
 
 /// Deserializes true or false, which forms send as text. Returns `None` for null and for an empty text.
@@ -139,9 +150,9 @@ pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<
             "" => Ok(None),
             "true" | "1" => Ok(Some(true)),
             "false" | "0" => Ok(Some(false)),
-            _ => Err(D::Error::custom(format!("{text} is not true or false"))),
+            _ => Err(D::Error::custom(NO_FLAG)),
         },
-        Some(Plain::Number(_)) => Err(D::Error::custom("true or false is needed")),
+        Some(Plain::Number(_)) => Err(D::Error::custom(NO_FLAG)),
     }
 }
 
@@ -155,7 +166,7 @@ pub(crate) fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 #[derive(Deserialize)]
 #[serde(
     untagged,
-    expecting = "a whole number from 0 on, a text, true or false is needed"
+    expecting = "expected a whole number from 0 on, a text, true or false"
 )]
 enum Plain {
     Flag(bool),
@@ -164,7 +175,7 @@ enum Plain {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a list of texts is needed")]
+#[serde(untagged, expecting = "expected a list of texts")]
 enum List {
     Array(Vec<String>),
     Text(String),
@@ -174,10 +185,8 @@ impl Plain {
     fn into_number<E: serde::de::Error>(self) -> Result<u64, E> {
         match self {
             Self::Number(number) => Ok(number),
-            Self::Text(text) => text
-                .parse()
-                .map_err(|_| E::custom(format!("{text} is no number"))),
-            Self::Flag(_) => Err(E::custom("a number is needed")),
+            Self::Text(text) => text.parse().map_err(|_| E::custom(NO_NUMBER)),
+            Self::Flag(_) => Err(E::custom(NO_NUMBER)),
         }
     }
 }

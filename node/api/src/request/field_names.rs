@@ -39,7 +39,7 @@ pub(crate) fn normalize<T: DeserializeOwned>(json: &mut [u8]) {
 }
 
 /// Returns the length of a JSON string without its quotes. `text` begins behind the first one.
-fn string_bytes(text: &[u8]) -> usize {
+pub(super) fn string_bytes(text: &[u8]) -> usize {
     let mut at = 0;
     while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
         at += found;

@@ -23,8 +23,6 @@ pub(crate) fn number(name: &str, value: &str, range: RangeInclusive<u64>) -> Res
     let number = value.parse().ok().filter(|number| range.contains(number));
     number.ok_or_else(|| {
         let (first, last) = range.into_inner();
-        Error::BadRequest(format!(
-            "{name}: expected a number from {first} to {last}, not {value:?}"
-        ))
+        Error::BadRequest(format!("{name}: expected a number from {first} to {last}"))
     })
 }

@@ -11,6 +11,7 @@ use super::kind::ResourceSettings;
 use crate::internal;
 use crate::request::body;
 use crate::request::field_names::{field_names, normalize};
+use crate::request::json::{convert, parse_exactly, shown_name};
 
 /// Fields of a JSON object.
 pub(crate) type Fields = Map<String, Value>;
@@ -66,9 +67,7 @@ impl ResourceRequest {
         normalize::<CommonFields>(&mut object);
         normalize::<S::Credentials>(&mut object);
         normalize::<S>(&mut object);
-        let settings = serde_json::from_slice(&object);
-        let mut settings: Fields =
-            settings.map_err(|error| Error::BadRequest(format!("the body: {error}")))?;
+        let mut settings: Fields = parse_exactly("the body", &object)?;
         let mut take = |names: &[&str]| -> Fields {
             let fields = names.iter().filter_map(|name| settings.remove_entry(*name));
             fields.collect()
@@ -117,7 +116,8 @@ pub(super) fn change_settings<S: ResourceSettings>(stored: &str, request: Fields
         .chain(field_names::<S::Credentials>().iter().copied())
         .collect();
     Err(Error::BadRequest(format!(
-        "the body: unknown field {unknown}, expected one of {}",
+        "the body: unknown field {}, expected one of {}",
+        shown_name(unknown),
         known.join(", ")
     )))
 }
@@ -135,8 +135,7 @@ pub(super) fn merge(fields: &mut Fields, request: Fields) {
 
 /// Parses fields of a request.
 pub(super) fn read_fields<T: DeserializeOwned>(fields: Fields) -> Result<T, Error> {
-    serde_path_to_error::deserialize(Value::Object(fields))
-        .map_err(|error| Error::BadRequest(format!("the body: {error}")))
+    convert(Value::Object(fields))
 }
 
 pub(crate) fn write_fields(settings: &impl Serialize) -> Result<Fields, Error> {

@@ -1,7 +1,7 @@
 //! URLs that contain a secret: those of signed links, share links and resumable uploads.
 //!
-//! Whoever has such a URL needs no token. So pages of all origins may use it, and neither logs nor caches nor the
-//! `Referer` of other requests may contain it.
+//! Whoever has such a URL needs no token. So pages of all origins may use it, and neither caches nor the `Referer`
+//! of other requests may contain it. The formatters of the logs hide it.
 
 use filegrid_auth::{LINK_PATH, SHARE_PATH};
 use filegrid_base::error::Error;
@@ -12,23 +12,12 @@ use crate::upload::tus::is_tus;
 /// Beginnings of the paths, in front of the secret.
 const PREFIXES: [&str; 3] = [LINK_PATH, SHARE_PATH, "/api/uploads/"];
 
-/// Returns the part of a path in front of its secret; `None` if it has none.
-fn prefix_of(path: &str) -> Option<&'static str> {
-    let has_secret = |prefix: &&str| path.len() > prefix.len() && path.starts_with(*prefix);
-    PREFIXES.into_iter().find(has_secret)
-}
-
 /// Returns true if the URL of a request contains a secret.
 pub(crate) fn is_secret_url(head: &RequestHead) -> bool {
-    prefix_of(head.path()).is_some()
-}
-
-/// Returns the path of a request as errors and logs may show it.
-pub(crate) fn shown_path(head: &RequestHead) -> String {
-    match prefix_of(head.path()) {
-        Some(prefix) => format!("{prefix}…"),
-        None => head.path().to_owned(),
-    }
+    let mut secrets = PREFIXES
+        .iter()
+        .filter_map(|prefix| head.path().strip_prefix(prefix));
+    secrets.any(|secret| !secret.is_empty())
 }
 
 /// Adds the fields that protect a secret in the URL of a request, or in that of a new upload.
@@ -58,20 +47,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_not_shown() {
-        for (path, shown) in [
-            ("/l/v1.abc", "/l/…"),
-            ("/l/v1.abc/x", "/l/…"),
-            ("/s/abc/files", "/s/…"),
-            ("/api/uploads/v1.abc", "/api/uploads/…"),
-            ("/api/uploads/", "/api/uploads/"),
-            ("/api/links/v1.abc", "/api/links/v1.abc"),
-            ("/l", "/l"),
+    fn only_paths_below_the_prefixes_are_secret() {
+        for (path, is_secret) in [
+            ("/l/v1.abc", true),
+            ("/l/v1.abc/x", true),
+            ("/s/abc/files", true),
+            ("/api/uploads/v1.abc", true),
+            ("/api/uploads/", false),
+            ("/api/links/v1.abc", false),
+            ("/l", false),
         ] {
             let text = format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
             let (head, _) = parse_head(text.as_bytes()).unwrap().unwrap();
-            assert_eq!(shown_path(&head), shown);
-            assert_eq!(is_secret_url(&head), shown.ends_with('…'), "{path}");
+            assert_eq!(is_secret_url(&head), is_secret, "{path}");
         }
     }
 }

@@ -12,7 +12,8 @@ use filegrid_tree::{NewFile, Precondition, TreePath};
 use serde::Deserialize;
 
 use super::multipart::MultipartUpload;
-use crate::request::{body, field_names};
+use crate::request::body;
+use crate::request::json::{self, shown_name};
 use crate::{Api, parse_path};
 
 /// Bytes of a form that may not belong to files.
@@ -94,10 +95,10 @@ fn boundary(exchange: &Exchange) -> Result<String, Error> {
 /// The field `meta` maps each field to a directory. Without it, all files go to the root.
 async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Vec<NewFile>, Error> {
     let meta = upload.meta.take().map(|mut meta| {
-        field_names::normalize::<Meta>(&mut meta);
-        let json = meta.strip_prefix(body::BYTE_ORDER_MARK).unwrap_or(&meta);
-        serde_json::from_slice::<Meta>(json)
-            .map_err(|error| Error::BadRequest(format!("the field meta: {error}")))
+        if meta.starts_with(body::BYTE_ORDER_MARK) {
+            meta.drain(..body::BYTE_ORDER_MARK.len());
+        }
+        json::parse::<Meta>("the field meta", &mut meta)
     });
     let Some(meta) = meta.transpose()? else {
         let root = FieldTarget {
@@ -118,6 +119,7 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
         };
         let field = mapping.field;
         if targets.contains_key(&field) {
+            let field = shown_name(&field);
             return Err(Error::BadRequest(format!("meta maps the field {field} twice")));
         }
         targets.insert(field, target);
@@ -126,10 +128,12 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
     used.for_each(|target| target.is_used.set(true));
     if let Some((unused, _)) = targets.iter().find(|(_, target)| !target.is_used.get()) {
         return Err(Error::BadRequest(format!(
-            "meta maps the field {unused}, but no file has it"
+            "meta maps the field {}, but no file has it",
+            shown_name(unused)
         )));
     }
-    let unmapped = |field: &str| Error::BadRequest(format!("meta does not map the field {field}"));
+    let unmapped =
+        |field: &str| Error::BadRequest(format!("meta does not map the field {}", shown_name(field)));
     place(files, upload, |field| {
         targets.get(field).ok_or_else(|| unmapped(field))
     })
@@ -139,7 +143,10 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
 /// Parses the name of a file in `meta`. Unlike the name of a part, it has no folders.
 fn parse_name(name: &str) -> Result<TreePath, Error> {
     let refused = |cause: &dyn std::fmt::Display| {
-        Error::BadRequest(format!("the field meta: the name {name:?} is refused: {cause}"))
+        Error::BadRequest(format!(
+            "the field meta: the name {:?} is refused: {cause}",
+            shown_name(name)
+        ))
     };
     let path = TreePath::parse(name).map_err(|error| refused(&error))?;
     if path.name() != Some(name) {
