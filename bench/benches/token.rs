@@ -17,7 +17,7 @@ fn token(criterion: &mut Criterion) {
     let credentials = serde_json::json!({
         "AssociationKey": keys.association.to_string(), "AccessKey": keys.access_key, "SecretKey": keys.secret_key,
     });
-    let credentials = Credentials::parse(credentials.to_string().as_bytes()).unwrap();
+    let credentials: Credentials = serde_json::from_value(credentials).unwrap();
     let issued = block_on(login.login(credentials, [127, 0, 0, 1].into())).unwrap();
     let field = format!("Bearer {}", issued.token);
 

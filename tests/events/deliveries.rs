@@ -137,6 +137,35 @@ fn another_user_takes_over_a_webhook_of_a_deleted_one() {
 }
 
 #[test]
+fn the_user_who_changes_the_receiver_or_the_events_becomes_the_creator() {
+    let server = server();
+    let receiver = Receiver::start();
+    let creator = server.user("webhook.manage file.list", "/");
+    for (change, is_taken_over) in [
+        (json!({"description": "x", "url": receiver.url()}), false),
+        (json!({"url": format!("{}?other", receiver.url())}), true),
+        (json!({"paths": ["/other/**"]}), true),
+    ] {
+        let hook = Hook::create_as(&server, &creator, &receiver.url(), json!({}));
+        let target = format!("/webhooks/{}", hook.show(&server)["id"].as_str().unwrap());
+        let changed = server
+            .request(
+                &server.token,
+                "PATCH",
+                &target,
+                &[],
+                change.to_string().as_bytes(),
+            )
+            .json();
+        assert_eq!(
+            changed["createdBy"] == server.keys()[1],
+            is_taken_over,
+            "{change}"
+        );
+    }
+}
+
+#[test]
 fn a_new_secret_signs_beside_the_former_one() {
     let server = server();
     let receiver = Receiver::start();

@@ -90,3 +90,7 @@ pub(crate) const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
 pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;
 /// Resources on one page of a list. Only share links can be more.
 pub(crate) const RESOURCES_PAGE_COUNT: usize = 1000;
+/// Length from which a page of share links ends early: 1,000 links with one path take half of it.
+pub(crate) const RESOURCES_PAGE_BYTES: usize = 1 << 20;
+/// Share links of one account: a tenth of those of its association, so that others have room.
+pub(crate) const ACCOUNT_RESOURCES_MAX_COUNT: usize = 1000;

@@ -38,15 +38,6 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Parses the body of a login request.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::BadRequest`], which names the invalid field.
-    pub fn parse(json: &[u8]) -> Result<Self, Error> {
-        serde_json::from_slice(json).map_err(|error| Error::BadRequest(format!("the body: {error}")))
-    }
-
     /// Returns the AssociationKey; `None` if it is malformed.
     #[must_use]
     pub fn association(&self) -> Option<AssociationId> {

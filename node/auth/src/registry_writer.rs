@@ -5,9 +5,10 @@ use std::sync::Arc;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials::{self, UserKeys, new_user};
-use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Scopes, stored_creator};
+use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Resource, Scopes, stored_creator};
 use filegrid_tree::AssociationId;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use super::hash_pool::HashPool;
 use super::registry_cache::RegistryCache;
@@ -35,6 +36,17 @@ pub struct RegistryWriter {
     ///
     /// It is separate from logins, so that a flood of them cannot delay the change that ends it.
     pool: HashPool,
+    /// Resources that this node has submitted, and that the registry may not have yet.
+    pending: Mutex<Vec<Arc<Resource>>>,
+}
+
+/// Entry of [`RegistryWriter::pending`], removed when dropped.
+struct PendingResource<'a>(&'a RegistryWriter, Arc<Resource>);
+
+impl Drop for PendingResource<'_> {
+    fn drop(&mut self) {
+        self.0.pending.lock().retain(|other| !Arc::ptr_eq(other, &self.1));
+    }
 }
 
 impl RegistryWriter {
@@ -55,6 +67,7 @@ impl RegistryWriter {
             backend: authority,
             secrets,
             pool,
+            pending: Mutex::default(),
         }))
     }
 
@@ -83,6 +96,36 @@ impl RegistryWriter {
     /// See [`RegistryBackend::register`].
     pub async fn submit(&self, command: RegistryCommand) -> Result<Outcome, Error> {
         self.backend.register(command).await
+    }
+
+    /// Creates a resource if `check_room` agrees, which gets the others of its kind and association.
+    ///
+    /// They include those that this node is creating, so parallel requests pass no limit. Members cannot check a limit
+    /// that is newer than some of them: they would disagree about the result of a command.
+    ///
+    /// # Errors
+    ///
+    /// Those of `check_room` and of [`RegistryWriter::submit`].
+    pub async fn create_resource(
+        &self,
+        resource: Resource,
+        check_room: impl FnOnce(&mut dyn Iterator<Item = &Arc<Resource>>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (association, kind) = (resource.association, resource.kind);
+        let entry = PendingResource(self, Arc::new(resource.clone()));
+        {
+            let mut pending = self.pending.lock();
+            let registry = self.current();
+            let unknown = pending.iter().filter(|other| {
+                (other.association, other.kind) == (association, kind)
+                    && registry.resource(association, other.id).is_none()
+            });
+            check_room(&mut registry.resources_of(association, kind).chain(unknown))?;
+            pending.push(Arc::clone(&entry.1));
+        }
+        self.submit(RegistryCommand::CreateResource { resource })
+            .await
+            .map(drop)
     }
 
     /// Hashes the password of an account.

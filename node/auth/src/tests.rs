@@ -58,7 +58,7 @@ impl World {
     }
 
     fn send_login(&self, json: &str, peer: [u8; 4]) -> Result<AccessToken, Error> {
-        let credentials = Credentials::parse(json.as_bytes())?;
+        let credentials = serde_json::from_str(json).map_err(|error| Error::BadRequest(error.to_string()))?;
         block_on(self.login.login(credentials, peer.into()))
     }
 

@@ -16,6 +16,7 @@ use super::json::{
     write_fields,
 };
 use super::kind::{ResourceSettings, SettingsContext};
+use crate::limits::ACCOUNT_RESOURCES_MAX_COUNT;
 use crate::request::body;
 use crate::response::to_json;
 use crate::{internal, require_all, root_prefix, sees_root, strip_root};
@@ -58,27 +59,26 @@ impl<'a> ResourceAccess<'a> {
     }
 
     /// Returns true if a resource has the kind of the route, and the caller may see it.
-    fn sees<S: ResourceSettings>(&self, resource: &Resource) -> bool {
+    pub(super) fn sees<S: ResourceSettings>(&self, resource: &Resource) -> bool {
         let is_visible = match self.principal {
             None => resource.association.is_nil(),
             Some(_) if resource.association.is_nil() => !S::SHARED_FIELDS.is_empty(),
-            // Write-only accounts must not see the paths that others use.
-            Some(user) if user.is_write_only && resource.account != user.account => false,
+            Some(user) if user.account.is_some() && resource.account != user.account => false,
             Some(user) => sees_root(user, &resource.root),
         };
         is_visible && resource.kind == S::KIND
     }
 
-    /// Returns the resources that the caller may see, the oldest first.
-    pub(crate) fn list<S: ResourceSettings>(&self) -> Vec<Arc<Resource>> {
+    /// Returns the resources of which the caller [sees](Self::sees) some, the oldest first.
+    pub(super) fn candidates<S: ResourceSettings>(&self) -> Vec<Arc<Resource>> {
         let registry = self.registrar.current();
         let own = registry.resources_of(self.association(), S::KIND);
         let shared = self
             .principal
             .map(|_| registry.resources_of(AssociationId::NIL, S::KIND));
         let all = own.chain(shared.into_iter().flatten());
-        let mut found: Vec<_> = all.filter(|resource| self.sees::<S>(resource)).cloned().collect();
-        found.sort_by_key(|resource| (resource.created_at, resource.id));
+        let mut found: Vec<_> = all.cloned().collect();
+        found.sort_by_cached_key(|resource| (resource.created_at, resource.id));
         found
     }
 
@@ -112,6 +112,27 @@ impl<'a> ResourceAccess<'a> {
         Err(Error::Forbidden(format!(
             "the {name} {id} belongs to the operator, who alone can change it"
         )))
+    }
+
+    /// Returns a resource that the caller may change or delete. That of another user needs its scopes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::find_own`], and [`Error::Forbidden`], which names a scope.
+    pub(super) fn find_changeable<S: ResourceSettings>(&self, id: &str) -> Result<Arc<Resource>, Error> {
+        let resource = self.find_own::<S>(id)?;
+        if !self.is_creator(&resource) {
+            self.require(settings_of::<S>(&resource)?.scopes())?;
+        }
+        Ok(resource)
+    }
+
+    /// Returns true if the caller has created a resource. Operators share theirs.
+    fn is_creator(&self, resource: &Resource) -> bool {
+        // An account can get another name.
+        self.principal.is_none_or(|user| {
+            resource.account == user.account && (user.account.is_some() || resource.created_by == self.name)
+        })
     }
 
     /// Reads the body of a request that creates or changes a resource.
@@ -151,26 +172,74 @@ impl<'a> ResourceAccess<'a> {
             revision: 1,
         };
         self.apply::<S>(&mut resource, request)?;
-        let command = RegistryCommand::CreateResource {
-            resource: resource.clone(),
-        };
-        self.registrar.submit(command).await.map(|_| resource)
+        self.submit_new(resource.clone()).await.map(|()| resource)
+    }
+
+    async fn submit_new(&self, resource: Resource) -> Result<(), Error> {
+        let (account, name) = (resource.account, resource.kind.name());
+        let created = self.registrar.create_resource(resource, |others| {
+            if account.is_some()
+                && others.filter(|other| other.account == account).count() >= ACCOUNT_RESOURCES_MAX_COUNT
+            {
+                return Err(Error::Conflict(format!(
+                    "the account has {ACCOUNT_RESOURCES_MAX_COUNT} {name}s, the maximum; delete one first"
+                )));
+            }
+            Ok(())
+        });
+        created.await
     }
 
     /// Returns a resource as it is, and as a request would change it.
     ///
     /// # Errors
     ///
-    /// See [`Self::find_own`] and [`Self::create`].
+    /// See [`Self::find_changeable`] and [`Self::create`].
     pub(crate) fn prepare_update<S: ResourceSettings>(
         &self,
         id: &str,
         request: ResourceRequest,
     ) -> Result<(Arc<Resource>, Resource), Error> {
-        let old = self.find_own::<S>(id)?;
+        let old = self.find_changeable::<S>(id)?;
         let mut new = (*old).clone();
+        let is_enabled = request.enabled == Some(true);
         self.apply::<S>(&mut new, request)?;
+        if !self.is_creator(&old) && self.takes_over::<S>(&old, &new, is_enabled)? {
+            self.name.clone_into(&mut new.created_by);
+            new.account = self.principal.and_then(|user| user.account);
+        }
         Ok((old, new))
+    }
+
+    /// Returns true if a change of another user's resource makes the caller its creator.
+    ///
+    /// That holds for a change of its files or receivers, and for enabling one whose creator has lost its rights.
+    fn takes_over<S: ResourceSettings>(
+        &self,
+        old: &Resource,
+        new: &Resource,
+        is_enabled: bool,
+    ) -> Result<bool, Error> {
+        let (before, after): (S, S) = (settings_of(old)?, settings_of(new)?);
+        let is_same = after.reaches_same(&before, new.sealed != old.sealed);
+        let registry = self.registrar.current();
+        let lacks = |scopes: &[Scope]| match old.account {
+            None => missing_right(&registry, old.association, &old.created_by, &old.root, scopes).is_some(),
+            Some(id) => registry
+                .account(old.association, id)
+                .is_none_or(|account| !account.enabled),
+        };
+        if S::HAS_SUCCESSORS {
+            return Ok(!is_same || (is_enabled && lacks(after.scopes())));
+        }
+        // The former creator still has the URL.
+        if !is_same && lacks(before.scopes()) {
+            let name = S::KIND.name();
+            return Err(Error::Conflict(format!(
+                "the {name} has ended with the rights of its creator; create a new one"
+            )));
+        }
+        Ok(!is_same)
     }
 
     /// Stores the result of [`Self::prepare_update`].
@@ -179,6 +248,22 @@ impl<'a> ResourceAccess<'a> {
     ///
     /// [`Error::Conflict`] if another request has changed the resource meanwhile.
     pub(crate) async fn submit_update(&self, old: &Resource, new: Resource) -> Result<(), Error> {
+        if new.account == old.account {
+            return self.submit_change(old, new).await;
+        }
+        // No command changes the account, so the row is replaced. The first step checks the revision and the values,
+        // and leaves a disabled resource if a later one fails.
+        let disabled = Resource {
+            enabled: false,
+            created_by: old.created_by.clone(),
+            ..new.clone()
+        };
+        self.submit_change(old, disabled).await?;
+        self.submit_delete(old).await?;
+        self.submit_new(new).await
+    }
+
+    async fn submit_change(&self, old: &Resource, new: Resource) -> Result<(), Error> {
         let change = ResourceChange {
             settings: Some(new.settings),
             sealed: Some(new.sealed),
@@ -200,9 +285,13 @@ impl<'a> ResourceAccess<'a> {
     ///
     /// # Errors
     ///
-    /// See [`Self::find_own`]; [`Error::Conflict`] if another resource uses it.
+    /// See [`Self::find_changeable`]; [`Error::Conflict`] if another resource uses it.
     pub(crate) async fn delete<S: ResourceSettings>(&self, id: &str) -> Result<(), Error> {
-        let resource = self.find_own::<S>(id)?;
+        let resource = self.find_changeable::<S>(id)?;
+        self.submit_delete(&resource).await
+    }
+
+    async fn submit_delete(&self, resource: &Resource) -> Result<(), Error> {
         let command = RegistryCommand::DeleteResource {
             association: resource.association,
             id: resource.id,
@@ -263,18 +352,6 @@ impl<'a> ResourceAccess<'a> {
         resource.uses = uses;
         resource.settings = serde_json::to_string(&settings).map_err(internal)?;
         resource.enabled = request.enabled.unwrap_or(resource.enabled);
-        // Whoever enables a resource whose creator has lost its rights takes it over.
-        let (association, created_by) = (resource.association, &resource.created_by);
-        let lacks = missing_right(
-            &registry,
-            association,
-            created_by,
-            &resource.root,
-            settings.scopes(),
-        );
-        if S::HAS_SUCCESSORS && request.enabled == Some(true) && lacks.is_some() {
-            self.name.clone_into(&mut resource.created_by);
-        }
         Ok(())
     }
 

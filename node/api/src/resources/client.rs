@@ -12,8 +12,9 @@ use super::access::ResourceAccess;
 use super::json::ResourceJson;
 use super::kind::ResourceSettings;
 use crate::Api;
-use crate::limits::RESOURCES_PAGE_COUNT;
-use crate::request::pages::{PageRequest, describe_existing, pair_cursor};
+use crate::limits::{RESOURCES_PAGE_BYTES, RESOURCES_PAGE_COUNT};
+use crate::request::pages::{PageRequest, pair_cursor};
+use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
 
 /// Returns the routes of a kind.
@@ -22,8 +23,7 @@ pub(super) fn routes<S: ResourceSettings>() -> Vec<Route<Api>> {
         is_job: S::IS_JOB,
         ..RouteRules::managing(S::PATH.trim_start_matches('/'), &[S::SCOPE])
     };
-    let has_pages = S::KIND.max_count() > RESOURCES_PAGE_COUNT;
-    let list_rules = if has_pages { rules.paged() } else { rules };
+    let list_rules = if has_pages::<S>() { rules.paged() } else { rules };
     let one = &format!("{}/{{id}}", S::PATH);
     let mut routes = vec![
         list_rules.user(GET, S::PATH, list::<S>),
@@ -34,6 +34,11 @@ pub(super) fn routes<S: ResourceSettings>() -> Vec<Route<Api>> {
     ];
     routes.extend(S::actions(rules));
     routes
+}
+
+/// Returns true if the list of a kind can have a second page. Clients of other lists follow no cursor.
+fn has_pages<S: ResourceSettings>() -> bool {
+    S::KIND.max_count() > RESOURCES_PAGE_COUNT
 }
 
 impl Api {
@@ -57,16 +62,24 @@ async fn list<S: ResourceSettings>(
     exchange: &mut Exchange,
     principal: Rc<Principal>,
 ) -> Result<(), Error> {
-    let request = PageRequest::parse(exchange.head())?.with_limit(RESOURCES_PAGE_COUNT);
-    let after = request.after_pair()?;
+    let after = PageRequest::parse(exchange.head())?.after_pair()?;
     let key_of = |resource: &Resource| (resource.created_at, resource.id);
-    let all = api.resources(&principal).list::<S>().into_iter();
-    let rest = all.filter(|resource| after.is_none_or(|after| key_of(resource) > after));
-    let page = request.page(rest, |resource| pair_cursor(key_of(resource)));
-    let page = describe_existing(page, |resource| {
-        describe::<S>(api, exchange, &principal, &resource)
-    })?;
-    api.send_list(exchange, &page).await
+    let resources = api.resources(&principal);
+    let all = resources.candidates::<S>();
+    let skipped = all.partition_point(|resource| Some(key_of(resource)) <= after);
+    let (mut page, mut last) = (PageWriter::new(exchange)?, None);
+    for resource in all.iter().skip(skipped) {
+        exchange.files()?.pace().await?;
+        if !resources.sees::<S>(resource) {
+            continue;
+        }
+        if has_pages::<S>() && page.has_reached(RESOURCES_PAGE_COUNT, RESOURCES_PAGE_BYTES) {
+            return page.send(api, exchange, last.map(pair_cursor)).await;
+        }
+        page.push(describe::<S>(api, exchange, &principal, resource))?;
+        last = Some(key_of(resource));
+    }
+    page.send(api, exchange, None).await
 }
 
 async fn create<S: ResourceSettings>(
@@ -111,7 +124,9 @@ async fn delete<S: ResourceSettings>(
     exchange: &mut Exchange,
     principal: Rc<Principal>,
 ) -> Result<(), Error> {
-    let resource = api.own_resource::<S>(exchange, &principal)?;
+    let resource = api
+        .resources(&principal)
+        .find_changeable::<S>(exchange.parameter(0))?;
     S::check_change(&api.engines, &resource, None).await?;
     api.resources(&principal)
         .delete::<S>(exchange.parameter(0))

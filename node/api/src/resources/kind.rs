@@ -68,7 +68,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// `now_ms` is the time in Unix milliseconds.
     fn complete(&mut self, _now_ms: i64) {}
 
-    /// Returns the scopes that the creator needs, and everyone who changes the resource.
+    /// Returns the scopes that the creator needs, and everyone else who changes or deletes the resource.
     fn scopes(&self) -> &'static [Scope] {
         &[Self::SCOPE]
     }
@@ -85,6 +85,11 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     fn may_keep_credentials(&self, _old: &Self) -> bool {
         true
     }
+
+    /// Returns true if these settings reach the same files as `old` ones, for the same receivers.
+    ///
+    /// Otherwise the user who makes the change becomes the creator, so that its access ends with its rights.
+    fn reaches_same(&self, old: &Self, has_new_credentials: bool) -> bool;
 
     /// Refuses settings that cannot work.
     ///

@@ -55,6 +55,11 @@ impl ResourceSettings for MirrorSettings {
         vec![self.target]
     }
 
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        (&self.path, &self.r#match, &self.exclude) == (&old.path, &old.r#match, &old.exclude)
+            && (self.target, &self.prefix) == (old.target, &old.prefix)
+    }
+
     fn check(&self, context: &SettingsContext<'_, NoCredentials>) -> Result<(), Error> {
         MirroredFiles::with_settings(context.association, context.id, context.root, self)?;
         match find_overlap(context.registry, context.association, context.id, self) {

@@ -4,8 +4,8 @@
 //! these: `client` has the handlers for API users, and `operator` those for the operator.
 //!
 //! In JSON, a resource has the fields of its settings, and those that all resources have. An API user sees the
-//! resources whose root is its own or below it. Paths in the settings begin at the root of the resource, which is that
-//! of its creator.
+//! resources whose root is its own or below it, and an account those that it has created. Paths in the settings begin
+//! at the root of the resource, which is that of its first creator.
 
 mod access;
 mod client;

@@ -58,7 +58,7 @@ impl Admin {
 
 async fn list<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
     let resources = admin.resources();
-    let page = Page::whole(resources.list::<S>());
+    let page = Page::whole(resources.candidates::<S>());
     let page = describe_existing(page, |resource| resources.describe::<S>(&resource))?;
     admin.json_of(exchange, &page).await
 }

@@ -41,6 +41,12 @@ impl ResourceSettings for RetentionSettings {
         self.target.into_iter().collect()
     }
 
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        (&self.path, &self.pattern, self.older_than_days, self.by)
+            == (&old.path, &old.pattern, old.older_than_days, old.by)
+            && (self.action, &self.to, self.target) == (old.action, &old.to, old.target)
+    }
+
     fn check(&self, context: &SettingsContext<'_, NoCredentials>) -> Result<(), Error> {
         self.check_fields(context.root)?;
         let old = context.registry.resource(context.association, context.id);

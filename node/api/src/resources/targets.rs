@@ -49,6 +49,10 @@ impl ResourceSettings for TargetSettings {
         self.has_same_address(old)
     }
 
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        self.has_same_address(old)
+    }
+
     fn check(&self, context: &SettingsContext<'_, TargetCredentials>) -> Result<(), Error> {
         let is_operators = context.association.is_nil();
         self.check_fields(context.credentials, is_operators)

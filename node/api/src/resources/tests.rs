@@ -54,6 +54,10 @@ impl ResourceSettings for Server {
         self.host == old.host
     }
 
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        self.host == old.host
+    }
+
     fn check(&self, context: &SettingsContext<'_, ServerCredentials>) -> Result<(), Error> {
         match context.credentials.password {
             Some(_) => Ok(()),
@@ -81,6 +85,10 @@ impl ResourceSettings for Copied {
 
     fn uses(&self) -> Vec<Uuid> {
         vec![self.target]
+    }
+
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        self.target == old.target
     }
 
     fn check(&self, _: &SettingsContext<'_, NoCredentials>) -> Result<(), Error> {
@@ -131,7 +139,7 @@ impl World {
         let credentials = json!({
             "AssociationKey": keys.association, "AccessKey": keys.access_key, "SecretKey": keys.secret_key,
         });
-        let credentials = Credentials::parse(credentials.to_string().as_bytes()).unwrap();
+        let credentials: Credentials = serde_json::from_value(credentials).unwrap();
         let token = block_on(self.login.login(credentials, [127, 0, 0, 1].into())).unwrap();
         let authenticator = Authenticator::new(Arc::clone(self.registrar.registry()));
         authenticator.authenticate_token(token.token.as_bytes()).unwrap()
@@ -160,6 +168,11 @@ fn update<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str, body: &
 fn get<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str) -> Value {
     let found = resources.find::<S>(id).unwrap();
     serde_json::to_value(resources.describe::<S>(&found).unwrap()).unwrap()
+}
+
+fn count(resources: &ResourceAccess<'_>) -> usize {
+    let all = resources.candidates::<Server>();
+    all.iter().filter(|it| resources.sees::<Server>(it)).count()
 }
 
 #[track_caller]
@@ -243,10 +256,7 @@ fn users_see_and_use_resources_below_their_root() {
     let server = json!({"host": "one", "password": "secret"});
     let high = create::<Server>(&above, &server).unwrap();
     let low = create::<Server>(&below, &server).unwrap();
-    assert_eq!(
-        [above.list::<Server>().len(), below.list::<Server>().len()],
-        [2, 1]
-    );
+    assert_eq!([&above, &below].map(count), [2, 1]);
     assert_eq!(get::<Server>(&above, &low)["root"], "/a");
     refused(below.find::<Server>(&high), "does not exist");
     refused(below.find::<Copied>(&low), "does not exist");
@@ -274,10 +284,7 @@ fn the_operators_targets_can_be_used_and_not_changed() {
     let server = json!({"host": "one", "maxSize": 7, "password": "secret"});
     let id = create::<Server>(&operator, &server).unwrap();
     create::<Server>(&resources, &server).unwrap();
-    assert_eq!(
-        [operator.list::<Server>().len(), resources.list::<Server>().len()],
-        [1, 2]
-    );
+    assert_eq!([&operator, &resources].map(count), [1, 2]);
     let shown = get::<Server>(&resources, &id);
     assert_eq!(
         (&shown["host"], &shown["createdBy"]),
@@ -318,4 +325,21 @@ fn a_user_with_the_scopes_takes_a_stopped_resource_over_by_enabling_it() {
     refused(update::<Copied>(&world.of(&third), &id, &enable), "file.read");
     update::<Copied>(&world.of(&second), &id, &enable).unwrap();
     assert_eq!(creator(), second.access_key);
+}
+
+#[test]
+fn the_user_who_changes_the_receiver_becomes_the_creator() {
+    let world = World::new();
+    let (first, second) = (world.user(ALL, "/"), world.user(ALL, "/"));
+    let id = create::<Server>(&world.of(&first), &json!({"host": "one", "password": "a"})).unwrap();
+    for (change, creator) in [
+        (json!({"maxSize": 1.0, "password": "b"}), &first),
+        (json!({"host": "two", "password": "c"}), &second),
+    ] {
+        update::<Server>(&world.of(&second), &id, &change).unwrap();
+        assert_eq!(
+            get::<Server>(&world.of(&first), &id)["createdBy"],
+            creator.access_key
+        );
+    }
 }

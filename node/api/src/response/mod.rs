@@ -2,6 +2,7 @@
 
 mod cors;
 pub(crate) mod json_array;
+pub(crate) mod page_writer;
 pub(crate) mod secret_urls;
 
 use std::borrow::Cow;

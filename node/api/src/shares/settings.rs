@@ -202,6 +202,10 @@ impl ResourceSettings for ShareSettings {
         }
     }
 
+    fn reaches_same(&self, old: &Self, has_new_password: bool) -> bool {
+        self.paths == old.paths && self.access == old.access && !has_new_password
+    }
+
     fn check(&self, context: &SettingsContext<'_, ShareCredentials>) -> Result<(), Error> {
         self.check_paths(context.root)?;
         if self.expires_at.is_some_and(|time_ms| time_ms < TIME_MIN_MS) {

@@ -28,8 +28,9 @@ use self::json::{
     NewWebhookJson, ReplayRequest, SecretJson, WebhookJson, WebhookRequest, WebhookWithStatus, missing_url,
 };
 use crate::limits::{DELIVERIES_PAGE_COUNT, WEBHOOK_SECRET_OVERLAP_MS};
-use crate::request::pages::{PageRequest, describe_existing};
+use crate::request::pages::PageRequest;
 use crate::request::{body, query};
+use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
 use crate::{Api, Engines, internal, root_prefix, sees_root};
 
@@ -114,10 +115,12 @@ impl Api {
             .collect();
         webhooks.sort_by_key(|webhook| (webhook.created_at, webhook.id));
         let prefix = root_prefix(&principal);
-        let page = describe_existing(Page::whole(webhooks), |webhook| {
-            self.with_status(webhook, &prefix)
-        })?;
-        self.send_list(exchange, &page).await
+        let mut page = PageWriter::new(exchange)?;
+        for webhook in webhooks {
+            exchange.files()?.pace().await?;
+            page.push(self.with_status(webhook, &prefix))?;
+        }
+        page.send(self, exchange, None).await
     }
 
     async fn get_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
@@ -130,16 +133,24 @@ impl Api {
         principal.require(Scope::FileList)?;
         let request: WebhookRequest = body::read(exchange).await?;
         let mut change = request.into_change(|| self.base_url(exchange))?;
-        let mut changed = Arc::unwrap_or_clone(self.visible_webhook(exchange, &principal)?);
+        let old = self.visible_webhook(exchange, &principal)?;
+        let mut changed = Webhook::clone(&old);
+        changed.url = change.url.clone().unwrap_or(changed.url);
         changed.link_url = change.link_url.clone().unwrap_or(changed.link_url);
-        require_files(&principal, &changed)?;
-        // Whoever enables a webhook whose creator has lost its rights takes it over.
-        if change.enabled == Some(true) && needs_new_creator(&self.registrar.current(), &changed) {
-            change.created_by = Some(principal.access_key.clone());
-        }
         changed.types = change.types.clone().unwrap_or(changed.types);
         changed.paths = change.paths.clone().unwrap_or(changed.paths);
         changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
+        require_files(&principal, &changed)?;
+        if old.created_by != principal.access_key {
+            require_files(&principal, &old)?;
+        }
+        // Whoever changes the events or their receiver takes the webhook over, so that its access ends with its
+        // rights. So does whoever enables one whose creator has lost them.
+        let is_resumed =
+            change.enabled == Some(true) && needs_new_creator(&self.registrar.current(), &changed);
+        if changed != *old || is_resumed {
+            change.created_by = Some(principal.access_key.clone());
+        }
         check_patterns(&changed)?;
         self.submit_change(&changed, change).await?;
         self.get_webhook(exchange, principal).await
