@@ -10,6 +10,7 @@ mod import_files;
 mod interruptions;
 mod jobs;
 mod links;
+mod logout;
 mod member;
 mod monitoring;
 mod nodes;

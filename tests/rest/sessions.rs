@@ -1,6 +1,10 @@
 //! Tests of accounts that log in over HTTP, and of sessions of browsers.
 
-use filegrid_harness::{Response, Server, until};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use filegrid_harness::{Response, Server, request, until};
 use serde_json::{Value, json};
 
 use crate::rest::forge::{Forge, now_s};
@@ -121,4 +125,88 @@ fn a_session_is_renewed_while_it_is_in_use() {
     assert_eq!((read.status, cookie(&read)), (200, None));
     let old = ask(json!({"exp": now_s() + 400, "auth_time": now_s() - 24 * 3600}));
     assert_eq!((old.status, cookie(&old)), (200, None));
+}
+
+#[test]
+fn a_logout_ends_its_login_with_all_renewals_and_no_other() {
+    let mut server = Server::start();
+    server.add_account("anna", "secret", "/", "RW");
+    let post = |server: &Server, session: &str, target: &str| {
+        let fields = [("Cookie", session), ("Origin", "http://localhost")];
+        server.request("", "POST", target, &fields, b"")
+    };
+    let [first, other] = [(); 2].map(|()| cookie(&log_in(&server, "anna", true)).unwrap());
+    let [renewed, copy] = [(); 2].map(|()| cookie(&post(&server, &first, "/apiaccess/renew")).unwrap());
+    for _ in 0..2 {
+        assert_eq!(post(&server, &renewed, "/apiaccess/logout").status, 204);
+        for session in [&first, &renewed, &copy] {
+            post(&server, session, "/api/list/entries").is_problem(401);
+            post(&server, session, "/apiaccess/renew").is_problem(401);
+        }
+        assert_eq!(post(&server, &other, "/api/list/entries").status, 200);
+        server.kill_and_restart();
+    }
+    let shares = server.request(&server.token, "GET", "/shares", &[], b"");
+    assert_eq!(shares.json()["items"], json!([]));
+}
+
+#[test]
+fn a_logout_ends_running_requests() {
+    let server = Server::start();
+    let token = server.login(server.keys());
+    let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+    let fields = [("Accept", "text/event-stream"), ("Connection", "close")];
+    stream
+        .write_all(&request(&token, "GET", "/events?cursor=now", &fields, b""))
+        .unwrap();
+    let mut start = [0; 12];
+    stream.read_exact(&mut start).unwrap();
+    assert_eq!(&start, b"HTTP/1.1 200");
+    assert_eq!(
+        server
+            .request(&token, "POST", "/apiaccess/logout", &[], b"")
+            .status,
+        204
+    );
+    // An open stream has a heartbeat every 15 seconds.
+    stream.set_read_timeout(Some(Duration::from_secs(14))).unwrap();
+    stream.read_to_end(&mut Vec::new()).unwrap();
+}
+
+#[test]
+fn the_logouts_of_one_user_leave_room_for_others() {
+    let server = Server::start();
+    let forge = Forge::of(&server);
+    let log_out = |token: &str| server.request(token, "POST", "/apiaccess/logout", &[], b"");
+    for number in 0..=100 {
+        let status = log_out(&forge.with(json!({"jti": number.to_string()}))).status;
+        assert_eq!(status, if number < 100 { 204 } else { 429 });
+    }
+    assert_eq!(log_out(&server.user("file.list", "/")).status, 204);
+}
+
+#[test]
+fn foreign_pages_neither_begin_nor_end_a_session() {
+    let server = Server::start();
+    server.add_account("anna", "secret", "/", "RW");
+    let session = cookie(&log_in(&server, "anna", true)).unwrap();
+    let login = |session| json!({"username": "anna", "password": "secret", "session": session}).to_string();
+    for origin in ["https://app.example.com", "null"] {
+        let fields = [("Origin", origin), ("Cookie", session.as_str())];
+        let post =
+            |token, target, body: &str| server.request(token, "POST", target, &fields, body.as_bytes());
+        for refused in [
+            post("", "/apiaccess/login", &login(true)),
+            post("", "/apiaccess/logout", ""),
+        ] {
+            refused.is_problem(403);
+            assert_eq!(cookie(&refused), None);
+        }
+        let own = token(&post("", "/apiaccess/login", &login(false)));
+        let ended = post(&own, "/apiaccess/logout", "");
+        assert_eq!((ended.status, cookie(&ended)), (204, None));
+        post(&own, "/apiaccess/renew", "").is_problem(401);
+    }
+    let read = server.request("", "GET", "/events?cursor=now", &[("Cookie", &session)], b"");
+    assert_eq!(read.status, 200);
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::credentials::random_text;
@@ -12,7 +13,9 @@ use filegrid_common::registry::{Access, Account, ApiUser, Registry, Scope, Scope
 use filegrid_tree::{Actor, AssociationId, TreePath};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
+use super::logout::has_ended;
 use super::registry_cache::RegistryCache;
 use super::secret_box::SecretBox;
 use super::signing_keys;
@@ -39,6 +42,19 @@ pub(super) struct Claims {
     /// Time of the login, if the token was renewed since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     auth_time: Option<u64>,
+    /// ID of the login, if the token was renewed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sid: Option<Uuid>,
+}
+
+impl Claims {
+    /// Returns the ID of the login, which follows from the `jti` of its first token.
+    fn login(&self) -> Uuid {
+        self.sid.unwrap_or_else(|| {
+            let sum = digest(&SHA256, self.jti.as_bytes());
+            Uuid::from_bytes(sum.as_ref().first_chunk().copied().unwrap_or_default())
+        })
+    }
 }
 
 /// Owner of tokens: an API user or an account.
@@ -180,6 +196,8 @@ pub struct Principal {
     pub is_write_only: bool,
     /// Version of the secret or the account.
     version: u64,
+    /// ID of the login, which all its tokens share; `None` without a token.
+    pub(super) login: Option<Uuid>,
     /// Time of the login, in Unix seconds.
     login_s: u64,
     /// Time at which the API user expires, in Unix seconds.
@@ -209,10 +227,11 @@ impl Principal {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidToken`] if the token was revoked, [`Error::Forbidden`] if the root has changed.
+    /// [`Error::InvalidToken`] after a revocation or logout, [`Error::Forbidden`] if the root has changed.
     pub fn check_current(&self, registry: &Registry) -> Result<Scopes, Error> {
         let name = (self.access_key.as_str(), self.account);
         let owner = TokenOwner::find(registry, self.association, name, self.version)?;
+        check_login(registry, self.login)?;
         if owner.root()? != self.root {
             return Err(Self::changed_rights());
         }
@@ -247,6 +266,7 @@ impl Principal {
             root: owner.root()?,
             is_write_only: owner.is_write_only(),
             version: owner.version(),
+            login: None,
             login_s: now_s,
             owner_ends_s: owner.ends_s(),
             expires_s: now_s,
@@ -328,6 +348,7 @@ pub(super) fn sign(
         sv: owner.version(),
         account: owner.account(),
         auth_time: None,
+        sid: None,
     };
     sign_claims(registry, secrets, &claims)
 }
@@ -355,6 +376,7 @@ pub(super) fn renew(
         sv: principal.version,
         account: principal.account,
         auth_time: Some(principal.login_s),
+        sid: principal.login,
     };
     sign_claims(registry, secrets, &claims).map(|token| (token, lifetime_s))
 }
@@ -435,9 +457,12 @@ impl Authenticator {
         let registry = self.registry.current();
         let name = (claims.sub.as_str(), claims.account);
         let owner = TokenOwner::find(&registry, claims.assoc, name, claims.sv)?;
+        let login = Some(claims.login());
+        check_login(&registry, login)?;
         let granted = Scopes::parse(&claims.scope).map_err(|_| bad_token())?;
         Ok(Principal {
             scopes: granted.and(owner.scopes()),
+            login,
             login_s: claims.auth_time.unwrap_or(claims.iat),
             // Cached results do not see that the user has expired.
             expires_s: claims.exp.min(owner.ends_s()),
@@ -496,6 +521,14 @@ pub(super) fn bearer(authorization: Option<&[u8]>) -> Result<&[u8], Error> {
             "send Authorization: Bearer <token>".to_owned(),
         )),
     }
+}
+
+/// Refuses a login that a logout has ended.
+fn check_login(registry: &Registry, login: Option<Uuid>) -> Result<(), Error> {
+    if login.is_some_and(|login| has_ended(registry, login)) {
+        return Err(Error::InvalidToken("the login has ended: log in again"));
+    }
+    Ok(())
 }
 
 fn bad_token() -> Error {

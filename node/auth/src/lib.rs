@@ -7,7 +7,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `login`, `account`, `jwt` | logins of API users and of accounts; tokens |
+//! | `login`, `account`, `jwt`, `logout` | logins of API users and of accounts; tokens; ended logins |
 //! | `hash_pool`, `password_cache`, `imported_passwords` | checks of passwords |
 //! | `login_throttle`, `failed_logins` | delays after failed logins |
 //! | `registry_cache`, `registry_file` | this node's copy of the registry, in memory and on disk |
@@ -31,6 +31,7 @@ mod key_agreement;
 pub mod limits;
 mod login;
 mod login_throttle;
+mod logout;
 mod operator_token;
 mod own_uploads;
 mod password_cache;

@@ -18,6 +18,14 @@ pub(crate) const REGISTRY_CHANGES_PART: u64 = 4;
 pub(crate) const CONTACT_LOST_RETRY_S: u64 = 5;
 /// Time after a login until which its tokens can be renewed, part of the API contract.
 pub(crate) const LOGIN_MAX_S: u64 = 24 * 3600;
+/// Time for which an ended login is remembered after its last token would have expired.
+///
+/// A node without contact to the cluster renews tokens for ten minutes, and clocks differ.
+pub(crate) const LOGOUT_MARGIN_S: u64 = 3600;
+/// Ended logins that are remembered for an association: a tenth of those of the cluster.
+pub(crate) const LOGOUTS_ASSOCIATION_MAX_COUNT: usize = 1000;
+/// Ended logins that are remembered for an API user or account: a tenth of those of its association.
+pub(crate) const LOGOUTS_USER_MAX_COUNT: usize = 100;
 /// Longest token that is verified.
 pub const TOKEN_MAX_BYTES: usize = 4096;
 /// Verified tokens that a shard caches.

@@ -44,6 +44,19 @@ impl Api {
         Ok(principal)
     }
 
+    /// Refuses a login or logout that a page of another server makes a browser send.
+    ///
+    /// Browsers send `Origin` with each `POST`, so a request without one comes from a program.
+    pub(super) fn refuse_foreign_page(&self, exchange: &Exchange) -> Result<(), Error> {
+        if exchange.head().header("origin").is_none() || self.is_own_origin(exchange) {
+            return Ok(());
+        }
+        Err(Error::Forbidden(
+            "only pages of this server can begin or end a session; use a token, or set external_url"
+                .to_owned(),
+        ))
+    }
+
     /// Returns true if a page of this server sends the request.
     fn is_own_origin(&self, exchange: &Exchange) -> bool {
         let head = exchange.head();
@@ -70,7 +83,7 @@ pub(crate) fn has_session(head: &RequestHead) -> bool {
 }
 
 /// Returns the token in the session cookie of a request, unless it has an `Authorization` field.
-fn session_token(head: &RequestHead) -> Option<&[u8]> {
+pub(super) fn session_token(head: &RequestHead) -> Option<&[u8]> {
     if head.header("authorization").is_some() {
         return None;
     }

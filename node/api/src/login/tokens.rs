@@ -52,6 +52,10 @@ impl Api {
             name: request.username.clone(),
         };
         require_tls(exchange)?;
+        let is_session = request.session.unwrap_or(false);
+        if is_session {
+            self.refuse_foreign_page(exchange)?;
+        }
         let client = exchange.client().ip();
         let account = self
             .login
@@ -64,7 +68,7 @@ impl Api {
             name: account.username.clone(),
         };
         let token = self.login.account_token(&account)?;
-        if !request.session.unwrap_or(false) {
+        if !is_session {
             return self.json_of(exchange, &token).await;
         }
         self.reply_with_session(exchange, &token).await
@@ -95,9 +99,27 @@ impl Api {
         self.json_of(exchange, &session).await
     }
 
-    /// Ends the session of a browser, which cannot remove the cookie itself.
+    /// Ends the login of a token or a session, and removes the cookie, which a page cannot do itself.
     pub(crate) async fn logout(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        session::end_session(exchange);
+        let authorization = exchange.head().header("authorization");
+        let principal = match session::session_token(exchange.head()) {
+            Some(token) => self.authenticator.authenticate_token(token),
+            None => self.authenticator.authenticate(authorization),
+        };
+        let has_token = authorization.is_some();
+        match self.refuse_foreign_page(exchange) {
+            Ok(()) => session::end_session(exchange),
+            // A page of any origin may end the login of its own token.
+            Err(_) if has_token => {}
+            Err(error) => return Err(error),
+        }
+        // Without a valid token there is no login to end.
+        if let Ok(principal) = principal {
+            exchange.log().caller = Caller::User(Rc::clone(&principal));
+            self.registrar
+                .end_login(&principal, self.login.token_lifetime_s())
+                .await?;
+        }
         self.no_content(exchange).await
     }
 
