@@ -23,8 +23,9 @@ pub struct DirWalk {
     files: UserFiles,
     /// `None` if each step reads the present entries.
     view: Option<Rc<dyn View + Send>>,
-    /// `None` at the end.
+    /// `None` for a root without a row.
     directory: Option<DirId>,
+    is_at_end: bool,
     pattern: Option<Pattern>,
     is_descending: bool,
     /// Name of the last entry that was looked at.
@@ -80,6 +81,7 @@ impl UserFiles {
             files: self.clone(),
             view: None,
             directory,
+            is_at_end: directory.is_none(),
             pattern,
             is_descending: false,
             after: None,
@@ -237,7 +239,7 @@ impl DirWalk {
     /// Returns true after the last entry.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
-        self.directory.is_none()
+        self.is_at_end
     }
 
     /// Passes the next matching entries to `visit`, until it breaks or the time slice ends.
@@ -251,7 +253,7 @@ impl DirWalk {
         &mut self,
         visit: &mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let Some(directory) = self.directory else {
+        let Some(directory) = self.directory.filter(|_| !self.is_at_end) else {
             return Ok(());
         };
         let slice = Slice::begin(Party::Association(self.files.association())).await;
@@ -277,11 +279,7 @@ impl DirWalk {
         } else {
             list_dir(view, directory, self.after.as_deref(), each)?;
         }
-        if last.is_none() {
-            self.directory = None;
-            return Ok(());
-        }
-        self.after = last;
+        (self.is_at_end, self.after) = (last.is_none(), last);
         Ok(())
     }
 }
