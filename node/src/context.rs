@@ -9,7 +9,6 @@ use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::RelayedSshSession;
-use filegrid_dav::LockTable;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_lifecycle::Lifecycle;
@@ -48,8 +47,6 @@ pub(crate) struct NodeContext {
     pub targets: Arc<Targets>,
     /// Runs mirrors, retention, recalls and recovery.
     pub lifecycle: Arc<Lifecycle>,
-    /// Locks of WebDAV clients.
-    pub dav_locks: Arc<LockTable>,
     /// Logins to API users and accounts.
     pub login: Arc<Login>,
     /// Client of the metadata cluster.

@@ -18,7 +18,6 @@ use filegrid_cluster::metadata::{self, Announcement, MetadataClient, MetadataCon
 use filegrid_cluster::relay::NodeDialer;
 use filegrid_common::credentials::random_node;
 use filegrid_common::threads::spawn;
-use filegrid_dav::LockTable;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
@@ -367,7 +366,6 @@ fn create_context(
     let context = NodeContext {
         disk,
         gate: SharedGate::new(Arc::clone(&registry)),
-        dav_locks: LockTable::new(shared.event_log()),
         shared,
         closed,
         first_sequences,

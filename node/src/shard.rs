@@ -244,7 +244,6 @@ impl Services {
             gate: gate.clone(),
             login: Arc::clone(&context.login),
             links: Rc::clone(&links),
-            locks: Arc::clone(&context.dav_locks),
         };
         let api = Rc::new(Api {
             gate: gate.clone(),

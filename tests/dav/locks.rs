@@ -1,6 +1,7 @@
 //! Tests of locks.
 
 use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
+use filegrid_harness::ftp;
 
 #[test]
 fn a_lock_protects_from_everybody_without_its_token() {
@@ -82,4 +83,51 @@ fn shared_locks_can_be_combined() {
     anna.expect(423, "LOCK", "/f", &[], exclusive);
     anna.expect(409, "UNLOCK", "/f", &["Lock-Token: <opaquelocktoken:none>"], b"");
     anna.expect(400, "UNLOCK", "/f", &[], b"");
+}
+
+#[test]
+fn a_lock_ends_when_another_protocol_takes_its_entry_away() {
+    let mut server = ftp::server();
+    server.add_account("ben", PASSWORD, "/", "RW");
+    let ben = Dav::of(&server, "ben");
+    let mut tokens = Vec::new();
+    for path in ["/a/moved", "/b/deleted", "/c/below", "/kept"] {
+        server.put(path, b"1");
+        tokens.push(ben.lock(200, path, &[], "exclusive"));
+    }
+    let mut session = ftp::Ftp::login(&server);
+    for (from, to) in [("/a/moved", "/done"), ("/c", "/e")] {
+        session.expect(&format!("RNFR {from}"), 350);
+        session.expect(&format!("RNTO {to}"), 250);
+    }
+    session.expect("DELE /b/deleted", 250);
+    for path in ["/b/deleted", "/c/below", "/kept"] {
+        server.put(path, b"2");
+    }
+    server.kill_and_restart();
+    let ben = Dav::of(&server, "ben");
+    let listed = ben.expect(207, "PROPFIND", "/b", &["Depth: 1"], b"").text();
+    assert!(!listed.contains("activelock"), "{listed}");
+    let ended = ben.expect(412, "PUT", "/b/deleted", &[&format!("If: ({})", tokens[1])], b"3");
+    assert!(ended.text().contains("the lock has ended"), "{}", ended.text());
+    ben.expect(204, "DELETE", "/a", &[], b"");
+    ben.expect(204, "PUT", "/b/deleted", &[], b"3");
+    ben.lock(200, "/c", &[], "exclusive");
+    ben.expect(423, "PUT", "/kept", &[], b"3");
+    // A client that saves by renaming a temporary file keeps its lock.
+    let condition = format!("If: </dav/kept> ({})", tokens[3]);
+    ben.expect(204, "MOVE", "/done", &["Destination: /dav/kept", &condition], b"");
+    ben.expect(423, "PUT", "/kept", &[], b"4");
+}
+
+#[test]
+fn tokens_need_no_brackets() {
+    let server = server();
+    let anna = Dav::of(&server, NAME);
+    let token = anna.lock(201, "/f", &[], "exclusive");
+    let bare = token.trim_matches(['<', '>']);
+    anna.expect(204, "PUT", "/f", &[&format!("If: ({bare})")], b"1");
+    anna.expect(200, "LOCK", "/f", &[&format!("If: ({bare})")], b"\r\n");
+    anna.expect(423, "PUT", "/f", &[], b"2");
+    anna.expect(204, "UNLOCK", "/f", &[&format!("Lock-Token: {bare}")], b"");
 }

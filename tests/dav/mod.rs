@@ -2,6 +2,8 @@
 
 mod access;
 mod locks;
+mod names;
+mod placeholders;
 mod programs;
 mod properties;
 mod sequences;

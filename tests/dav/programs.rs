@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use filegrid_harness::dav::{events, now};
 use filegrid_harness::process::{Mounted, assert_success, run};
-use filegrid_harness::{Server, directory, random_bytes};
+use filegrid_harness::{Server, directory, poll, random_bytes};
 
 /// Not every client can send a password with a space.
 const PASSWORD: &str = "secret";
@@ -96,6 +96,17 @@ fn rclone() {
     let again = rclone(&["copy", "-v", "tree", &copied]);
     assert!(again.contains("There was nothing to transfer"), "{again}");
     rclone(&["check", "--download", "tree", &copied]);
+    // Only its checksum shows that this file has changed.
+    std::fs::write(at.join("tree/below/ü &%#"), b"other").unwrap();
+    rclone(&["sync", "--checksum", "tree", &copied]);
+    rclone(&["check", "--download", "tree", &copied]);
+    server.add_account("sender", PASSWORD, "/copied", "WO");
+    rclone(&[
+        "copy",
+        "tree",
+        &format!("{}sent", there.replace("anna", "sender")),
+    ]);
+    assert!(server.get("/copied/sent/up").body == bytes);
     rclone(&["moveto", &format!("{copied}/up"), &format!("{copied}/there")]);
     assert!(server.get("/copied/there").body == bytes);
     rclone(&["purge", &copied]);
@@ -124,6 +135,37 @@ fn cadaver() {
 }
 
 #[test]
+#[ignore = "needs cadaver"]
+fn cadaver_uploads_for_a_write_only_account() {
+    let server = server();
+    server.add_account("sender", PASSWORD, "/in", "WO");
+    let at = directory(&server, "files");
+    let login = format!("machine 127.0.0.1 login sender password {PASSWORD}\n");
+    std::fs::write(at.join(".netrc"), login).unwrap();
+    std::fs::write(at.join("commands"), "put commands f\nquit\n").unwrap();
+    let mut cadaver = Command::new("cadaver");
+    cadaver.arg(url(&server)).env("HOME", &at).current_dir(&at);
+    cadaver.stdin(Stdio::from(std::fs::File::open(at.join("commands")).unwrap()));
+    assert_success(&run(&mut cadaver));
+    assert_eq!(server.tree(), ["/", "/in", "/in/f"]);
+}
+
+#[test]
+#[ignore = "needs lftp"]
+fn lftp() {
+    let server = server();
+    let at = directory(&server, "files");
+    std::fs::create_dir_all(at.join("tree/below")).unwrap();
+    std::fs::write(at.join("tree/below/a b"), b"content").unwrap();
+    let commands = "set cmd:fail-exit yes; set net:max-retries 1; mirror -R tree up; mirror up down; quit";
+    let mut lftp = Command::new("lftp");
+    lftp.args(["-u", "anna,secret", "-e", commands, &url(&server)]);
+    assert_success(&run(lftp.env("HOME", &at).current_dir(&at)));
+    assert_eq!(server.tree(), ["/", "/up", "/up/below", "/up/below/a b"]);
+    assert_eq!(std::fs::read(at.join("down/below/a b")).unwrap(), b"content");
+}
+
+#[test]
 #[ignore = "needs root, fuse, mount.davfs"]
 fn davfs2() {
     let server = server();
@@ -140,8 +182,15 @@ fn davfs2() {
     std::fs::create_dir(at.join("d")).unwrap();
     std::fs::write(at.join("d/f"), &bytes).unwrap();
     assert!(std::fs::read(at.join("d/f")).unwrap() == bytes);
+    std::fs::write(at.join("d/empty"), b"").unwrap();
     drop(mounted);
     assert!(server.get("/d/f").body == bytes);
-    let seen = events(&server, &cursor, "&types=file.created&types=file.replaced");
-    assert_eq!(seen, [("file.created".to_owned(), "/d/f".to_owned())]);
+    let seen = || events(&server, &cursor, "&types=file.created&types=file.replaced");
+    poll(|| seen().len() > 1);
+    let expected = ["/d/f", "/d/empty"].map(|path| ("file.created".to_owned(), path.to_owned()));
+    assert!(
+        seen().len() == 2 && expected.iter().all(|event| seen().contains(event)),
+        "{:?}",
+        seen()
+    );
 }

@@ -107,3 +107,26 @@ fn a_copy_of_many_files_appears_at_once() {
     dav.expect(204, "COPY", "/d", &["Destination: /dav/e", "Depth: 0"], b"");
     assert_eq!(server.tree().len(), 3 + 303);
 }
+
+#[test]
+fn a_slip_in_the_destination_replaces_no_directory() {
+    let server = server();
+    server.put("/d/old", b"1");
+    server.put("/f", b"2");
+    let dav = Dav::of(&server, NAME);
+    for method in ["COPY", "MOVE"] {
+        for (status, to) in [(400, "/d/#1"), (400, "/d/?1"), (409, "/d/"), (409, "/new/")] {
+            dav.expect(status, method, "/f", &[&format!("Destination: /dav{to}")], b"");
+        }
+        let head = format!(
+            "{method} /dav/f HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {}\r\n",
+            server.token
+        );
+        let mut connection = server.connect();
+        connection.send(&[head.as_bytes(), b"Destination: /dav/\xfc\r\n\r\n"].concat());
+        let refused = connection.reply(method).text();
+        assert!(refused.contains("Destination is not UTF-8"), "{refused}");
+    }
+    dav.expect(409, "MOVE", "/f", &["Destination: /dav/d/", "Overwrite: T"], b"");
+    assert_eq!(server.tree(), ["/", "/d", "/d/old", "/f"]);
+}

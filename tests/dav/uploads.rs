@@ -1,6 +1,6 @@
 //! Tests of `PUT` and `GET`.
 
-use filegrid_harness::dav::{Dav, NAME, server};
+use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
 use filegrid_harness::{random_bytes, request};
 
 #[test]
@@ -51,6 +51,7 @@ fn a_broken_upload_leaves_the_old_file() {
         ),
         (400, "OC-Checksum: SHA1:da39a3ee5e6b4b0d3255bfef95601890afd80709"),
         (400, "Content-Range: bytes 0-2/10"),
+        (400, "X-Expected-Entity-Length: 4000"),
         (415, "Content-Encoding: gzip"),
         (412, "If-None-Match: *"),
         (412, "If-Match: \"0-0\""),
@@ -104,7 +105,6 @@ fn impossible_targets_are_refused() {
         (405, "PUT", "/"),
         (409, "PUT", "/none/f"),
         (409, "PUT", "/d/f/g"),
-        (405, "GET", "/d/"),
         (404, "GET", "/none"),
         (400, "GET", "/%2e%2e/f"),
         (405, "MKCOL", "/d"),
@@ -118,4 +118,70 @@ fn impossible_targets_are_refused() {
     }
     dav.expect(415, "MKCOL", "/e", &[], b"body").is_problem(415);
     assert_eq!(server.tree(), ["/", "/d", "/d/f"]);
+}
+
+#[test]
+fn conditions_on_dates_absence_and_other_files_hold_at_the_commit() {
+    let server = server();
+    let dav = Dav::of(&server, NAME);
+    dav.expect(201, "PUT", "/dated", &["X-OC-Mtime: 1600000000"], b"old");
+    let other = format!("</dav/other> ([{}])", dav.put("/other", b"old"));
+    for (path, condition, changed) in [
+        (
+            "/dated",
+            ("If-Unmodified-Since", "Sun, 13 Sep 2020 12:26:40 GMT"),
+            "/dated",
+        ),
+        ("/absent", ("If-None-Match", "*"), "/absent"),
+        ("/new", ("If", other.as_str()), "/other"),
+    ] {
+        let fields = [condition, ("Expect", "100-continue")];
+        let put = request(&server.token, "PUT", &format!("/dav{path}"), &fields, b"new");
+        let mut connection = server.connect();
+        connection.begin(&put[..put.len() - 3]);
+        server.put(changed, b"first");
+        connection.send(b"new");
+        connection.reply("PUT").is_problem(412);
+        assert_ne!(server.get(path).body, b"new");
+    }
+}
+
+#[test]
+fn one_of_several_empty_uploads_creates_the_file() {
+    let server = server();
+    let dav = Dav::of(&server, NAME).named("davfs2/1.6.1");
+    for round in 0..10 {
+        let put = || {
+            dav.ask("PUT", &format!("/{round}"), &["If-None-Match: *"], b"")
+                .status
+        };
+        let mut statuses = std::thread::scope(|scope| {
+            let clients = [(); 3].map(|()| scope.spawn(put));
+            clients.map(|client| client.join().unwrap())
+        });
+        statuses.sort_unstable();
+        assert_eq!(statuses, [201, 412, 412]);
+    }
+}
+
+#[test]
+fn a_directory_is_a_page_of_links() {
+    let server = server();
+    server.add_account("ben", PASSWORD, "/new", "RW");
+    Dav::of(&server, "ben").expect(200, "HEAD", "/", &[], b"");
+    server.put("/d/<b>", b"1");
+    server.put("/d/e/f", b"1");
+    let dav = Dav::of(&server, NAME);
+    dav.expect(200, "HEAD", "/d/", &[], b"");
+    let page = dav.expect(200, "GET", "/d", &[], b"").text();
+    for link in [
+        "<a href=\"/dav/d/%3Cb%3E\">&lt;b&gt;</a>",
+        "<a href=\"/dav/d/e/\">e/</a>",
+    ] {
+        assert!(page.contains(link), "{page}");
+    }
+    let reader = server.user("file.read", "/");
+    Dav::with_token(&server, &reader).expect(403, "GET", "/d", &[], b"");
+    let exists = dav.expect(405, "MKCOL", "/d", &[], b"");
+    assert!(exists.text().contains("exists already") && !exists.field("allow").unwrap().contains("MKCOL"));
 }

@@ -137,7 +137,8 @@ impl Service for Api {
         };
         fair_queue::turn(party).await;
         let handled = if is_dav_request(exchange.head()) {
-            self.dav.call(exchange, principal).await
+            let cors = |exchange: &Exchange, head| self.with_cors(exchange, head);
+            self.dav.call(exchange, principal, &cors).await
         } else {
             match self.route(exchange, principal).await {
                 Ok(()) => Ok(()),

@@ -35,6 +35,14 @@ pub enum Error {
         /// Methods of the route, separated by commas, for the `Allow` field.
         allow: String,
     },
+    /// The method does not apply to the entry at the path (405).
+    #[error("{detail}")]
+    WrongEntry {
+        /// Reason, for the client.
+        detail: &'static str,
+        /// Methods that apply, separated by commas, for the `Allow` field.
+        allow: &'static str,
+    },
     /// The client was too slow (408).
     #[error("{0}")]
     Timeout(&'static str),
@@ -53,6 +61,9 @@ pub enum Error {
     /// `If-Match` or `If-Unmodified-Since` does not hold (412).
     #[error("the file has changed")]
     PreconditionFailed,
+    /// Another condition of the request does not hold (412). The text says which one.
+    #[error("{0}")]
+    ConditionFailed(String),
     /// The client speaks another version of a protocol (412).
     #[error("{0}")]
     UnsupportedVersion(&'static str),

@@ -1,9 +1,10 @@
 //! Header fields that only WebDAV has (RFC 4918 §10).
 
 use filegrid_base::error::Error;
+use filegrid_files::limits::DAV_LOCK_MAX_S;
 use filegrid_http::exchange::RequestHead;
 
-use crate::limits::DAV_LOCK_MAX_S;
+use crate::times::parse_time;
 
 /// Entries below a directory that a request concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,12 +32,19 @@ impl Depth {
             Some(_) => Err(Error::BadRequest("Depth must be 0, 1 or infinity".to_owned())),
         }
     }
+
+    /// Reads `Depth` for a method that concerns no entries below a directory, or all.
+    pub(super) fn is_deep(head: &RequestHead) -> Result<bool, Error> {
+        match Self::of(head)? {
+            Self::One => Err(Error::BadRequest("Depth must be 0 or infinity".to_owned())),
+            depth => Ok(depth == Self::Infinity),
+        }
+    }
 }
 
-/// Returns false if the request must not replace an entry at its destination.
-pub(super) fn may_overwrite(head: &RequestHead) -> bool {
-    let overwrite = head.header("overwrite").map(<[u8]>::trim_ascii);
-    !overwrite.is_some_and(|value| value.eq_ignore_ascii_case(b"f"))
+/// Reads `Overwrite`: false if the request must not replace an entry at its destination.
+pub(super) fn overwrite(head: &RequestHead) -> Option<bool> {
+    Some(!head.header("overwrite")?.trim_ascii().eq_ignore_ascii_case(b"f"))
 }
 
 /// Returns the lifetime of a lock in seconds: the first one that the client requests, up to a limit.
@@ -51,10 +59,22 @@ pub(super) fn lock_seconds(head: &RequestHead) -> u64 {
 
 /// Returns the modification time in Unix milliseconds that ownCloud clients send with a file.
 pub(super) fn modified_ms(head: &RequestHead) -> Option<i64> {
-    let seconds = text(head, "x-oc-mtime")?;
-    // Some clients send a fraction.
-    let whole = seconds.trim().split('.').next()?.parse::<i64>().ok()?;
-    whole.checked_mul(1000)
+    parse_time(text(head, "x-oc-mtime")?)
+}
+
+/// Returns the value of a field that must not be ignored.
+pub(super) fn checked_text<'h>(head: &'h RequestHead, name: &str) -> Result<Option<&'h str>, Error> {
+    let value = head.header(name).map(std::str::from_utf8).transpose();
+    value.map_err(|_| {
+        Error::BadRequest(format!(
+            "the field {name} is not UTF-8: percent-encode its names as UTF-8"
+        ))
+    })
+}
+
+/// Returns the value of a field that the request needs.
+pub(super) fn required_text<'h>(head: &'h RequestHead, name: &str) -> Result<&'h str, Error> {
+    checked_text(head, name)?.ok_or_else(|| Error::BadRequest(format!("the field {name} is missing")))
 }
 
 /// Returns the value of a field, if it is UTF-8.
@@ -77,7 +97,7 @@ mod tests {
     fn fields_have_defaults() {
         let none = head("");
         assert_eq!(Depth::of(&none).unwrap(), Depth::Infinity);
-        assert!(may_overwrite(&none) && modified_ms(&none).is_none());
+        assert!(overwrite(&none).is_none() && modified_ms(&none).is_none());
         assert_eq!(lock_seconds(&none), DAV_LOCK_MAX_S);
     }
 
@@ -86,7 +106,7 @@ mod tests {
         let all =
             head("Depth: 1\r\nOverwrite: F\r\nTimeout: Extended, Second-600\r\nX-OC-Mtime: 1700000000.5\r\n");
         assert_eq!(Depth::of(&all).unwrap(), Depth::One);
-        assert!(!may_overwrite(&all));
+        assert_eq!(overwrite(&all), Some(false));
         assert_eq!(lock_seconds(&all), 600);
         assert_eq!(modified_ms(&all), Some(1_700_000_000_000));
         assert!(Depth::of(&head("Depth: 2\r\n")).is_err());

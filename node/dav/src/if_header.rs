@@ -86,16 +86,15 @@ impl IfHeader {
                 RequiredState::Etag(_) => None,
             })
     }
-
-    /// Returns true if a file must have an entity tag.
-    pub(super) fn requires_etags(&self) -> bool {
-        let is_etag = |condition: &Condition| matches!(condition.required, RequiredState::Etag(_));
-        self.conditions()
-            .any(|condition| is_etag(condition) && !condition.is_negated)
-    }
 }
 
 impl EntryConditions {
+    /// Returns true if a condition concerns the entity tag.
+    pub(super) fn has_etags(&self) -> bool {
+        let mut conditions = self.lists.iter().flatten();
+        conditions.any(|condition| matches!(condition.required, RequiredState::Etag(_)))
+    }
+
     /// Returns true if the conditions hold for the state of the entry.
     pub(super) fn hold(&self, state: &EntryState) -> bool {
         let holds = |condition: &Condition| {
@@ -117,7 +116,8 @@ impl Condition {
         if let Some((_, after)) = negated {
             *rest = after.trim_start();
         }
-        let token = take(rest, '<', '>').map(|token| RequiredState::Token(token.to_owned()));
+        let token = take(rest, '<', '>').or_else(|| take_bare_token(rest));
+        let token = token.map(|token| RequiredState::Token(token.to_owned()));
         let required =
             token.or_else(|| take(rest, '[', ']').map(|etag| RequiredState::Etag(etag.to_owned())));
         Ok(Self {
@@ -150,6 +150,17 @@ fn take<'t>(rest: &mut &'t str, open: char, close: char) -> Option<&'t str> {
     }
     *rest = after.trim_start();
     Some(text)
+}
+
+/// Takes a lock token whose brackets the client has left out.
+fn take_bare_token<'t>(rest: &mut &'t str) -> Option<&'t str> {
+    let (token, after) = rest.split_at_checked(rest.find([' ', '\t', '(', ')', '<', '>', '[', ']'])?)?;
+    // It is a URI.
+    if !token.contains(':') {
+        return None;
+    }
+    *rest = after.trim_start();
+    Some(token)
 }
 
 fn malformed() -> Error {
@@ -202,14 +213,14 @@ mod tests {
     }
 
     #[test]
-    fn only_entity_tags_that_must_match_are_required() {
+    fn conditions_on_entity_tags_are_found() {
         for (text, expected) in [
             ("(<T> [\"E\"])", true),
-            ("(<T> Not [\"E\"])", false),
+            ("(<T> Not [\"E\"])", true),
             ("(<T>)", false),
         ] {
             assert_eq!(
-                IfHeader::parse(text).unwrap().requires_etags(),
+                IfHeader::parse(text).unwrap().entries()[0].has_etags(),
                 expected,
                 "{text}"
             );

@@ -5,25 +5,28 @@
 //! | module | contents |
 //! |---|---|
 //! | `user` | authentication by token or password, and rights |
-//! | `url`, `headers`, `if_header`, `xml` | parts of requests and responses |
+//! | `url`, `headers`, `if_header`, `times`, `xml`, `long_response` | parts of requests and responses |
+//! | `conditions` | conditions of changes |
 //! | `propfind`, `proppatch`, `properties` | listings and properties |
-//! | `put` | uploads |
+//! | `get`, `put` | downloads and uploads |
 //! | `copy_move` | copies and moves |
-//! | `lock`, `lock_table`, `path_locks` | locks |
+//! | `lock` | locks |
 //!
 //! The methods without a file of their own are here. `files/` and the tree decide what a request may change.
 
+mod conditions;
 mod copy_move;
+mod get;
 mod headers;
 mod if_header;
 pub mod limits;
 mod lock;
-mod lock_table;
-mod path_locks;
+mod long_response;
 mod properties;
 mod propfind;
 mod proppatch;
 mod put;
+mod times;
 mod url;
 mod user;
 mod xml;
@@ -36,28 +39,32 @@ use filegrid_auth::{Login, Principal, Scope};
 use filegrid_base::access_log::report_error;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::fair_queue::{self, Party, Slice};
+use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_cluster::relay::NodeConnectionPool;
-use filegrid_files::{ChangeId, Gate, Grant, UserFiles, hide_root};
-use filegrid_http::conditional::file_etag;
-use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
-use filegrid_http::exchange::{Exchange, Framing, RequestHead, Response, ResponseHead};
+use filegrid_files::{ChangeId, Gate, Grant, LockedUse, UserFiles, hide_root, lock_id};
+use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead};
 use filegrid_http::{problem, relay};
-use filegrid_tree::{Command, Precondition, Protocol, RemoveKind, Row, TreeError, TreePath, lookup};
+use filegrid_tree::{Command, Condition, Protocol, Row, TreeError, TreePath};
 use uuid::Uuid;
 
 use self::headers::Depth;
-use self::if_header::{EntryState, IfHeader};
-use self::lock_table::AssociationLocks;
-use self::path_locks::{Lock, LockHolder, LockedChange, lock_id};
+use self::if_header::IfHeader;
 use self::user::DavUser;
 
-pub use self::lock_table::{LockTable, forget_locks};
+pub use self::url::is_dav_path;
 pub use self::user::basic_credentials;
 
 /// Methods of the service, for the `Allow` field.
-const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, MKCOL, COPY, MOVE, LOCK, UNLOCK";
+pub const DAV_METHODS: &str =
+    "OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, MKCOL, COPY, MOVE, LOCK, UNLOCK";
+/// Methods that apply to an existing file.
+const FILE_METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, COPY, MOVE, LOCK, UNLOCK";
+/// Methods that apply to an existing directory.
+const DIRECTORY_METHODS: &str = "OPTIONS, GET, HEAD, DELETE, PROPFIND, PROPPATCH, COPY, MOVE, LOCK, UNLOCK";
+
+/// Function that adds the fields of CORS to the head of a response.
+pub type AddCors<'a> = &'a dyn Fn(&Exchange, ResponseHead) -> ResponseHead;
 
 /// WebDAV service of a shard.
 pub struct DavService {
@@ -67,19 +74,20 @@ pub struct DavService {
     pub login: Arc<Login>,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
-    /// Locks of all shards.
-    pub locks: Arc<LockTable>,
 }
 
 /// Request of an authenticated user for a path.
 struct DavRequest<'s> {
-    service: &'s DavService,
-    user: DavUser,
-    /// Text that identifies the user among those of the association.
-    identity: String,
+    cors: AddCors<'s>,
     files: UserFiles,
+    /// True if the user has sent a password instead of a token, as mounted directories do.
+    has_password: bool,
+    /// Path as the client spells it, from its root on.
+    named: TreePath,
     /// Path in the tree of the association.
     path: TreePath,
+    /// Time of the request in Unix milliseconds.
+    begin_ms: i64,
     conditions: IfHeader,
     /// IDs of the locks whose tokens the client has sent, sorted.
     known_locks: Vec<Uuid>,
@@ -95,20 +103,22 @@ impl DavService {
         &self,
         exchange: &mut Exchange,
         principal: Result<Rc<Principal>, Error>,
+        cors: AddCors<'_>,
     ) -> Result<(), Error> {
         exchange.set_protocol(ClientProtocol::WebDav);
         exchange.log().operation = operation(exchange.head().method());
         if exchange.head().method() == "OPTIONS" {
-            return reply(exchange, capabilities()).await;
+            return reply(exchange, cors(exchange, capabilities())).await;
         }
         if exchange.head().path() == "/" {
             let depth = Depth::of(exchange.head()).unwrap_or(Depth::Zero);
-            return propfind::list_host(depth).finish(exchange).await;
+            let head = cors(exchange, ResponseHead::new(207));
+            return propfind::list_host(head, depth).finish(exchange).await;
         }
         let mut root = TreePath::root();
-        match self.handle(exchange, principal, &mut root).await {
+        match self.handle(exchange, principal, cors, &mut root).await {
             Ok(()) => Ok(()),
-            Err(error) => send_error(exchange, hide_root(error, &root)).await,
+            Err(error) => send_error(exchange, hide_root(error, &root), cors).await,
         }
     }
 
@@ -117,6 +127,7 @@ impl DavService {
         &self,
         exchange: &mut Exchange,
         principal: Result<Rc<Principal>, Error>,
+        cors: AddCors<'_>,
         root: &mut TreePath,
     ) -> Result<(), Error> {
         let user = DavUser::authenticate(exchange, &self.login, principal).await?;
@@ -132,22 +143,22 @@ impl DavService {
             // Until now the request belonged to an unknown client.
             fair_queue::turn(Party::Association(association)).await;
         }
-        let below = url::parse_path(exchange.head().path())?;
-        let conditions = match headers::text(exchange.head(), "if") {
+        let named = url::parse_path(exchange.head().path())?;
+        let conditions = match headers::checked_text(exchange.head(), "If")? {
             Some(text) => IfHeader::parse(text)?,
             None => IfHeader::default(),
         };
         let mut known_locks: Vec<_> = conditions.tokens().filter_map(lock_id).collect();
         known_locks.sort_unstable();
-        let actor = principal.actor();
         let request = DavRequest {
-            service: self,
-            identity: format!("{}/{}", actor.kind(), actor.name()),
-            path: files.path(&below)?,
+            cors,
+            path: files.equivalent_path(&named).await?,
+            named,
             files,
+            has_password: user.has_password,
+            begin_ms: clock::now_ms(),
             conditions,
             known_locks,
-            user,
         };
         exchange.log().set_paths([&request.path]);
         request.dispatch(exchange).await
@@ -167,158 +178,70 @@ impl DavRequest<'_> {
             "MOVE" => self.move_entry(exchange).await,
             "LOCK" => self.lock(exchange).await,
             "UNLOCK" => self.unlock(exchange).await,
-            _ => Err(not_allowed()),
+            _ => Err(Error::MethodNotAllowed {
+                allow: DAV_METHODS.to_owned(),
+            }),
         }
-    }
-
-    async fn get(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        self.require(Scope::FileRead)?;
-        if !matches!(self.files.row(&self.path)?, Some(Row::File(_))) {
-            return Err(not_allowed());
-        }
-        let name = self.path.name().unwrap_or_default();
-        let file = self.files.open_to_read(&self.path)?;
-        reply_with_file(exchange, file, name, |_, status| {
-            ResponseHead::new(status).field("Cache-Control", PRIVATE_CACHE)
-        })
-        .await
     }
 
     async fn make_collection(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        self.require(Scope::FileCreate)?;
-        if !matches!(exchange.head().framing(), Framing::None | Framing::Length(0)) {
+        self.files.require(Scope::FileCreate)?;
+        let has_body = match exchange.body_remaining() {
+            Some(bytes) => bytes > 0,
+            None => !exchange.fill().await?.is_empty(),
+        };
+        if has_body {
             return Err(Error::UnsupportedMedia("MKCOL accepts no body".to_owned()));
         }
-        self.check_conditions().await?;
         if !self.files.is_free(&self.path)? {
-            return Err(not_allowed());
+            let is_dir = self.path == *self.files.root()
+                || matches!(self.files.visible_row(&self.path)?, Some(Row::Dir(_)));
+            let detail = if is_dir {
+                "this directory exists already"
+            } else {
+                "a file has this name"
+            };
+            return Err(wrong_entry(detail, is_dir));
         }
-        self.check_locks(&self.path, true, false)?;
+        let conditions = self.check_conditions(exchange.head(), None).await?;
+        self.check_locks(&self.path, LockedUse::Write).await?;
         let command = self.files.mkdir_command(&self.path, false);
-        let change = self.files.change(command).await.map_err(missing_parent)?;
-        self.changed(exchange, ResponseHead::new(201), &change).await
+        let change = self
+            .files
+            .change_if(conditions, command)
+            .await
+            .map_err(missing_parent)?;
+        self.changed(exchange, self.head(exchange, 201), &change).await
     }
 
     async fn delete(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        self.require(Scope::FileDelete)?;
-        // A version that appears while the conditions are checked must not be deleted.
-        let row = self.existing(&self.path)?;
-        self.check_conditions().await?;
+        self.files.require(Scope::FileDelete)?;
         self.files.check_not_root(&self.path)?;
+        let row = self.files.visible_row(&self.path)?;
         let row = row.ok_or_else(|| TreeError::NotFound(self.path.to_string()))?;
-        if matches!(row, Row::Dir(_)) && Depth::of(exchange.head())? != Depth::Infinity {
-            let detail = "a directory can be deleted with its contents only: Depth must be infinity";
-            return Err(Error::BadRequest(detail.to_owned()));
-        }
-        let base = self.required_state(exchange.head(), Some(&row))?;
-        self.check_locks(&self.path, true, true)?;
-        let path = self.path.clone();
-        let command = match base {
-            Precondition::Version(version) => Command::Remove {
-                path,
-                what: RemoveKind::FileVersion(version),
-            },
-            Precondition::Any | Precondition::Absent | Precondition::Numbered { .. } => Command::Delete {
-                paths: vec![path],
-                root: self.files.root().clone(),
-            },
-        };
-        let change = self.files.change(command).await?;
-        self.end_locks(&self.path, true).await;
-        self.changed(exchange, ResponseHead::new(204), &change).await
-    }
-
-    fn require(&self, scope: Scope) -> Result<(), Error> {
-        self.files.require(scope)
-    }
-
-    /// Returns the row of a path; `None` if it does not exist.
-    fn existing(&self, path: &TreePath) -> Result<Option<Row>, Error> {
-        let view = self.files.store().view();
-        Ok(lookup(view.as_ref(), self.files.association(), path)?)
-    }
-
-    /// Returns the locks of the association.
-    fn locks(&self) -> Result<Arc<AssociationLocks>, Error> {
-        self.service.locks.of(self.files.association())
-    }
-
-    /// Checks the `If` field.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::PreconditionFailed`].
-    async fn check_conditions(&self) -> Result<(), Error> {
-        let entries = self.conditions.entries();
-        for (number, entry) in entries.iter().enumerate() {
-            if number > 0 {
-                // A field can name thousands of entries, and each lookup costs as much as a request.
-                Slice::begin(Party::Association(self.files.association())).await;
+        let mut conditions = self.check_conditions(exchange.head(), Some(&row)).await?;
+        if !matches!(Depth::of(exchange.head()), Ok(Depth::Infinity)) {
+            if matches!(row, Row::Dir(_)) {
+                let detail = "a directory can be deleted with its contents only: Depth must be infinity";
+                return Err(Error::BadRequest(detail.to_owned()));
             }
-            if entry.hold(&self.state_of(entry.url.as_deref())?) {
-                return Ok(());
-            }
+            conditions.push(Condition::unchanged(self.path.clone(), Some(&row)));
         }
-        if entries.is_empty() {
-            return Ok(());
-        }
-        Err(Error::PreconditionFailed)
-    }
-
-    /// Returns the state of the entry with a URL, or of that of the request.
-    fn state_of(&self, url: Option<&str>) -> Result<EntryState, Error> {
-        let path = match url.map(url::parse_url) {
-            None => self.path.clone(),
-            Some(Ok(below)) => self.files.path(&below)?,
-            // An entry of another server has no state that is known here.
-            Some(Err(_)) => return Ok(EntryState::default()),
+        self.check_locks(&self.path, LockedUse::Remove).await?;
+        let command = Command::Delete {
+            paths: vec![self.path.clone()],
+            root: self.files.root().clone(),
         };
-        let etag = match self.existing(&path)? {
-            Some(Row::File(row)) => Some(file_etag(row.version, row.size)),
-            _ => None,
-        };
-        let locks = self.locks()?;
-        let locks = locks.present();
-        let of_entry = locks.of_entry(&path.to_string(), clock::now_ms());
-        let tokens = of_entry.into_iter().map(Lock::token).collect();
-        Ok(EntryState { tokens, etag })
+        let change = self
+            .files
+            .change_locked((Some(&self.path), None), conditions, command)
+            .await?;
+        self.changed(exchange, self.head(exchange, 204), &change).await
     }
 
-    fn holder(&self) -> LockHolder<'_> {
-        LockHolder {
-            user: &self.identity,
-            locks: &self.known_locks,
-        }
-    }
-
-    /// Checks that no lock of others forbids a change of an entry.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Locked`].
-    fn check_locks(&self, path: &TreePath, changes_directory: bool, is_deep: bool) -> Result<(), Error> {
-        let change = LockedChange {
-            path: &path.to_string(),
-            changes_directory,
-            is_deep,
-        };
-        let locks = self.locks()?;
-        if locks.present().forbid(change, self.holder(), clock::now_ms()) {
-            return Err(Error::Locked("another client has locked this".to_owned()));
-        }
-        Ok(())
-    }
-
-    /// Removes the locks below a path that no longer exists.
-    ///
-    /// Removes those of the path itself too if `with_own` is true.
-    async fn end_locks(&self, path: &TreePath, with_own: bool) {
-        let (association, path) = (self.files.association(), path.to_string());
-        let ended = self.service.locks.remove_below(association, &path, with_own);
-        if let Err(error) = ended.await {
-            // The change is durable, so the request must not fail. The locks are back after a restart, and expire.
-            tracing::debug!(error = error.to_string(), "cannot store that locks have ended");
-        }
+    /// Returns the head of a response.
+    fn head(&self, exchange: &Exchange, status: u16) -> ResponseHead {
+        (self.cors)(exchange, ResponseHead::new(status))
     }
 
     /// Replies that a change is durable.
@@ -360,23 +283,24 @@ pub fn is_dav_request(head: &RequestHead) -> bool {
     match (head.path(), head.method()) {
         ("/", "PROPFIND") => true,
         // Browsers ask if a page of another origin may use the API.
-        ("/", "OPTIONS") => head.header("access-control-request-method").is_none(),
-        (path, _) => url::is_dav_path(path),
+        (_, "OPTIONS") if head.header("access-control-request-method").is_some() => false,
+        ("/", "OPTIONS") => true,
+        (path, _) => is_dav_path(path),
     }
 }
 
 /// Returns a head with the fields by which clients recognise the service.
 fn capabilities() -> ResponseHead {
     ResponseHead::new(200)
-        .field("Allow", METHODS)
+        .field("Allow", DAV_METHODS)
         .field("DAV", "1, 2")
         .field("MS-Author-Via", "DAV")
 }
 
-fn not_allowed() -> Error {
-    Error::MethodNotAllowed {
-        allow: METHODS.to_owned(),
-    }
+/// Returns the error for a method that does not apply to an existing entry.
+fn wrong_entry(detail: &'static str, is_dir: bool) -> Error {
+    let allow = if is_dir { DIRECTORY_METHODS } else { FILE_METHODS };
+    Error::WrongEntry { detail, allow }
 }
 
 /// Returns the error for a new entry whose directory is missing: clients of WebDAV expect a conflict.
@@ -394,7 +318,7 @@ async fn reply(exchange: &mut Exchange, head: ResponseHead) -> Result<(), Error>
 }
 
 /// Sends an error as the response, if none has begun.
-async fn send_error(exchange: &mut Exchange, error: Error) -> Result<(), Error> {
+async fn send_error(exchange: &mut Exchange, error: Error, cors: AddCors<'_>) -> Result<(), Error> {
     report_error(&error, exchange.log().request_id);
     exchange.log().fail(&error);
     let response = problem::error_response(&error, exchange.log().request_id);
@@ -410,5 +334,6 @@ async fn send_error(exchange: &mut Exchange, error: Error) -> Result<(), Error> 
             .field("Content-Type", "application/problem+json"),
         _ => head,
     };
+    let head = cors(exchange, head);
     exchange.reply(Response { head, body }).await
 }

@@ -5,65 +5,43 @@ use std::borrow::Cow;
 use filegrid_auth::Scope;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_files::Lock;
 use filegrid_http::exchange::{Exchange, Response, ResponseHead};
-use filegrid_tree::Row;
-use uuid::Uuid;
 
-use super::headers::{Depth, lock_seconds, text};
-use super::lock_table::AssociationLocks;
-use super::path_locks::{Lock, lock_id};
-use super::properties::{ShownLocks, XML_TYPE, document};
+use super::headers::{Depth, lock_seconds, required_text};
+use super::properties::{XML_TYPE, document, write_lock};
 use super::xml::Element;
-use super::{DavRequest, reply};
+use super::{DavRequest, missing_parent, reply};
 use crate::limits::{DAV_LOCK_OWNER_MAX_BYTES, REQUEST_BODY_MAX_BYTES};
 
 impl DavRequest<'_> {
     pub(super) async fn lock(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        self.require(Scope::FileCreate)?;
-        if self.user.principal.is_write_only {
-            // It would keep others from files that it cannot change.
-            return Err(Error::Forbidden("this account cannot lock files".to_owned()));
-        }
+        self.files.require(Scope::FileCreate)?;
         let body = exchange.read_body(REQUEST_BODY_MAX_BYTES).await?;
-        self.check_conditions().await?;
+        let row = self.files.visible_row(&self.path)?;
+        let conditions = self.check_conditions(exchange.head(), row.as_ref()).await?;
         let expires_ms = clock::now_ms() + 1000 * i64::try_from(lock_seconds(exchange.head())).unwrap_or(0);
-        let (association, locks) = (self.files.association(), &self.service.locks);
-        let path = self.path.to_string();
-        if body.is_empty() {
-            // The client renews a lock that it names in the field If.
-            let renewed = locks.renew(association, &path, self.holder(), expires_ms);
-            let lock = renewed.await?.ok_or(Error::PreconditionFailed)?;
+        if body.trim_ascii().is_empty() {
+            let renewed = self
+                .files
+                .renew_lock(&self.path, &self.known_locks, expires_ms)
+                .await?;
+            let detail = "cannot renew a lock: the field If has no token that this user holds for the path";
+            let lock = renewed.ok_or_else(|| Error::ConditionFailed(detail.to_owned()))?;
             return self
-                .reply_with_lock(exchange, ResponseHead::new(200), &lock)
+                .reply_with_lock(exchange, self.head(exchange, 200), &lock)
                 .await;
         }
-        let row = self.existing(&self.path)?;
-        let is_missing = row.is_none() && self.path != *self.files.root();
-        let lock = Lock {
-            id: Uuid::new_v4(),
-            path,
-            is_dir: !is_missing && !matches!(row, Some(Row::File(_))),
+        let requested = Lock {
             expires_ms,
-            user: self.identity.clone(),
+            is_deep: Depth::is_deep(exchange.head())?,
             ..requested_lock(&body)?
         };
-        let lock = match Depth::of(exchange.head())? {
-            Depth::Infinity => Lock {
-                is_deep: true,
-                ..lock
-            },
-            Depth::Zero => lock,
-            Depth::One => return Err(Error::BadRequest("Depth must be 0 or infinity".to_owned())),
-        };
-        if is_missing {
-            self.check_locks(&self.path, true, false)?;
-        }
-        locks.add(association, &lock).await?;
-        if is_missing && let Err(error) = self.create_placeholder().await {
-            locks.remove(association, &lock).await?;
-            return Err(error);
-        }
-        let head = ResponseHead::new(if is_missing { 201 } else { 200 });
+        let locked = self
+            .files
+            .lock(&self.path, requested, &self.known_locks, conditions);
+        let (lock, is_created) = locked.await.map_err(missing_parent)?;
+        let head = self.head(exchange, if is_created { 201 } else { 200 });
         let head = head.field("Lock-Token", &format!("<{}>", lock.token()));
         self.reply_with_lock(exchange, head, &lock).await
     }
@@ -74,14 +52,9 @@ impl DavRequest<'_> {
         head: ResponseHead,
         lock: &Lock,
     ) -> Result<(), Error> {
-        let shown = ShownLocks {
-            locks: &AssociationLocks::default(),
-            root: self.files.root(),
-            now_ms: clock::now_ms(),
-        };
         let mut body = document("prop");
         body.push_str("<D:lockdiscovery>");
-        shown.write(lock, &mut body);
+        write_lock(lock, self.files.root(), clock::now_ms(), &mut body);
         body.push_str("</D:lockdiscovery></D:prop>");
         let head = head.field("Content-Type", XML_TYPE);
         let body = Cow::Owned(body.into_bytes());
@@ -89,29 +62,12 @@ impl DavRequest<'_> {
     }
 
     pub(super) async fn unlock(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let token = text(exchange.head(), "lock-token").and_then(|field| {
-            let token = field.trim().strip_prefix('<')?;
-            token.strip_suffix('>')
-        });
-        let token = token.ok_or_else(|| Error::BadRequest("the field Lock-Token is missing".to_owned()))?;
-        let lock = self.find_lock(token)?;
-        let lock = lock.ok_or_else(|| Error::Conflict("this is not locked with that token".to_owned()))?;
-        if lock.user != self.identity {
-            return Err(Error::Forbidden("another user has this lock".to_owned()));
-        }
-        let locks = &self.service.locks;
-        locks.remove(self.files.association(), &lock).await?;
-        reply(exchange, ResponseHead::new(204)).await
-    }
-
-    /// Returns the lock with a token, if it applies to the path of the request.
-    fn find_lock(&self, token: &str) -> Result<Option<Lock>, Error> {
-        let locks = self.locks()?;
-        let locks = locks.present();
-        let of_entry = locks.of_entry(&self.path.to_string(), clock::now_ms());
-        let id = lock_id(token);
-        let found = of_entry.into_iter().find(|lock| Some(lock.id) == id);
-        Ok(found.cloned())
+        // Some clients leave out the brackets.
+        let token = required_text(exchange.head(), "Lock-Token")?
+            .trim()
+            .trim_matches(['<', '>']);
+        self.files.unlock(&self.path, token).await?;
+        reply(exchange, self.head(exchange, 204)).await
     }
 }
 

@@ -1,21 +1,24 @@
 //! Properties of files and directories in responses (RFC 4918 §15).
 
 use filegrid_base::error::Error;
-use filegrid_common::calendar::{http_date, rfc3339};
-use filegrid_files::UserSpace;
+use filegrid_common::calendar::rfc3339;
+use filegrid_files::{AssociationLocks, Lock, UserSpace};
 use filegrid_http::conditional::file_etag;
 use filegrid_http::content_headers::media_type;
 use filegrid_http::problem::reason;
-use filegrid_tree::{Properties, RowRef, TreePath};
+use filegrid_tree::{FileDigests, Properties, RowRef, TreePath};
 
-use super::lock_table::AssociationLocks;
-use super::path_locks::Lock;
+use super::times::format_time;
 use super::url::href;
 use super::xml::{DAV, Element, push_empty, push_escaped};
-use crate::limits::{DAV_ENTRY_LOCKS_MAX_COUNT, DAV_PROPERTIES_MAX_COUNT};
+use crate::limits::DAV_PROPERTIES_MAX_COUNT;
 
 /// Media type of responses.
 pub(super) const XML_TYPE: &str = "application/xml; charset=utf-8";
+/// Namespace of the properties of ownCloud.
+const OWNCLOUD: &str = "http://owncloud.org/ns";
+/// Name of the property in which Windows sets the modification time.
+pub(super) const WINDOWS_TIME: &str = "Win32LastModifiedTime";
 /// Kinds of locks that clients can request.
 const SUPPORTED_LOCKS: &str = "<D:lockentry><D:lockscope><D:exclusive/></D:lockscope>\
     <D:locktype><D:write/></D:locktype></D:lockentry>\
@@ -100,7 +103,11 @@ impl SpaceProperty {
 
 /// Returns true for a property that clients cannot set.
 pub(super) fn is_protected(element: &Element) -> bool {
-    LiveProperty::of(element).is_some() || SpaceProperty::of(element).is_some()
+    LiveProperty::of(element).is_some() || SpaceProperty::of(element).is_some() || is_checksums(element)
+}
+
+fn is_checksums(element: &Element) -> bool {
+    element.name.namespace == OWNCLOUD && element.name.local == "checksums"
 }
 
 /// Property that a client requests by its name.
@@ -109,6 +116,8 @@ pub(super) enum NamedProperty {
     Live(LiveProperty),
     /// Property of directories, with its value once that is known.
     Space(SpaceProperty, Option<u64>),
+    /// MD5 and SHA-1 of a file, as ownCloud has them.
+    Checksums,
     /// Property that clients set: its name, and an empty element for the case that it does not exist.
     Dead {
         name: String,
@@ -132,7 +141,7 @@ impl RequestedProperties {
     ///
     /// [`Error::BadRequest`] if it is no such body, [`Error::TooLarge`] if it names too many properties.
     pub(super) fn parse(body: &[u8]) -> Result<Self, Error> {
-        if body.is_empty() {
+        if body.trim_ascii().is_empty() {
             return Ok(Self::All);
         }
         let request = Element::parse(body)?;
@@ -158,6 +167,8 @@ impl RequestedProperties {
                 NamedProperty::Live(live)
             } else if let Some(space) = SpaceProperty::of(element) {
                 NamedProperty::Space(space, None)
+            } else if is_checksums(element) {
+                NamedProperty::Checksums
             } else {
                 NamedProperty::Dead {
                     name: element.name.to_string(),
@@ -192,7 +203,7 @@ impl RequestedProperties {
 
 /// An entry of the tree as clients see it.
 pub(super) struct Entry<'a> {
-    /// Path from the root of the user.
+    /// Path from the root of the user, as the client spells it; empty for that root.
     pub(super) path: &'a str,
     /// Row of the entry; `None` for a root that has none yet.
     pub(super) row: Option<&'a RowRef<'a>>,
@@ -203,50 +214,51 @@ pub(super) struct ShownLocks<'a> {
     pub(super) locks: &'a AssociationLocks,
     /// Root of the user in the tree of the association.
     pub(super) root: &'a TreePath,
+    /// Path of the first listed entry, as the client spells it and in the tree.
+    pub(super) top: (&'a str, &'a TreePath),
     pub(super) now_ms: i64,
 }
 
 impl ShownLocks<'_> {
-    /// Appends the locks that apply to an entry, whose path from the root of the user is `path`.
-    fn write_all(&self, path: &str, out: &mut String) {
-        let locks = self.locks.present();
-        if locks.is_empty() {
+    /// Appends the locks that apply to an entry.
+    fn write_all(&self, entry: &Entry<'_>, out: &mut String) {
+        if self.locks.is_empty() {
             return;
         }
-        let path = self.root.join(&TreePath::from_walk(path)).to_string();
-        let of_entry = locks.of_entry(&path, self.now_ms).into_iter();
-        // There can be more if those of directories above it are newer.
-        let shown = of_entry.take(DAV_ENTRY_LOCKS_MAX_COUNT);
-        shown.for_each(|lock| self.write(lock, out));
+        let below = entry.path.strip_prefix(self.top.0).unwrap_or_default();
+        let path = self.top.1.join(&TreePath::from_walk(below));
+        let write = |lock: &Lock| write_lock(lock, self.root, self.now_ms, out);
+        self.locks
+            .list(&path, entry.row.map(RowRef::created_at), self.now_ms, write);
     }
+}
 
-    /// Appends the lock as `DAV:activelock`.
-    pub(super) fn write(&self, lock: &Lock, out: &mut String) {
-        let scope = if lock.is_shared { "shared" } else { "exclusive" };
-        let depth = if lock.is_deep { "infinity" } else { "0" };
-        let seconds = (lock.expires_ms - self.now_ms).max(0) / 1000;
-        // A directory above the root of the user stays hidden.
-        let path = TreePath::from_walk(&lock.path).strip_prefix(self.root);
-        let root = href(&path.unwrap_or_default().to_string(), lock.is_dir);
-        push_parts(
-            &[
-                "<D:activelock><D:locktype><D:write/></D:locktype><D:lockscope><D:",
-                scope,
-                "/></D:lockscope><D:depth>",
-                depth,
-                "</D:depth>",
-                &lock.owner,
-                "<D:timeout>Second-",
-                &seconds.to_string(),
-                "</D:timeout><D:locktoken><D:href>",
-                &lock.token(),
-                "</D:href></D:locktoken><D:lockroot><D:href>",
-                &root,
-                "</D:href></D:lockroot></D:activelock>",
-            ],
-            out,
-        );
-    }
+/// Appends a lock as `DAV:activelock`, for a user with this root.
+pub(super) fn write_lock(lock: &Lock, root: &TreePath, now_ms: i64, out: &mut String) {
+    let scope = if lock.is_shared { "shared" } else { "exclusive" };
+    let depth = if lock.is_deep { "infinity" } else { "0" };
+    let seconds = (lock.expires_ms - now_ms).max(0) / 1000;
+    // A directory above the root of the user stays hidden.
+    let path = TreePath::from_walk(&lock.path).strip_prefix(root);
+    let root = href(&path.unwrap_or_default().to_string(), lock.is_dir);
+    push_parts(
+        &[
+            "<D:activelock><D:locktype><D:write/></D:locktype><D:lockscope><D:",
+            scope,
+            "/></D:lockscope><D:depth>",
+            depth,
+            "</D:depth>",
+            &lock.owner,
+            "<D:timeout>Second-",
+            &seconds.to_string(),
+            "</D:timeout><D:locktoken><D:href>",
+            &lock.token(),
+            "</D:href></D:locktoken><D:lockroot><D:href>",
+            &root,
+            "</D:href></D:lockroot></D:activelock>",
+        ],
+        out,
+    );
 }
 
 impl Entry<'_> {
@@ -271,7 +283,7 @@ impl Entry<'_> {
                 }
                 self.properties()
                     .into_iter()
-                    .for_each(|(_, value)| found.push_str(value));
+                    .for_each(|(name, value)| self.write_dead(name, value, &mut found));
             }
             RequestedProperties::Names => self.write_names(&mut found),
             RequestedProperties::Some(properties) => {
@@ -289,8 +301,12 @@ impl Entry<'_> {
                             }
                             None => push_parts(&["<D:", kind.name(), "/>"], &mut missing),
                         },
+                        NamedProperty::Checksums => match self.row.and_then(RowRef::digests) {
+                            Some(digests) => write_checksums(&digests, &mut found),
+                            None => push_empty(OWNCLOUD, "checksums", &mut missing),
+                        },
                         NamedProperty::Dead { name, element } => match self.properties().get(name) {
-                            Some(value) => found.push_str(value),
+                            Some(value) => self.write_dead(name, value, &mut found),
                             None => missing.push_str(element),
                         },
                     }
@@ -307,6 +323,17 @@ impl Entry<'_> {
         out.push_str("</D:response>");
     }
 
+    /// Appends a property that a client has set. One that repeats the modification time follows the entry.
+    fn write_dead(&self, name: &str, value: &str, out: &mut String) {
+        let (namespace, WINDOWS_TIME) = split_name(name) else {
+            return out.push_str(value);
+        };
+        push_parts(&["<", WINDOWS_TIME, " xmlns=\""], out);
+        push_escaped(namespace, out);
+        let time = format_time(self.row.map_or(0, RowRef::mtime));
+        push_parts(&["\">", &time, "</", WINDOWS_TIME, ">"], out);
+    }
+
     fn write_names(&self, out: &mut String) {
         for property in LiveProperty::ALL {
             if !self.is_dir() || !property.is_of_files() {
@@ -314,10 +341,7 @@ impl Entry<'_> {
             }
         }
         for (name, _) in self.properties() {
-            let (namespace, local) = name
-                .strip_prefix('{')
-                .and_then(|name| name.rsplit_once('}'))
-                .unwrap_or_default();
+            let (namespace, local) = split_name(name);
             push_empty(namespace, local, out);
         }
     }
@@ -341,17 +365,14 @@ impl Entry<'_> {
                 let version = self.row.and_then(RowRef::version).unwrap_or(0);
                 out.push_str(&file_etag(version, self.row.map_or(0, RowRef::size)));
             }
-            LiveProperty::LastModified => {
-                let seconds = self.row.map_or(0, RowRef::mtime) / 1000;
-                out.push_str(&http_date(u64::try_from(seconds).unwrap_or(0)));
-            }
+            LiveProperty::LastModified => out.push_str(&format_time(self.row.map_or(0, RowRef::mtime))),
             LiveProperty::ResourceType => {
                 if self.is_dir() {
                     out.push_str("<D:collection/>");
                 }
             }
             LiveProperty::SupportedLock => out.push_str(SUPPORTED_LOCKS),
-            LiveProperty::LockDiscovery => locks.write_all(self.path, out),
+            LiveProperty::LockDiscovery => locks.write_all(self, out),
         }
         push_parts(&["</D:", property.name(), ">"], out);
         true
@@ -363,6 +384,23 @@ impl LiveProperty {
     fn is_of_files(self) -> bool {
         matches!(self, Self::ContentLength | Self::ContentType | Self::Etag)
     }
+}
+
+/// Splits the stored name of a property into its namespace and the rest.
+fn split_name(name: &str) -> (&str, &str) {
+    let parts = name.strip_prefix('{').and_then(|name| name.rsplit_once('}'));
+    parts.unwrap_or_default()
+}
+
+fn write_checksums(digests: &FileDigests, out: &mut String) {
+    push_parts(&["<checksums xmlns=\"", OWNCLOUD, "\"><checksum>"], out);
+    if let Some(sha1) = digests.sha1 {
+        push_parts(&["SHA1:", &hex::encode(sha1), " "], out);
+    }
+    push_parts(
+        &["MD5:", &hex::encode(digests.md5), "</checksum></checksums>"],
+        out,
+    );
 }
 
 /// Appends properties that have the same status.
@@ -405,6 +443,7 @@ mod tests {
         let locks = ShownLocks {
             locks: &AssociationLocks::default(),
             root: &TreePath::root(),
+            top: ("", &TreePath::root()),
             now_ms: 0,
         };
         let mut out = document("multistatus");
@@ -487,7 +526,7 @@ mod tests {
             "<href>/dav/d/%01/</href>",
             "<displayname>\u{fffd}</displayname>",
             "<creationdate>1970-01-01T00:00:00.000Z</creationdate>",
-            "<getlastmodified>Thu, 01 Jan 1970 00:00:00 GMT</getlastmodified>",
+            "<getlastmodified>Wed, 31 Dec 1969 23:59:55 GMT</getlastmodified>",
             "<resourcetype><collection/></resourcetype>",
             "<lockdiscovery/>",
         ] {

@@ -2,13 +2,14 @@
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
-use filegrid_common::calendar::parse_http_date;
+use filegrid_files::LockedUse;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{Command, PropertyChange, Row};
 
 use super::DavRequest;
-use super::properties::{is_protected, push_parts, push_status};
-use super::propfind::Multistatus;
+use super::long_response::LongResponse;
+use super::properties::{WINDOWS_TIME, is_protected, push_parts, push_status};
+use super::times::parse_time;
 use super::url::href;
 use super::xml::{DAV, Element};
 use crate::limits::{DAV_PROPERTIES_MAX_COUNT, REQUEST_BODY_MAX_BYTES};
@@ -23,36 +24,40 @@ struct PropertyUpdate {
     accepted: Vec<String>,
     /// The same for properties that the server computes.
     refused: Vec<String>,
+    /// The same for times that cannot be read.
+    unreadable: Vec<String>,
 }
 
 impl DavRequest<'_> {
     pub(super) async fn proppatch(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        self.require(Scope::FileCreate)?;
+        self.files.require(Scope::FileCreate)?;
         let body = exchange.read_body(REQUEST_BODY_MAX_BYTES).await?;
         let update = PropertyUpdate::parse(&body)?;
-        self.check_conditions().await?;
         let row = self.files.row(&self.path)?;
-        let base = self.required_state(exchange.head(), row.as_ref())?;
-        self.check_locks(&self.path, false, false)?;
-        let mut response = Multistatus::new();
-        let path = self.path.strip_prefix(self.files.root()).unwrap_or_default();
-        let is_dir = !matches!(row, Some(Row::File(_)));
-        let url = href(&path.to_string(), is_dir);
+        let conditions = self.check_conditions(exchange.head(), row.as_ref()).await?;
+        self.check_locks(&self.path, LockedUse::Write).await?;
+        let mut response = LongResponse::multistatus(self.head(exchange, 207));
+        let url = href(self.named.as_str(), !matches!(row, Some(Row::File(_))));
         let out = response.text();
         push_parts(&["<D:response><D:href>", &url, "</D:href>"], out);
-        if update.refused.is_empty() {
+        if update.refused.is_empty() && update.unreadable.is_empty() {
             let command = Command::SetProperties {
                 path: self.path.clone(),
                 changes: update.changes,
                 mtime: update.mtime,
             };
-            self.change_if(base, command).await?;
+            self.files.change_if(conditions, command).await?;
             push_status(&update.accepted.concat(), 200, out);
         } else {
             // All changes are made or none.
-            push_status(&update.refused.concat(), 403, out);
-            if !update.accepted.is_empty() {
-                push_status(&update.accepted.concat(), 424, out);
+            for (names, status) in [
+                (update.refused, 403),
+                (update.unreadable, 409),
+                (update.accepted, 424),
+            ] {
+                if !names.is_empty() {
+                    push_status(&names.concat(), status, out);
+                }
             }
         }
         out.push_str("</D:response>");
@@ -93,14 +98,16 @@ impl PropertyUpdate {
     fn add(&mut self, property: &Element, is_set: bool, language: Option<&str>) {
         let name = property.to_empty_xml();
         // Windows and some others set the modification time by properties of their own.
-        let is_time = property.name.local == "Win32LastModifiedTime"
+        let is_time = property.name.local == WINDOWS_TIME
             || (property.name.namespace == DAV
                 && matches!(property.name.local.as_str(), "getlastmodified" | "lastmodified"));
-        let mtime = parse_time(property.text().trim()).filter(|_| is_time && is_set);
+        let mtime = parse_time(&property.text()).filter(|_| is_time && is_set);
         self.mtime = mtime.or(self.mtime);
         let is_stored = property.name.namespace != DAV || !is_time;
         let is_live = is_protected(property) && mtime.is_none();
-        let names = if is_live {
+        let names = if is_time && is_set && mtime.is_none() {
+            &mut self.unreadable
+        } else if is_live {
             &mut self.refused
         } else {
             &mut self.accepted
@@ -120,12 +127,6 @@ impl PropertyUpdate {
             value: is_set.then(|| value.to_xml()),
         });
     }
-}
-
-/// Parses an HTTP date or Unix seconds, and returns Unix milliseconds.
-fn parse_time(text: &str) -> Option<i64> {
-    let seconds: i64 = text.parse().ok().or_else(|| parse_http_date(text))?;
-    seconds.checked_mul(1000)
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/');
 
 /// Returns true if the path of a request belongs to the service.
-pub(super) fn is_dav_path(path: &str) -> bool {
+#[must_use]
+pub fn is_dav_path(path: &str) -> bool {
     let below = path.strip_prefix(PREFIX);
     below.is_some_and(|below| below.is_empty() || below.starts_with('/'))
 }
@@ -45,7 +46,7 @@ pub(super) fn parse_path(path: &str) -> Result<TreePath, Error> {
 ///
 /// As for [`parse_path`].
 pub(super) fn parse_url(url: &str) -> Result<TreePath, Error> {
-    let path = match url.split_once("://") {
+    let path = match url.split_once("://").filter(|_| !url.starts_with('/')) {
         Some((_, rest)) => rest.find('/').and_then(|at| rest.get(at..)).unwrap_or("/"),
         None => url,
     };
@@ -76,6 +77,7 @@ mod tests {
             ("https://files.example.com/dav/%E2%82%AC/", Some("/€")),
             ("http://[::1]:8080/dav", Some("/")),
             ("/d%61v/a//b", Some("/a/b")),
+            ("/dav/a://b", Some("/a:/b")),
             ("/davx/a", None),
             ("http://host", None),
             ("/api/upload", None),

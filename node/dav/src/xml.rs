@@ -1,7 +1,9 @@
 //! XML elements of requests, and text that is safe in responses.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use filegrid_base::error::Error;
 use quick_xml::events::{BytesStart, Event};
 use quick_xml::name::ResolveResult;
@@ -64,8 +66,8 @@ impl Element {
     ///
     /// [`Error::BadRequest`] if the bytes are no well-formed XML with valid namespaces.
     pub(super) fn parse(body: &[u8]) -> Result<Self, Error> {
-        let text = std::str::from_utf8(body).map_err(|_| invalid("it is not UTF-8"))?;
-        let mut reader = NsReader::from_str(text);
+        let text = decode(body)?;
+        let mut reader = NsReader::from_str(&text);
         let mut document = Document::default();
         loop {
             match reader.read_event().map_err(invalid)? {
@@ -232,6 +234,28 @@ impl Document {
         }
         Ok(())
     }
+}
+
+/// Decodes a document by its first bytes, or by its declaration (XML 1.0 appendix F).
+fn decode(body: &[u8]) -> Result<Cow<'_, str>, Error> {
+    let (encoding, mark_bytes) = Encoding::for_bom(body).unwrap_or_else(|| match body {
+        [b'<', 0, ..] => (UTF_16LE, 0),
+        [0, b'<', ..] => (UTF_16BE, 0),
+        // A declaration that can be read as ASCII is not UTF-16, whatever it says.
+        _ => (
+            declared_encoding(body).map_or(UTF_8, Encoding::output_encoding),
+            0,
+        ),
+    });
+    let text = encoding
+        .decode_without_bom_handling_and_without_replacement(body.get(mark_bytes..).unwrap_or_default());
+    text.ok_or_else(|| invalid(format!("it is not {}", encoding.name())))
+}
+
+fn declared_encoding(body: &[u8]) -> Option<&'static Encoding> {
+    let declaration = body.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
+    let (_, rest) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
+    Encoding::for_label(rest.split(['"', '\'']).nth(1)?.as_bytes())
 }
 
 fn read_start(reader: &NsReader<&[u8]>, start: &BytesStart<'_>) -> Result<Element, Error> {

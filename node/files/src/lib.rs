@@ -7,6 +7,7 @@ mod bin;
 mod continued_content;
 mod current_dir;
 mod dir_walk;
+mod equivalent_names;
 mod error_paths;
 pub mod events;
 mod file_writer;
@@ -14,7 +15,9 @@ mod gate;
 mod kept_paths;
 pub mod limits;
 pub mod list_format;
+mod locks;
 mod name_pattern;
+mod placeholders;
 mod quota;
 mod read_ahead;
 mod receive_file;
@@ -36,6 +39,7 @@ pub use self::gate::{
     BufferMemory, Client, Delegation, Gate, Grant, Link, Memory, SharedGate, StoredUsage, UserFiles,
 };
 pub use self::kept_paths::KeptPath;
+pub use self::locks::{AssociationLocks, Lock, LockedUse, forget_locks, lock_id};
 pub use self::name_pattern::Pattern;
 pub(crate) use self::quota::LimitedSource;
 pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};

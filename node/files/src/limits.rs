@@ -42,6 +42,32 @@ pub(crate) const HOLE_MAX_BYTES: u64 = 1 << 30;
 /// Bytes of a listing that are sent together.
 pub const LISTING_PIECE_BYTES: usize = 64 << 10;
 
+/// Longest lifetime of a WebDAV lock.
+///
+/// Clients renew it while they need it, and a crashed one blocks others until then.
+pub const DAV_LOCK_MAX_S: u64 = 3600;
+/// WebDAV locks of an association: a mounted directory locks each file that is copied into it.
+pub(crate) const DAV_LOCKS_MAX_COUNT: usize = 10_000;
+/// Memory for them: `DAV_LOCKS_MAX_COUNT` locks fit if their paths have up to 200 bytes.
+pub(crate) const DAV_LOCKS_MAX_BYTES: usize = 8 << 20;
+/// WebDAV locks that apply to one entry: a listing shows them for each entry below a locked directory.
+pub(crate) const DAV_ENTRY_LOCKS_MAX_COUNT: usize = 16;
+/// `Retry-After` while an association has too many WebDAV locks.
+pub(crate) const DAV_LOCKS_RETRY_S: u64 = 60;
+
+/// Age from which a placeholder without a lock becomes an ordinary file.
+///
+/// Clients lock a new file at once, and keep the lock until they have sent its content.
+pub(crate) const PLACEHOLDER_LIFETIME_MS: u64 = 10_000;
+/// Placeholders whose changes are submitted together, so that they share a write of the log.
+pub(crate) const PLACEHOLDERS_SETTLED_TOGETHER_COUNT: usize = 32;
+/// Entries among which a name is searched that mixes composed and decomposed letters: a short scan.
+pub(crate) const EQUIVALENT_NAMES_SEARCH_MAX_COUNT: usize = 250;
+/// Time after its last upload for which a write-only account sees its uploads over WebDAV.
+pub(crate) const RECENT_UPLOADS_LIFETIME: Duration = Duration::from_secs(300);
+/// Clients of an association for which these uploads are kept: each request looks at all of them.
+pub(crate) const RECENT_UPLOADERS_MAX_COUNT: usize = 256;
+
 /// Failed logins after which an FTP or SSH connection is closed.
 pub const LOGIN_FAILURES_MAX_COUNT: u32 = 5;
 /// Delay of the reply to a failed login, beside the check itself.

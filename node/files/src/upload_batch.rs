@@ -1,8 +1,8 @@
 //! Files of one request that are stored, and published together.
 
 use filegrid_base::error::Error;
-use filegrid_store::{BlobWriter, ChangeId, InlineBlob, PinSet, StagedBlob, content_of};
-use filegrid_tree::{Command, FileContent, NewFile};
+use filegrid_store::{BlobWriter, ChangeId, ChangeSource, InlineBlob, PinSet, StagedBlob, content_of};
+use filegrid_tree::{Command, Condition, FileContent, FileDigests, NewFile};
 
 use crate::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
 use crate::{CommitError, Memory, ReceivedFile, Source, UploadRoom, UserFiles};
@@ -24,6 +24,10 @@ pub struct UploadBatch {
     staged: Vec<StagedBlob>,
     /// Pins that keep the large blobs.
     pins: Vec<PinSet>,
+    /// States that the tree must still have when the files are published.
+    pub conditions: Vec<Condition>,
+    /// Digests that are kept with the file, if the batch has only one.
+    pub digests: Option<FileDigests>,
 }
 
 impl UserFiles {
@@ -39,6 +43,8 @@ impl UserFiles {
             memory: self.memory(),
             staged: Vec::new(),
             pins: Vec::new(),
+            conditions: Vec::new(),
+            digests: None,
         }
     }
 }
@@ -121,6 +127,13 @@ impl UploadBatch {
     /// Those of [`UserFiles::change`].
     pub async fn publish(self, files: Vec<NewFile>, make_parents: bool) -> Result<ChangeId, CommitError> {
         let command = Command::Publish { files, make_parents };
-        self.files.commit(command, self.inline_blobs, self.staged).await
+        let source = ChangeSource {
+            conditions: self.conditions,
+            digests: self.digests,
+            ..self.files.source()
+        };
+        self.files
+            .commit_from(source, command, self.inline_blobs, self.staged)
+            .await
     }
 }

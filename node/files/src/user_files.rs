@@ -8,7 +8,7 @@ use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
 use filegrid_store::{ChangeId, ChangeSource, InlineBlob, OpenFile, StagedBlob, StoreError};
-use filegrid_tree::{Command, FileRow, Origin, Protocol, Row, TreeError, TreePath, View, lookup};
+use filegrid_tree::{Command, Condition, FileRow, Origin, Protocol, Row, TreeError, TreePath, View, lookup};
 use futures::future::{Either, select};
 
 use crate::limits::{CHECKSUM_POLL_MS, CHECKSUM_TIMEOUT_MS};
@@ -61,6 +61,17 @@ impl UserFiles {
             return Err(TreeError::NotFound(path.to_string()).into());
         }
         Ok(found)
+    }
+
+    /// Returns the row of a path; `None` if it has no entry that the user sees.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::check_current`], or the tree cannot be read.
+    pub fn visible_row(&self, path: &TreePath) -> Result<Option<Row>, Error> {
+        self.check_inside(path)?;
+        let found = lookup(self.store().view().as_ref(), self.association(), path)?;
+        Ok(found.filter(|row| self.sees(row)))
     }
 
     /// Returns true if nothing is at a path, not even a file that the user does not see.
@@ -147,7 +158,7 @@ impl UserFiles {
         self.check_not_root(path)?;
         let view = self.store().view();
         match lookup(view.as_ref(), self.association(), path)? {
-            Some(Row::File(_)) if self.is_write_only() => {
+            Some(Row::File(row)) if self.is_write_only() && !self.may_fill(&row) => {
                 return Err(TreeError::Exists(path.to_string()).into());
             }
             Some(Row::File(row)) => return Ok(Some(row.version)),
@@ -189,13 +200,26 @@ impl UserFiles {
     /// [`Error::Forbidden`] if the user does not have the right, [`Error::Conflict`] if the command would replace,
     /// move or remove the root, or move a path that a retention rule keeps, otherwise those of the committer.
     pub async fn change(&self, command: Command) -> Result<ChangeId, Error> {
+        self.change_if(Vec::new(), command).await
+    }
+
+    /// Works like [`UserFiles::change`] if the conditions hold at the commit.
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::change`]; [`Error::PreconditionFailed`].
+    pub async fn change_if(&self, conditions: Vec<Condition>, command: Command) -> Result<ChangeId, Error> {
         if matches!(command, Command::Restore { .. } | Command::PurgeBin { .. }) {
             return Err(Error::Internal(
                 "cannot change an entry of the bin without checking its owner".to_owned(),
             ));
         }
-        let is_long = is_copy(&command);
-        let committed = self.commit(command, Vec::new(), Vec::new());
+        let is_long = matches!(command, Command::Copy { .. });
+        let source = ChangeSource {
+            conditions,
+            ..self.source()
+        };
+        let committed = self.commit_from(source, command, Vec::new(), Vec::new());
         if !is_long {
             return Ok(committed.await?);
         }
@@ -211,14 +235,29 @@ impl UserFiles {
     /// `inline_blobs` go into the log with the command, `staged` ones are in the log already.
     pub(crate) async fn commit(
         &self,
+        command: Command,
+        inline_blobs: Vec<InlineBlob>,
+        staged: Vec<StagedBlob>,
+    ) -> Result<ChangeId, CommitError> {
+        self.commit_from(self.source(), command, inline_blobs, staged)
+            .await
+    }
+
+    /// Works like [`UserFiles::commit`] with a [`UserFiles::source`] that has conditions or digests.
+    pub(crate) async fn commit_from(
+        &self,
+        source: ChangeSource,
         mut command: Command,
         inline_blobs: Vec<InlineBlob>,
         staged: Vec<StagedBlob>,
     ) -> Result<ChangeId, CommitError> {
         let created = self.authorize(&mut command)?;
+        for condition in &source.conditions {
+            self.check_inside(condition.path())?;
+        }
         let (store, association) = (self.store(), self.association());
         let change = store
-            .commit(association, self.source(), command, inline_blobs, staged)
+            .commit(association, source, command, inline_blobs, staged)
             .await?;
         self.note_uploads(&created);
         // The REST API counts its changes itself: HTTP and HTTPS have different counters, but one protocol here.
@@ -252,12 +291,5 @@ impl UserFiles {
             Grant::Operator(_) => source,
             _ => with_limits(source, self.gate().registry(), self.association(), self.account()),
         }
-    }
-}
-
-fn is_copy(command: &Command) -> bool {
-    match command {
-        Command::IfVersion { command, .. } => is_copy(command),
-        command => matches!(command, Command::Copy { .. }),
     }
 }

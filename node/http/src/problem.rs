@@ -43,12 +43,12 @@ pub fn status(error: &Error) -> Option<u16> {
         Error::Unauthorized(_) | Error::InvalidToken(_) => 401,
         Error::Forbidden(_) => 403,
         Error::NotFound(_) => 404,
-        Error::MethodNotAllowed { .. } => 405,
+        Error::MethodNotAllowed { .. } | Error::WrongEntry { .. } => 405,
         Error::Timeout(_) => 408,
         Error::Conflict(_) => 409,
         Error::CursorExpired | Error::Gone(_) => 410,
         Error::LengthRequired => 411,
-        Error::PreconditionFailed | Error::UnsupportedVersion(_) => 412,
+        Error::PreconditionFailed | Error::ConditionFailed(_) | Error::UnsupportedVersion(_) => 412,
         Error::TooLarge(_) => 413,
         Error::UriTooLong { .. } => 414,
         Error::UnsupportedMedia(_) | Error::UnsupportedEncoding(_) => 415,
@@ -111,6 +111,7 @@ fn with_fields(head: ResponseHead, error: &Error) -> ResponseHead {
         Error::Forbidden(_) => head.field("WWW-Authenticate", "Bearer error=\"insufficient_scope\""),
         Error::UnsupportedEncoding(_) => head.field("Accept-Encoding", "identity"),
         Error::MethodNotAllowed { allow } => head.field("Allow", allow),
+        Error::WrongEntry { allow, .. } => head.field("Allow", allow),
         Error::RangeNotSatisfiable { len } => head.field("Content-Range", &format!("bytes */{len}")),
         Error::TooManyRequests { retry_after, .. }
         | Error::Unavailable { retry_after, .. }

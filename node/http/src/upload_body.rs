@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::{Source, UploadBatch, UploadRoom};
-use filegrid_tree::FileContent;
+use filegrid_tree::{FileContent, FileDigests};
 
 use super::exchange::{Exchange, Framing, RequestHead};
 
@@ -48,9 +48,11 @@ pub async fn receive_body(
     let mut batch = exchange.files()?.begin_batch(room);
     let mut body = UploadBody {
         digests: expected_digests(exchange.head())?,
+        md5: exchange.head().header("oc-checksum").map(|_| md5::Context::new()),
         exchange,
     };
     let mut content = batch.receive(&mut body).await?;
+    batch.digests = body.owncloud_digests()?;
     content.sha256 = body.verify()?.or(content.sha256);
     Ok((batch, content))
 }
@@ -59,6 +61,8 @@ pub async fn receive_body(
 struct UploadBody<'e> {
     exchange: &'e mut Exchange,
     digests: Vec<ExpectedDigest>,
+    /// Only for clients of ownCloud: rclone sends a SHA-1, but compares the MD5.
+    md5: Option<md5::Context>,
 }
 
 /// Digest that the body must have.
@@ -68,14 +72,31 @@ struct ExpectedDigest {
 }
 
 impl UploadBody<'_> {
+    /// Returns the digests that clients of ownCloud want kept. They are valid if [`Self::verify`] succeeds.
+    fn owncloud_digests(&mut self) -> Result<Option<FileDigests>, Error> {
+        let Some(md5) = self.md5.take().map(|context| context.finalize().0) else {
+            return Ok(None);
+        };
+        let fields = self.exchange.head().headers("oc-checksum");
+        let mut sent = fields.filter_map(|field| split_at(field, b':'));
+        if sent.any(|(name, value)| {
+            name.eq_ignore_ascii_case(b"md5") && hex::decode(value).is_ok_and(|sent| sent != md5)
+        }) {
+            return Err(mismatch());
+        }
+        let mut digests = self.digests.iter();
+        let sha1 = digests.find(|digest| *digest.computed.algorithm() == SHA1_FOR_LEGACY_USE_ONLY);
+        let sha1 = sha1.and_then(|digest| digest.expected.as_slice().try_into().ok());
+        Ok(Some(FileDigests { md5, sha1 }))
+    }
+
     /// Compares the digests after the last byte. Returns the SHA-256 if the client has sent it.
     fn verify(self) -> Result<Option<[u8; 32]>, Error> {
         let mut sha256 = None;
         for ExpectedDigest { computed, expected } in self.digests {
             let digest = computed.finish();
             if digest.as_ref() != expected {
-                let detail = "the received bytes do not match their digest: send them again";
-                return Err(Error::BadRequest(detail.to_owned()));
+                return Err(mismatch());
             }
             if *digest.algorithm() == SHA256 {
                 sha256 = digest.as_ref().try_into().ok();
@@ -83,6 +104,10 @@ impl UploadBody<'_> {
         }
         Ok(sha256)
     }
+}
+
+fn mismatch() -> Error {
+    Error::BadRequest("the received bytes do not match their digest: send them again".to_owned())
 }
 
 impl Source for UploadBody<'_> {
@@ -95,6 +120,9 @@ impl Source for UploadBody<'_> {
         let bytes = out.get(..read.unwrap_or(0)).unwrap_or_default();
         for digest in &mut self.digests {
             digest.computed.update(bytes);
+        }
+        if let Some(md5) = &mut self.md5 {
+            md5.consume(bytes);
         }
         self.exchange.log().bytes += bytes.len() as u64;
         Ok(read)

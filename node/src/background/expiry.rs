@@ -84,7 +84,7 @@ pub(super) async fn end_upload_resources(shard: &Background) -> Result<(), Error
             let published_ms = now_ms - PUBLISHED_UPLOAD_LIFETIME_MS;
             in_steps(|cursor| committer.forget_published_uploads(cursor, published_ms)).await?;
             in_steps(|cursor| committer.forget_links(cursor, now_ms)).await?;
-            in_steps(|cursor| filegrid_dav::forget_locks(committer, cursor, now_ms)).await?;
+            in_steps(|cursor| filegrid_files::forget_locks(committer, cursor, now_ms)).await?;
             in_steps(|cursor| committer.forget_references(cursor)).await?;
             in_steps(|cursor| filegrid_api::forget_visits(committer, cursor, now_ms)).await?;
         }

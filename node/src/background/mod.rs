@@ -6,6 +6,7 @@
 //! | `maintenance` | garbage collection, claim of further IDs, scrub, and recheck of damaged content |
 //! | `expiry` | removes events, uploads and prepared downloads that have expired |
 //! | `bin_expiry` | removes old entries of bins |
+//! | `placeholders` | makes placeholders that get no content ordinary files |
 //! | `checksums` | computes missing checksums |
 //! | `orphan_gc` | removes blobs that no file refers to |
 //! | `association_sync` | creates and deletes associations as the registry says |
@@ -19,6 +20,7 @@ mod credentials;
 mod expiry;
 mod maintenance;
 mod orphan_gc;
+mod placeholders;
 mod quota_events;
 mod space;
 
@@ -72,6 +74,10 @@ impl Background {
             self.spawn(expiry::remove_events);
             self.spawn(bin_expiry::remove_entries);
             self.spawn(association_sync::follow_registry);
+            self.spawn(placeholders::settle);
+            if self.number == 0 {
+                self.spawn(placeholders::index_old);
+            }
             if config.raw.scrub_mib_s > 0 {
                 self.spawn(maintenance::scrub);
             }

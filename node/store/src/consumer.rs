@@ -24,6 +24,8 @@ pub enum Consumer {
     RecentRead = letter(b'a'),
     /// Deliveries of webhooks.
     Delivery = letter(b'd'),
+    /// Index of the placeholders.
+    Placeholder = letter(b'e'),
     /// Reserved: earlier versions have left such rows.
     ProtectedTarget = letter(b'g'),
     /// Uses of share links.
@@ -68,6 +70,12 @@ impl Consumer {
         key.extend((second != 0).then_some(second));
         parts.iter().for_each(|part| key.extend_from_slice(part));
         key
+    }
+
+    /// Returns true if a key is one of this consumer.
+    pub(crate) fn owns(self, key: &[u8]) -> bool {
+        let [first, second] = (self as u16).to_be_bytes();
+        key.starts_with(&[CONSUMER, first]) && (second == 0 || key.get(2) == Some(&second))
     }
 
     /// Returns the beginning of all keys, and the first key after them.

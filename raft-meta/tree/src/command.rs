@@ -233,14 +233,14 @@ pub enum Command {
         /// True creates missing directories.
         make_parents: bool,
     },
-    /// Executes a command if a file has a version, which nothing can replace in between.
-    IfVersion {
-        /// Path of the file.
+    /// Makes a placeholder an ordinary empty file, with the event of a new one. It keeps its version.
+    ///
+    /// Ignores any other entry at the path.
+    SettlePlaceholder {
+        /// Path of the placeholder.
         path: TreePath,
-        /// Required version.
+        /// Its version.
         version: u64,
-        /// The command.
-        command: Box<Command>,
     },
     /// Stores the events of the association from now on, for its first webhook, feed or mirror.
     StoreEvents,

@@ -12,6 +12,8 @@ mod association;
 mod bin;
 mod change;
 mod command;
+mod condition;
+mod digests;
 mod error;
 mod event;
 mod fields;
@@ -35,6 +37,8 @@ pub use self::command::{
     Command, FileChecksum, FileContent, NewFile, OffloadedFile, Precondition, RecoveredDirectory,
     RecoveredFile, RemoveKind,
 };
+pub use self::condition::Condition;
+pub use self::digests::FileDigests;
 pub use self::error::{PathError, TreeError};
 pub use self::event::{Actor, ChangeEvents, EventKind, Origin};
 pub use self::fields::Fields;

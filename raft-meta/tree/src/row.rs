@@ -14,8 +14,8 @@ use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize, access, deserialize, to_bytes};
 
 use crate::{
-    BlobId, Deletion, DirId, Fields, PROPERTIES_MAX_BYTES, Properties, PropertyChange, RemoteContent,
-    TreeError,
+    BlobId, Deletion, DirId, Fields, FileDigests, Origin, PROPERTIES_MAX_BYTES, Properties, PropertyChange,
+    RemoteContent, TreeError,
 };
 
 /// Protocol of the client that wrote an entry.
@@ -128,10 +128,21 @@ impl FileRow {
         self.fields.get(field::PLACEHOLDER).is_some()
     }
 
-    /// Marks the file as a placeholder, or removes the mark.
-    pub(crate) fn set_placeholder(&mut self, is_placeholder: bool) {
-        let value = is_placeholder.then(Vec::new);
-        self.fields.set(field::PLACEHOLDER, value);
+    /// Returns the origin of the change that has created a placeholder, if it is known.
+    #[must_use]
+    pub fn placeholder_origin(&self) -> Option<Origin> {
+        Origin::decode(self.fields.get(field::PLACEHOLDER)?)
+    }
+
+    /// Marks the file as a placeholder that a change with this origin creates, or removes the mark.
+    pub(crate) fn set_placeholder(&mut self, origin: Option<&Origin>) {
+        self.fields.set(field::PLACEHOLDER, origin.map(Origin::encode));
+    }
+
+    /// Sets the digests of the content, or removes them.
+    pub(crate) fn set_digests(&mut self, digests: Option<&FileDigests>) {
+        let value = digests.map(|digests| digests.encode(self));
+        self.fields.set(field::DIGESTS, value);
     }
 
     /// Returns the location of content that is at a storage target; `None` if the node has it.
@@ -191,7 +202,7 @@ impl DirRow {
 mod field {
     /// Properties that WebDAV clients have set, as [`Properties`](crate::Properties).
     pub(super) const PROPERTIES: u16 = 1;
-    /// Present if a file is a placeholder: a client has created it empty and sends the content later.
+    /// Present for a placeholder, whose client sends the content later: the [`Origin`](crate::Origin).
     pub(super) const PLACEHOLDER: u16 = 2;
     /// Location of the content at a storage target, as [`RemoteContent`](crate::RemoteContent).
     pub(super) const REMOTE: u16 = 3;
@@ -201,6 +212,8 @@ mod field {
     pub(super) const DELETION: u16 = 5;
     /// For the directory of a bin: position (16, little endian) after which its entries are.
     pub(super) const BIN_START: u16 = 6;
+    /// MD5 and SHA-1 of the content, as [`FileDigests`](crate::FileDigests).
+    pub(super) const DIGESTS: u16 = 7;
 }
 
 const FILE: u8 = 1;
@@ -239,6 +252,24 @@ impl Row {
     /// [`TreeError::Damaged`] if the bytes are not a valid row.
     pub fn decode(bytes: &[u8]) -> Result<Self, TreeError> {
         RowRef::new(bytes)?.to_row()
+    }
+
+    /// Returns the modification time in Unix milliseconds.
+    #[must_use]
+    pub fn mtime(&self) -> i64 {
+        match self {
+            Self::File(row) => row.mtime,
+            Self::Dir(row) => row.mtime,
+        }
+    }
+
+    /// Returns the time of creation in Unix milliseconds. New content does not change it.
+    #[must_use]
+    pub fn created_at(&self) -> i64 {
+        match self {
+            Self::File(row) => row.created_at,
+            Self::Dir(row) => row.created_at,
+        }
     }
 
     /// Returns the optional fields.
@@ -379,6 +410,23 @@ impl<'a> RowRef<'a> {
     #[must_use]
     pub fn remote(&self) -> Option<RemoteContent> {
         RemoteContent::decode(self.field(field::REMOTE)?)
+    }
+
+    /// Works like [`RowRef::is_placeholder`] on the bytes of a row, without validating the rest of it.
+    #[must_use]
+    pub fn marks_placeholder(bytes: &[u8]) -> bool {
+        split(bytes).is_some_and(|(_, fields, _)| Fields::find(fields, field::PLACEHOLDER).is_some())
+    }
+
+    /// Returns the MD5 and SHA-1 of a file, if its upload has computed them.
+    #[must_use]
+    pub fn digests(&self) -> Option<FileDigests> {
+        let Self::File(row, _) = self else { return None };
+        FileDigests::decode(
+            self.field(field::DIGESTS)?,
+            row.size.to_native(),
+            row.crc32.to_native(),
+        )
     }
 
     /// Works like [`RowRef::remote`] on the bytes of a row, without validating the rest of it.

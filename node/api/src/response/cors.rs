@@ -1,6 +1,7 @@
 //! CORS: fields and preflight responses for pages of other origins (WHATWG Fetch).
 
 use filegrid_base::error::Error;
+use filegrid_dav::{DAV_METHODS, is_dav_path};
 use filegrid_http::exchange::{Caller, Exchange, ResponseHead};
 
 use super::empty;
@@ -45,8 +46,8 @@ impl Api {
         match self.origin(exchange) {
             Some(origin) => head.field("Access-Control-Allow-Origin", &origin).field(
                 "Access-Control-Expose-Headers",
-                "Accept-Ranges, Content-Disposition, Content-Range, ETag, Filegrid-Cursor, Filegrid-Event, \
-                 Filegrid-Lag-Ms, Location, Repr-Digest, Request-Id, Retry-After, Tus-Checksum-Algorithm, \
+                "Accept-Ranges, Content-Disposition, Content-Range, DAV, ETag, Filegrid-Cursor, Filegrid-Event, \
+                 Filegrid-Lag-Ms, Location, Lock-Token, Repr-Digest, Request-Id, Retry-After, Tus-Checksum-Algorithm, \
                  Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Defer-Length, Upload-Expires, \
                  Upload-Length, Upload-Metadata, Upload-Offset",
             ),
@@ -57,16 +58,21 @@ impl Api {
     /// Replies to `OPTIONS`.
     pub(crate) async fn preflight(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let mut head = self.head(exchange, 204);
+        let (methods, allow) = if is_dav_path(exchange.head().path()) {
+            (DAV_METHODS, DAV_METHODS)
+        } else {
+            (
+                "GET, HEAD, POST, PUT, PATCH, DELETE",
+                "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS",
+            )
+        };
         if self.origin(exchange).is_some() {
             head = head
-                .field(
-                    "Access-Control-Allow-Methods",
-                    "GET, HEAD, POST, PUT, PATCH, DELETE",
-                )
+                .field("Access-Control-Allow-Methods", methods)
                 .field("Access-Control-Allow-Headers", &requested_headers(exchange))
                 .field("Access-Control-Max-Age", "600");
         }
-        let head = head.field("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS");
+        let head = head.field("Allow", allow);
         exchange.reply(empty(head)).await
     }
 }

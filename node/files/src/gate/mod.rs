@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `grant` | kinds of credentials, and the check that one is still valid |
 //! | `rights` | root, scopes and write-only accounts |
+//! | `recent_uploads` | uploads that write-only accounts see over WebDAV |
 //! | `resources`, `buffers` | memory, time of the shard and bandwidth |
 //! | `operator` | work on whole associations |
 
 mod buffers;
 mod grant;
 mod operator;
+mod recent_uploads;
 mod resources;
 mod rights;
 
@@ -37,12 +39,14 @@ pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::{Delegation, Grant, Link};
 pub use self::operator::StoredUsage;
+use self::recent_uploads::RecentUploads;
 pub use self::resources::Memory;
 pub(crate) use self::rights::CreatedEntry;
 use crate::events::EventStreams;
 use crate::limits::{
     BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES,
 };
+use crate::locks::LockTable;
 use crate::reservations::Reservations;
 
 /// State that the gates of all shards share.
@@ -53,6 +57,8 @@ pub struct SharedGate {
     buffers: Arc<Budget>,
     usage: Arc<ClientUsage>,
     reservations: Arc<Reservations>,
+    locks: Arc<LockTable>,
+    recent_uploads: Arc<RecentUploads>,
 }
 
 impl SharedGate {
@@ -65,7 +71,13 @@ impl SharedGate {
             buffers: Budget::new(BUFFERS_MAX_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES),
             usage: Arc::default(),
             reservations: Arc::default(),
+            locks: Arc::default(),
+            recent_uploads: Arc::default(),
         }
+    }
+
+    pub(crate) fn locks(&self) -> &LockTable {
+        &self.locks
     }
 }
 
@@ -158,7 +170,7 @@ impl Gate {
         };
         Ok(UserFiles(Rc::new(Admission {
             gate: self.clone(),
-            own_uploads: grant.own_uploads(),
+            own_uploads: self.0.shared.recent_uploads.of(&grant, &client),
             scopes: Cell::new(grant.scopes()),
             used_scopes: Cell::default(),
             valid_version: Cell::new(grant.valid_version()),
@@ -185,6 +197,10 @@ impl Gate {
 
     pub(crate) fn streams(&self) -> &Rc<EventStreams> {
         &self.0.streams
+    }
+
+    pub(crate) fn shared(&self) -> &SharedGate {
+        &self.0.shared
     }
 
     pub(crate) fn reservations(&self) -> &Arc<Reservations> {

@@ -3,7 +3,9 @@
 use filegrid_auth::{Scope, missing_scope};
 use filegrid_base::error::Error;
 use filegrid_base::limits::PATH_MAX_BYTES;
-use filegrid_tree::{Command, Extent, PathError, Precondition, Row, RowRef, TreePath, lookup};
+use filegrid_tree::{
+    Command, Extent, FileRow, PathError, Precondition, Protocol, Row, RowRef, TreePath, lookup,
+};
 
 use super::{Grant, UserFiles};
 use crate::kept_paths::check_movable;
@@ -143,6 +145,16 @@ impl UserFiles {
         }
     }
 
+    /// Returns true if a write-only account may fill a file: WebDAV clients create theirs empty.
+    pub(crate) fn may_fill(&self, file: &FileRow) -> bool {
+        let is_own = self
+            .0
+            .own_uploads
+            .as_ref()
+            .is_some_and(|own| own.has_file(file.version));
+        is_own && file.size == 0 && self.client().protocol == Protocol::WebDav
+    }
+
     /// Returns true if the listings of the user have an entry.
     pub(crate) fn lists(&self, row: &RowRef<'_>) -> bool {
         self.0.own_uploads.as_ref().is_none_or(|own| match row.version() {
@@ -206,10 +218,6 @@ impl UserFiles {
             }
             Command::PurgeBin { .. } => self.require(Scope::FileDelete),
             Command::EmptyBin if self.root().is_root() => self.require(Scope::FileDelete),
-            Command::IfVersion { path, command, .. } => {
-                self.check_reach(path)?;
-                self.check_command(command)
-            }
             _ => Err(Error::Internal(
                 "cannot run a command of the server for a user".to_owned(),
             )),
@@ -239,7 +247,9 @@ impl UserFiles {
         match command {
             Command::Publish { files, .. } => {
                 let created = files.iter_mut().map(|file| {
-                    file.base = Precondition::Absent;
+                    let old = (self.client().protocol == Protocol::WebDav).then(|| self.file(&file.path));
+                    let empty = old.and_then(Result::ok).filter(|row| self.may_fill(row));
+                    file.base = empty.map_or(Precondition::Absent, |row| Precondition::Version(row.version));
                     CreatedEntry {
                         path: file.path.clone(),
                         extents: Some(file.content.extents.clone()),
@@ -251,7 +261,21 @@ impl UserFiles {
                 let path = path.clone();
                 return Ok(vec![CreatedEntry { path, extents: None }]);
             }
+            Command::CreatePlaceholder { path, .. } => {
+                self.check_target(path)?;
+                let (path, extents) = (path.clone(), Some(Vec::new()));
+                return Ok(vec![CreatedEntry { path, extents }]);
+            }
             Command::SetTime { path, .. } => drop(self.file(path)?),
+            Command::SetProperties { path, .. } => match (self.row(path)?, &self.0.own_uploads) {
+                (Some(Row::File(_)), _) => {}
+                (Some(Row::Dir(row)), Some(own)) if own.has_directory(row.id) => {}
+                _ => {
+                    return Err(Error::Forbidden(
+                        "this account can change only its own uploads".to_owned(),
+                    ));
+                }
+            },
             Command::Move { moves, replace } => {
                 moves.iter().try_for_each(|(from, _)| self.file(from).map(drop))?;
                 *replace = false;
@@ -269,6 +293,8 @@ impl UserFiles {
         let Some(own) = self.0.own_uploads.as_ref().filter(|_| !created.is_empty()) else {
             return;
         };
+        let recent = &self.gate().shared().recent_uploads;
+        recent.renew(self.grant(), self.client(), own);
         let view = self.store().view();
         for entry in created {
             // Without its row the entry stays invisible, which harms nobody.

@@ -337,6 +337,9 @@ impl Sink for Applier<'_> {
         {
             self.out.put(entry, Vec::new());
         }
+        if let Some(entry) = super::placeholders::entry_of(self.association, &key, &value) {
+            self.out.put(entry, Vec::new());
+        }
         if key.first() == Some(&b'd') {
             self.events.set_parent(&key, &value);
         }

@@ -205,7 +205,13 @@ impl Committer {
     ) -> Result<ResolvedChange, StoreError> {
         self.check_retention(association, source, command)?;
         self.resolve_with(source, association, |view, stamp, ids| {
+            for condition in &source.conditions {
+                condition.check(view, association)?;
+            }
             let mut change = resolve(view, association, stamp, ids, command)?;
+            if let Some(digests) = &source.digests {
+                change.set_digests(digests);
+            }
             self.remove_lost(view, command, &mut change)?;
             Ok(change)
         })
@@ -318,7 +324,7 @@ impl Committer {
             | Command::SetTime { .. }
             | Command::SetProperties { .. }
             | Command::CreatePlaceholder { .. }
-            | Command::IfVersion { .. }
+            | Command::SettlePlaceholder { .. }
             | Command::Delete { .. }
             | Command::Remove { .. }
             | Command::Restore { .. }
@@ -353,6 +359,7 @@ fn priority_of(command: &Command) -> WritePriority {
         | Command::Restore { .. }
         | Command::SetTime { .. }
         | Command::SetProperties { .. }
+        | Command::SettlePlaceholder { .. }
         | Command::SetSha256 { .. }
         | Command::Recover { .. }
         | Command::StoreEvents => WritePriority::Change,
@@ -361,7 +368,6 @@ fn priority_of(command: &Command) -> WritePriority {
         | Command::PurgeBin { .. }
         | Command::EmptyBin
         | Command::Offload { .. } => WritePriority::Delete,
-        Command::IfVersion { command, .. } => priority_of(command),
         Command::CreateRoot | Command::RecoverRoot { .. } => WritePriority::Reclaim,
     }
 }

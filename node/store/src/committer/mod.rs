@@ -17,6 +17,7 @@ mod gc;
 mod links;
 mod lost_entries;
 mod offload;
+mod placeholders;
 mod purge;
 mod queue;
 mod quota;
@@ -32,7 +33,10 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use filegrid_tree::{AssociationId, BinPolicy, BlobId, IdGenerator, Origin, Overlay, Protocol, PurgeCursor};
+use filegrid_tree::{
+    AssociationId, BinPolicy, BlobId, Condition, FileDigests, IdGenerator, Origin, Overlay, Protocol,
+    PurgeCursor,
+};
 
 use self::apply::Live;
 use self::change_tail::ShippingState;
@@ -57,6 +61,7 @@ pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
 pub use self::event_expiry::ExpiredEvents;
 pub use self::gc::collect_garbage;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
+pub use self::placeholders::{Placeholder, PlaceholderSearch};
 pub use self::recovery::CommitterOptions;
 pub use self::resumable::{ResumableCommand, ResumableOp};
 pub use self::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
@@ -120,6 +125,10 @@ pub struct ChangeSource {
     pub quota: Option<Arc<QuotaCheck>>,
     /// Rules for what the change deletes.
     pub bin: BinPolicy,
+    /// States that the client has checked. The change is refused unless the tree still has them.
+    pub conditions: Vec<Condition>,
+    /// Digests of the one file that the client publishes, if it wants them kept.
+    pub digests: Option<FileDigests>,
 }
 
 impl From<Protocol> for ChangeSource {
@@ -131,6 +140,8 @@ impl From<Protocol> for ChangeSource {
             link: None,
             quota: None,
             bin: BinPolicy::default(),
+            conditions: Vec::new(),
+            digests: None,
         }
     }
 }
@@ -213,6 +224,8 @@ pub struct Committer {
     unhashed: Cell<u64>,
     /// True if there may be detached directories to purge.
     detached: Cell<bool>,
+    /// True if the index of placeholders may have entries of this log.
+    has_placeholders: Cell<bool>,
     purge_cursor: RefCell<PurgeCursor>,
     /// For each association, the ID up to which the entries of its bin had no bytes on the disk.
     bins_drained_until: RefCell<HashMap<AssociationId, String>>,

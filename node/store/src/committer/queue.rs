@@ -15,12 +15,12 @@ use super::commit::ChangePins;
 use super::consumer_rows::ConsumerRow;
 use super::events::EventRows;
 use super::{ChangeId, Committer};
-use crate::StoreError;
 use crate::kv::KvBatch;
 use crate::log::{Position, RecordLocation};
 use crate::pins::PinSet;
 use crate::resumable::ResumableChange;
 use crate::usage::UsageChange;
+use crate::{Consumer, StoreError};
 
 /// Pause before the next check of a key-value store that is behind.
 const ROWS_WAIT: Duration = Duration::from_millis(5);
@@ -249,6 +249,7 @@ impl Committer {
             match key.first() {
                 Some(b'x') => self.unhashed.set(self.unhashed.get() + 1),
                 Some(b'q') => self.detached.set(true),
+                _ if Consumer::Placeholder.owns(key) => self.has_placeholders.set(true),
                 _ => {}
             }
         }

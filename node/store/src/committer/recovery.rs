@@ -160,6 +160,7 @@ impl Committer {
             shipping: ShippingState::new(replay.shipped, end.sequence),
             unhashed: Cell::new(0),
             detached: Cell::new(true),
+            has_placeholders: Cell::new(true),
             purge_cursor: RefCell::default(),
             bins_drained_until: RefCell::default(),
             lost: RefCell::default(),

@@ -162,9 +162,7 @@ impl Resolver<'_> {
             }
             match (original, staging) {
                 (Row::File(row), _) => {
-                    let event = if row.is_placeholder() {
-                        EventKind::PlaceholderCreated
-                    } else if replaces_file {
+                    let event = if replaces_file {
                         EventKind::FileReplaced
                     } else {
                         EventKind::FileCreated
@@ -219,9 +217,8 @@ impl Resolver<'_> {
         original: &Row,
         path: &TreePath,
     ) -> Result<bool, TreeError> {
-        let has_content = matches!(original, Row::File(file) if !file.is_placeholder());
         if let Row::File(file) = target
-            && has_content
+            && matches!(original, Row::File(_))
             && !file.is_placeholder()
         {
             self.discard_replaced((directory, name), file, path)?;
@@ -325,7 +322,9 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    fn copy_of_file(&mut self, original: FileRow) -> Row {
+    fn copy_of_file(&mut self, mut original: FileRow) -> Row {
+        // No client sends content for a copy.
+        original.set_placeholder(None);
         let version = self.stamp.version;
         self.stamp.version += 1;
         Row::File(FileRow {

@@ -136,14 +136,7 @@ impl<'a> Resolver<'a> {
             Command::SetTime { path, mtime } => self.set_time(path, *mtime),
             Command::SetProperties { path, changes, mtime } => self.set_properties(path, changes, *mtime),
             Command::CreatePlaceholder { path, make_parents } => self.create_placeholder(path, *make_parents),
-            Command::IfVersion {
-                path,
-                version,
-                command,
-            } => {
-                self.check_version(path, *version)?;
-                self.execute(command)
-            }
+            Command::SettlePlaceholder { path, version } => self.settle_placeholder(path, *version),
             Command::StoreEvents => Ok(()),
             Command::SetSha256 { sums } => sums.iter().try_for_each(|sum| self.set_sha256(sum)),
             Command::Offload { files } => files.iter().try_for_each(|file| self.offload(file)),

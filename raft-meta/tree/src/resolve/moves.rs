@@ -36,7 +36,7 @@ impl Resolver<'_> {
     }
 
     /// Checks that a path is a file of this version.
-    pub(super) fn check_version(&mut self, path: &TreePath, version: u64) -> Result<(), TreeError> {
+    fn check_version(&mut self, path: &TreePath, version: u64) -> Result<(), TreeError> {
         match self.entry(path)? {
             Some(Row::File(file)) if file.version == version => Ok(()),
             _ => Err(TreeError::Stale(path.to_string())),
@@ -130,7 +130,7 @@ impl Resolver<'_> {
 fn event_of_replacement(moved: &mut Row) -> EventKind {
     match moved {
         Row::File(file) if file.is_placeholder() => {
-            file.set_placeholder(false);
+            file.set_placeholder(None);
             EventKind::FileReplaced
         }
         _ => EventKind::FileMovedOver,

@@ -111,9 +111,24 @@ impl Resolver<'_> {
             mtime: None,
         };
         let mut row = self.file_row(&file, None);
-        row.set_placeholder(true);
+        row.set_placeholder(Some(self.stamp.origin));
         let put = Op::put(directory, name, Row::File(row));
         self.push(put, Some(EventKind::PlaceholderCreated));
+        Ok(())
+    }
+
+    pub(super) fn settle_placeholder(&mut self, path: &TreePath, version: u64) -> Result<(), TreeError> {
+        if let Some((directory, name)) = self.parent(path, false)?
+            && let Some(Row::File(mut row)) = self.row(directory, name)?
+            && row.is_placeholder()
+            && row.version == version
+        {
+            row.set_placeholder(None);
+            self.push(
+                Op::put(directory, name, Row::File(row)),
+                Some(EventKind::FileCreated),
+            );
+        }
         Ok(())
     }
 
@@ -125,14 +140,15 @@ impl Resolver<'_> {
             size: file.content.size,
             crc32: file.content.crc32,
             sha256: file.content.sha256,
-            created_at: replaced.map_or(now, |old| old.created_at),
+            created_at: old.map_or(now, |old| old.created_at),
             updated_at: replaced.map(|_| now),
             mtime: file.mtime.unwrap_or(now),
             protocol: self.stamp.protocol,
             extents: file.content.extents.clone(),
             fields: old.map_or_else(Fields::default, |old| old.fields.clone()),
         };
-        row.set_placeholder(false);
+        row.set_placeholder(None);
+        row.set_digests(None);
         row.set_remote(None);
         row.set_crc32(Some(file.content.crc32));
         row

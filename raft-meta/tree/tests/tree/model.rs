@@ -134,7 +134,7 @@ impl Model {
             | Command::Restore { .. }
             | Command::PurgeBin { .. }
             | Command::EmptyBin
-            | Command::IfVersion { .. } => panic!("the model does not know {command:?}"),
+            | Command::SettlePlaceholder { .. } => panic!("the model does not know {command:?}"),
             Command::SetSha256 { .. } => noted.iter().for_each(|noted| done.sum(noted)),
             Command::Offload { files } => files.iter().for_each(|file| done.offload(file)),
             Command::Recall { version, content, .. } => done.recall(*version, content)?,

@@ -1,9 +1,9 @@
 //! Commands for WebDAV and retention: properties, placeholders, and other kinds of moves and copies.
 
 use filegrid_tree::{
-    BinPolicy, Command, EventKind, Extent, FileContent, IdGenerator, NewFile, Origin, PROPERTIES_MAX_BYTES,
-    Precondition, PropertyChange, Protocol, RemoveKind, Row, Stamp, TreeError, TreePath, apply, lookup,
-    resolve,
+    BinPolicy, Command, Condition, EventKind, Extent, FileContent, IdGenerator, NewFile, Origin,
+    PROPERTIES_MAX_BYTES, Precondition, PropertyChange, Protocol, RemoveKind, Row, Stamp, TreeError,
+    TreePath, apply, lookup, resolve,
 };
 
 use crate::rows::{ASSOCIATION, Rows};
@@ -247,31 +247,51 @@ fn only_the_expected_version_is_removed() {
 }
 
 #[test]
-fn commands_for_one_version_leave_others_alone() {
+fn conditions_hold_for_one_state_of_a_path() {
     let mut world = World::new();
     world.publish("/f");
-    let Some(Row::File(first)) = world.row("/f") else {
+    world.publish("/d/f");
+    let check = |world: &World, condition: &Condition| condition.check(&world.rows, ASSOCIATION);
+    let file = world.row("/f");
+    for at in ["/none", "/none/f", "/", "/d/f"] {
+        let other = Condition::unchanged(path(at), file.as_ref());
+        assert_eq!(check(&world, &other), Err(TreeError::Stale(at.to_owned())));
+    }
+    let dated = Condition::unmodified(path("/f"), file.as_ref());
+    let all = ["/f", "/d", "/g"].map(|at| Condition::unchanged(path(at), world.row(at).as_ref()));
+    check(&world, &dated).unwrap();
+    world.set("/f", "<a/>").unwrap();
+    assert!(check(&world, &dated).is_err());
+    assert!(all.iter().all(|condition| check(&world, condition).is_ok()));
+    world.publish("/f");
+    world.run(&move_over("/d", "/g")).unwrap();
+    world.publish("/d/f");
+    assert!(all.iter().all(|condition| check(&world, condition).is_err()));
+}
+
+#[test]
+fn a_placeholder_is_settled_once_and_its_copies_are_files() {
+    let mut world = World::new();
+    world.create_placeholder("/f").unwrap();
+    assert_eq!(
+        world.run(&copy_over("/f", "/g")).unwrap(),
+        [EventKind::FileCreated]
+    );
+    assert_eq!(world.publish("/g"), [EventKind::FileReplaced]);
+    let Some(Row::File(file)) = world.row("/f") else {
         panic!("the file is missing");
     };
-    for command in [copy_over("/f", "/g"), move_over("/f", "/g")] {
-        let expected = |at: &str| Command::IfVersion {
-            path: path(at),
-            version: first.version,
-            command: Box::new(command.clone()),
-        };
-        for at in ["/none", "/none/f", "/"] {
-            assert_eq!(world.run(&expected(at)), Err(TreeError::Stale(at.to_owned())));
-        }
-        world.run(&expected("/f")).unwrap();
-    }
-    world.publish("/f");
-    let back = Command::IfVersion {
+    let settle = |version| Command::SettlePlaceholder {
         path: path("/f"),
-        version: first.version,
-        command: Box::new(move_over("/f", "/h")),
+        version,
     };
-    assert_eq!(world.run(&back), Err(TreeError::Stale("/f".to_owned())));
-    assert!(world.row("/f").is_some() && world.row("/h").is_none());
+    assert!(world.run(&settle(file.version + 1)).unwrap().is_empty());
+    assert_eq!(
+        world.run(&settle(file.version)).unwrap(),
+        [EventKind::FileCreated]
+    );
+    assert!(world.run(&settle(file.version)).unwrap().is_empty());
+    assert_eq!(world.publish("/f"), [EventKind::FileReplaced]);
 }
 
 #[test]

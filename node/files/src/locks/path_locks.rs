@@ -19,28 +19,40 @@ const LOCK_BASE_BYTES: usize = 256;
 
 /// A lock on a file or directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Lock {
-    pub(super) id: Uuid,
+pub struct Lock {
+    /// Random part of the token.
+    pub id: Uuid,
     /// Path in the tree of the association.
-    pub(super) path: String,
+    pub path: String,
     /// True if it is the path of a directory.
-    pub(super) is_dir: bool,
+    pub is_dir: bool,
     /// True if others may have shared locks on the same entry.
-    pub(super) is_shared: bool,
+    pub is_shared: bool,
     /// True if the lock applies to everything below a directory.
-    pub(super) is_deep: bool,
+    pub is_deep: bool,
     /// Identity of the user that has the lock.
-    pub(super) user: String,
+    pub user: String,
     /// Description of the owner by the client, as an XML element; may be empty.
-    pub(super) owner: String,
+    pub owner: String,
     /// Time in Unix milliseconds at which the lock ends.
-    pub(super) expires_ms: i64,
+    pub expires_ms: i64,
+    /// Time at which its entry was created; `None` for a lock that applies to any entry at its path.
+    ///
+    /// Those are locks of a root without a row, of an entry that is being created or replaced, and of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<i64>,
 }
 
 impl Lock {
     /// Returns the token, with which clients prove that they have the lock.
-    pub(super) fn token(&self) -> String {
+    #[must_use]
+    pub fn token(&self) -> String {
         format!("{TOKEN_PREFIX}{}", self.id)
+    }
+
+    /// Returns true unless the lock belongs to another entry than the one with this time of creation.
+    pub(super) fn is_of(&self, created_at: Option<i64>) -> bool {
+        self.created_at.is_none() || self.created_at == created_at
     }
 
     /// Returns an estimate of the memory of the lock. The table has its path twice.
@@ -50,7 +62,8 @@ impl Lock {
 }
 
 /// Returns the ID of the lock that a token names; `None` if no lock has such a token.
-pub(super) fn lock_id(token: &str) -> Option<Uuid> {
+#[must_use]
+pub fn lock_id(token: &str) -> Option<Uuid> {
     Uuid::try_parse(token.strip_prefix(TOKEN_PREFIX)?).ok()
 }
 
@@ -159,7 +172,7 @@ impl PathLocks {
         above.any(excludes) || new.is_deep && below.any(excludes)
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.count >= DAV_LOCKS_MAX_COUNT || self.bytes >= DAV_LOCKS_MAX_BYTES
     }
 
@@ -187,15 +200,52 @@ impl PathLocks {
 
     /// Removes a lock. Returns false if it has ended already.
     pub(super) fn remove(&mut self, lock: &Lock) -> bool {
-        let Some(locks) = self.by_path.get_mut(&lock.path) else {
-            return false;
+        !self.remove_if(&lock.path, |known| known.id == lock.id).is_empty()
+    }
+
+    fn remove_if(&mut self, path: &str, has_ended: impl Fn(&Lock) -> bool) -> Vec<Lock> {
+        let Some(locks) = self.by_path.get_mut(path) else {
+            return Vec::new();
         };
-        let removed: Vec<_> = locks.extract_if(.., |known| known.id == lock.id).collect();
+        let removed: Vec<_> = locks.extract_if(.., |lock| has_ended(lock)).collect();
         if locks.is_empty() {
-            self.by_path.remove(&lock.path);
+            self.by_path.remove(path);
         }
         self.discount(&removed);
-        !removed.is_empty()
+        removed
+    }
+
+    /// Returns the paths with locks: this one, those above it, and with `is_deep` those below it.
+    pub(super) fn locked_paths(&self, path: &str, is_deep: bool) -> Vec<String> {
+        let above = lineage(path).filter(|at| self.by_path.contains_key(*at));
+        let below = is_deep.then(|| self.by_path.range(range_below(path)));
+        let below = below.into_iter().flatten().map(|(path, _)| path.as_str());
+        above.chain(below).map(str::to_owned).collect()
+    }
+
+    /// Removes and returns the locks of a path that do not belong to the entry with this time of creation.
+    pub(super) fn remove_outdated(&mut self, path: &str, created_at: Option<i64>) -> Vec<Lock> {
+        self.remove_if(path, |lock| !lock.is_of(created_at))
+    }
+
+    /// Lets the locks of a path apply to any entry. Returns false if it has none.
+    pub(super) fn unbind(&mut self, path: &str) -> bool {
+        let locks = self.by_path.get_mut(path);
+        locks
+            .into_iter()
+            .flatten()
+            .for_each(|lock| lock.created_at = None);
+        self.by_path.contains_key(path)
+    }
+
+    /// Lets the locks of a path that apply to any entry belong to one, and returns them.
+    pub(super) fn bind(&mut self, path: &str, created_at: i64) -> Vec<Lock> {
+        let locks = self.by_path.get_mut(path).into_iter().flatten();
+        let bound = locks.filter(|lock| lock.created_at.is_none()).map(|lock| {
+            lock.created_at = Some(created_at);
+            lock.clone()
+        });
+        bound.collect()
     }
 
     /// Removes and returns the locks below a path, and those of the path itself if `with_own` is true.
@@ -270,6 +320,7 @@ mod tests {
             user: "anna".to_owned(),
             owner: String::new(),
             expires_ms: NOW_MS + 1,
+            created_at: None,
         }
     }
 
