@@ -39,6 +39,9 @@ impl Log {
         if let Some(parent) = directory.parent() {
             disk.sync_dir(parent).map_err(failed("sync", parent))?;
         }
+        // A process may have ended after it renamed a new segment. A power cut would undo that rename, and take
+        // all records that are written into the segment from here on.
+        disk.sync_dir(&directory).map_err(failed("sync", &directory))?;
         let mut recovery = Recovery {
             index: Index::new(State::default(), options.cache_max_bytes),
             end: Position::default(),

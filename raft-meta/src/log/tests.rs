@@ -218,6 +218,32 @@ fn a_failed_write_fences_the_log() {
     opened.close();
 }
 
+#[test]
+fn a_segment_that_a_killed_process_has_created_survives_a_power_cut() {
+    // Two of these entries do not fit into one segment.
+    let large = |index| entry(1, index, 40 << 10);
+    for (seed, operation) in (0..8).flat_map(|seed| (1..=5).map(move |operation| (seed, operation))) {
+        let disk = SimDisk::new(seed, Faults::default());
+        let opened = Opened::new(&disk).unwrap();
+        opened.append(vec![large(0)]).unwrap();
+        disk.model().set_faults(Faults {
+            crash_at: Some(operation),
+            ..Faults::default()
+        });
+        opened.append(vec![large(1)]).unwrap_err();
+        opened.close();
+        let disk = disk.kill(Faults::default());
+        let opened = Opened::new(&disk).unwrap();
+        let next = opened.log().last().unwrap().index + 1;
+        opened.append(vec![large(next)]).unwrap();
+        opened.close();
+        let opened = Opened::new(&disk.power_cycle(Faults::default())).unwrap();
+        let last = opened.log().last();
+        assert_eq!(last, Some(id(1, next)), "seed {seed}, operation {operation}");
+        opened.close();
+    }
+}
+
 /// Fills a few segments and returns the disk with the written entries.
 fn filled(seed: u64) -> (SimDisk, Vec<Entry>) {
     let disk = SimDisk::new(seed, Faults::default());
