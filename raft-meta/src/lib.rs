@@ -7,6 +7,7 @@
 //! - [`server`] runs a member with all of these.
 
 pub mod backup;
+mod blocking;
 pub mod cli;
 pub mod cluster_state;
 pub mod config;

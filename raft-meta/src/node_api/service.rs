@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::registry::RegistryPosition;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking, write_json};
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, write_json};
 use filegrid_tree::TreePath;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use super::{
     NODE_LIST, REGISTRY, ROWS, RegistryItem, RowsPage, TREE_ROWS, TreePage, TreeRowsRequest, read_position,
     write_digests,
 };
+use crate::blocking::blocking;
 use crate::cluster_state::{LostPage, MetadataStore, RegistryDelta, StoreCommand, TreeView};
 use crate::limits::{
     LIST_AFTER_TIMEOUT_MAX_MS, LOST_PAGE_MAX_COUNT, REGISTRY_BARRIER_MS, REGISTRY_HEARTBEAT_MS,

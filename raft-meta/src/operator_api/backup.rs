@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::chunk::{self, Chunk};
-use filegrid_common::rpc::{RpcError, blocking};
+use filegrid_common::rpc::RpcError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::backup::Header;
+use crate::blocking::blocking;
 use crate::limits::{BACKUP_IDLE_TIMEOUT_S, BACKUPS_MAX_COUNT, SNAPSHOT_CHUNK_MAX_BYTES};
 use crate::node_api::NodeService;
 use crate::state_machine::{MachineSnapshot, StateMachine as _};

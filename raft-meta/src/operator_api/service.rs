@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use filegrid_common::clock;
 use filegrid_common::registry::RegistryCommand;
-use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, blocking, write_json};
+use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, write_json};
 use futures::future::BoxFuture;
 
 use super::backup::Backups;
 use super::{BACKUP_BEGIN, BACKUP_ROWS, LAST, PRODUCERS, Producers, REGISTER, REJECTED};
+use crate::blocking::blocking;
 use crate::cluster_state::{self, RejectedPage};
 use crate::limits::LEADER_TIMEOUT_S;
 use crate::node_api::NodeService;

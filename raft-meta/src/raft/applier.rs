@@ -1,17 +1,17 @@
 //! Adapter between openraft and the state machine.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
     AnyError, Entry, EntryPayload, LogId, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder, Snapshot,
     SnapshotMeta, StorageError, StorageIOError,
 };
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 use super::snapshot::SnapshotData;
 use super::type_config::{Answers, Mark, MemberAddress, StoredMembers, Types};
+use crate::blocking::spawn_blocking;
 use crate::limits::APPLY_INLINE_MAX_BYTES;
 use crate::state_machine::{MachineError, StateMachine};
 
@@ -22,8 +22,16 @@ pub(crate) struct Applier {
     machine: Arc<dyn StateMachine>,
     /// Held while entries are applied, the state is synced, or a snapshot is installed.
     turn: Arc<Mutex<()>>,
+    persisted: watch::Sender<Persisted>,
+}
+
+/// Progress of the synced state.
+#[derive(Default)]
+struct Persisted {
     /// Number of entries whose result is synced.
-    persisted: AtomicU64,
+    entries: u64,
+    /// True once openraft has dropped the state machine, so that it installs no further snapshot.
+    has_stopped: bool,
 }
 
 /// Implements openraft's state machine. Caches the mark, which openraft reads often.
@@ -55,7 +63,7 @@ fn mark_of(bytes: Option<&[u8]>) -> Result<Mark, MachineError> {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
 ) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work)
+    spawn_blocking(work)
         .await
         .map_err(|error| Failure::from(StorageIOError::write_state_machine(AnyError::new(&error))))?
         .map_err(|error| write_failed(&error))
@@ -66,7 +74,7 @@ impl Applier {
         Arc::new(Self {
             machine,
             turn: Arc::default(),
-            persisted: AtomicU64::new(0),
+            persisted: watch::Sender::default(),
         })
     }
 
@@ -74,13 +82,24 @@ impl Applier {
         Arc::clone(&self.turn).lock_owned().await
     }
 
-    /// Syncs the state unless the entry at `index` is already covered.
-    pub(crate) async fn persist_upto(&self, index: u64) -> Result<(), Failure> {
-        if self.persisted.load(Ordering::Acquire) <= index {
+    /// Waits until the synced state covers the entry at `index`, and syncs it if needed.
+    ///
+    /// The entry is applied, or part of a snapshot that openraft is about to install. Returns false if the state
+    /// machine stops instead.
+    pub(crate) async fn persist_upto(&self, index: u64) -> Result<bool, Failure> {
+        if self.persisted.borrow().entries <= index {
             let turn = self.turn().await;
             self.persist(&turn).await?;
         }
-        Ok(())
+        let mut persisted = self.persisted.subscribe();
+        let ended = persisted.wait_for(|now| now.entries > index || now.has_stopped);
+        Ok(ended.await.is_ok_and(|now| now.entries > index))
+    }
+
+    /// Records that the result of a number of entries is synced.
+    pub(super) fn set_persisted(&self, entries: u64) {
+        self.persisted
+            .send_modify(|now| now.entries = now.entries.max(entries));
     }
 
     async fn persist(&self, _turn: &OwnedMutexGuard<()>) -> Result<(), Failure> {
@@ -92,8 +111,7 @@ impl Applier {
         })
         .await?;
         let mark = mark_of(applied.as_deref()).map_err(|error| read_failed(&error))?;
-        self.persisted
-            .fetch_max(mark.applied.next_index(), Ordering::AcqRel);
+        self.set_persisted(mark.applied.next_index());
         Ok(())
     }
 
@@ -144,6 +162,17 @@ impl OpenraftAdapter {
         let applied = applier.machine.applied()?;
         let mark = mark_of(applied.as_deref())?;
         Ok(Self { applier, mark })
+    }
+
+    /// Returns the last applied entry.
+    pub(crate) fn applied(&self) -> Option<LogId<u64>> {
+        self.mark.applied
+    }
+}
+
+impl Drop for OpenraftAdapter {
+    fn drop(&mut self) {
+        self.applier.persisted.send_modify(|now| now.has_stopped = true);
     }
 }
 
@@ -234,9 +263,7 @@ impl RaftStateMachine<Types> for OpenraftAdapter {
         let (machine, bytes) = (Arc::clone(&self.applier.machine), mark.write());
         blocking(move || snapshot.finish(|| machine.install(), &bytes)).await?;
         drop(turn);
-        self.applier
-            .persisted
-            .fetch_max(mark.applied.next_index(), Ordering::AcqRel);
+        self.applier.set_persisted(mark.applied.next_index());
         self.mark = mark;
         Ok(())
     }

@@ -26,6 +26,7 @@ pub(super) async fn run(raft: Raft, log: Log, retention: Retention) {
         }
         // End with the member: this task holds a handle of the log, which stays open until all are dropped.
         tokio::select! {
+            biased;
             () = tokio::time::sleep(EVERY) => {}
             _ = ended.wait_for(|now| now.running_state.is_err()) => return,
         }

@@ -14,6 +14,7 @@ use super::applier::Applier;
 use super::type_config::{
     Types, entry_id, entry_of_record, entry_to_record, log_id, vote_of_record, vote_to_record,
 };
+use crate::blocking::spawn_blocking;
 use crate::limits::APPEND_MAX_BYTES;
 use crate::log::{Log, LogError, WriteCallback};
 
@@ -31,12 +32,26 @@ impl LogStore {
         Self { log, applier }
     }
 
+    /// Empties the log if it does not continue the applied state. Call it before openraft reads the log.
+    ///
+    /// A crash after the installation of a snapshot leaves the entries that the snapshot has replaced. openraft
+    /// would keep those beyond the snapshot, although they conflict with it.
+    pub(crate) async fn align_with(&mut self, applied: LogId<u64>) -> Result<(), Failure> {
+        let id = entry_id(&applied);
+        let has_entry = self.log.id(id.index) == Some(id) || self.log.state().purged >= Some(id);
+        if has_entry && self.log.last() >= Some(id) {
+            return Ok(());
+        }
+        self.truncate(applied).await?;
+        self.purge(applied).await
+    }
+
     async fn read(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<Entry<Types>>, Failure> {
         let entries = match self.log.read_cached(start, end, max_bytes) {
             Some(entries) => entries,
             None => {
                 let log = self.log.clone();
-                tokio::task::spawn_blocking(move || log.read(start, end, max_bytes))
+                spawn_blocking(move || log.read(start, end, max_bytes))
                     .await
                     .map_err(|error| StorageIOError::read_logs(AnyError::new(&error)))?
                     .map_err(|error| StorageIOError::read_logs(AnyError::new(&error)))?
@@ -139,7 +154,12 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), Failure> {
-        self.applier.persist_upto(upto.index).await?;
+        // openraft purges for a snapshot without waiting for its installation. A crash in between would leave
+        // neither the entries nor their result.
+        if !self.applier.persist_upto(upto.index).await? {
+            // The state machine has failed. openraft stops with that error, which names the cause.
+            return Ok(());
+        }
         durable(|done| self.log.purge(entry_id(&upto), done))
             .await
             .map_err(write_failed)

@@ -74,7 +74,10 @@ impl Member {
         let resumed = vote
             .filter(|vote| vote.granted && vote.member == options.id)
             .map(|vote| (vote.term, log.last().map_or(0, |last| last.index + 1)));
-        let store = LogStore::new(log.clone(), applier);
+        let mut store = LogStore::new(log.clone(), applier);
+        if let Some(applied) = state_machine.applied() {
+            store.align_with(applied).await.map_err(|error| failed(&error))?;
+        }
         let raft = Raft::new(options.id, config, network, store, state_machine)
             .await
             .map_err(|error| failed(&error))?;

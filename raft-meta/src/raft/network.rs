@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, MemberAddress, Types};
+use crate::blocking::spawn_blocking;
 use crate::limits::{SNAPSHOT_CHUNK_MAX_BYTES, SNAPSHOT_STEP_TIMEOUT_S};
 use crate::state_machine::{MachineError, MachineSnapshot};
 
@@ -118,7 +119,7 @@ enum Broken {
 async fn next_rows(
     mut view: Box<dyn MachineSnapshot>,
 ) -> Result<(Box<dyn MachineSnapshot>, Option<Chunk>), Broken> {
-    let read = tokio::task::spawn_blocking(move || {
+    let read = spawn_blocking(move || {
         let rows = view.next(SNAPSHOT_CHUNK_MAX_BYTES)?;
         Ok((view, rows))
     });
@@ -166,6 +167,7 @@ impl RaftNetwork<Types> for MemberClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
         let sent = tokio::select! {
+            biased;
             closed = cancel => return Err(closed.into()),
             sent = self.send_snapshot(&vote, snapshot) => sent,
         };

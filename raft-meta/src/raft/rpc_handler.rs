@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use filegrid_common::chunk::Chunk;
-use filegrid_common::rpc::{Method, RpcError, blocking};
+use filegrid_common::rpc::{Method, RpcError};
 use openraft::raft::VoteRequest;
 use openraft::{Snapshot, SnapshotMeta, Vote};
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::codec;
 use super::snapshot::SnapshotData;
 use super::type_config::{Mark, Raft};
+use crate::blocking::blocking;
 use crate::state_machine::MachineInstall;
 
 /// Handler of Raft requests.

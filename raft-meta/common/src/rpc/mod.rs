@@ -259,19 +259,6 @@ impl RpcError {
     }
 }
 
-/// Runs a part of a request on a thread that may block, for example to read rows from the disk.
-///
-/// # Errors
-///
-/// [`RpcError::Failed`] with the error of `work`.
-pub async fn blocking<T: Send + 'static, E: fmt::Display + Send + 'static>(
-    work: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, RpcError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    let done = done.map_err(|error| RpcError::Failed(error.to_string()))?;
-    done.map_err(|error| RpcError::Failed(error.to_string()))
-}
-
 /// Encodes a reply as JSON.
 ///
 /// # Errors

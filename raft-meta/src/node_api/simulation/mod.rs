@@ -25,7 +25,7 @@ use filegrid_common::registry;
 use filegrid_common::rpc::Identity;
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_tree::AssociationId;
-use tokio::task::{JoinSet, LocalSet};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use self::accounts::{Accounts, Reading};
@@ -34,9 +34,9 @@ use self::node::{LOGS, Node};
 use self::store::SimStore;
 use crate::cluster_state::{Reply, Start, StoreCommand};
 use crate::raft::Client;
-use crate::raft::runtime::seed_dice;
 use crate::raft::tests::hosts::{MEMBERS, SimCluster};
 use crate::raft::tests::net::SimTransport;
+use crate::raft::tests::play::play;
 
 /// IDs of the nodes.
 const NODES: [u64; 2] = [101, 102];
@@ -196,17 +196,6 @@ impl World {
                 lost: all.lost + of.lost,
             })
     }
-}
-
-/// Runs the future of a seed in simulated time.
-fn play<T>(seed: u64, what: impl Future<Output = T>) -> T {
-    seed_dice(seed);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    LocalSet::new().block_on(&runtime, what)
 }
 
 /// Duration of the faults.

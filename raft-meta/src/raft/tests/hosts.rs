@@ -107,7 +107,9 @@ impl<M: SimMachine> SimCluster<M> {
         }
     }
 
+    /// Starts a member. That must succeed: injected faults of its disk end with the power cut or kill.
     async fn start(self: &Rc<Self>, id: u64) {
+        let seed = self.seed;
         let (disk, machine) = {
             let hosts = self.hosts.borrow();
             (hosts[&id].disk.clone(), hosts[&id].machine.clone())
@@ -118,10 +120,8 @@ impl<M: SimMachine> SimCluster<M> {
             batch_max_bytes: 16 << 10,
             cache_max_bytes: 2 << 10,
         };
-        // The power may fail during the start.
-        let Ok((log, writer)) = Log::open(Arc::new(disk), PathBuf::from("/log"), options) else {
-            return;
-        };
+        let (log, writer) = Log::open(Arc::new(disk), PathBuf::from("/log"), options)
+            .unwrap_or_else(|error| panic!("seed {seed}: member {id} cannot open its log: {error}"));
         let hosts = Rc::clone(self);
         tokio::task::spawn_local(writer.run_in_task(move || sleep(Duration::from_micros(hosts.dice(3000)))));
         let members = Self::destinations().into_iter();
@@ -141,9 +141,9 @@ impl<M: SimMachine> SimCluster<M> {
             us: Identity::member(id),
             net: self.net.clone(),
         });
-        let Ok(member) = Member::start(options, log, machine.machine(), carrier).await else {
-            return;
-        };
+        let member = Member::start(options, log, machine.machine(), carrier)
+            .await
+            .unwrap_or_else(|error| panic!("seed {seed}: member {id} cannot start: {error}"));
         let service = MemberService::new(member.clone(), machine.application(&member));
         self.net.get().services.insert(id, Arc::new(service));
         self.hosts.borrow_mut().get_mut(&id).unwrap().member = Some(member);

@@ -1,7 +1,9 @@
 mod cluster;
 pub(crate) mod hosts;
+mod install;
 pub(crate) mod machine;
 pub(crate) mod net;
+pub(crate) mod play;
 mod simulation;
 mod suite;
 

@@ -12,13 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use filegrid_journal::sim::{play_all, seeds};
-use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::hosts::{MEMBERS, SimCluster};
 use super::machine::MemoryMachine;
+use super::play::play;
 use crate::raft::ProposeError;
-use crate::raft::runtime::seed_dice;
 
 struct World {
     hosts: Rc<SimCluster<MemoryMachine>>,
@@ -127,18 +126,11 @@ impl World {
 
 /// Runs a cluster with faults and returns the number of acknowledged commands.
 fn simulate(seed: u64) -> usize {
-    seed_dice(seed);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
     let world = Rc::new(World {
         hosts: SimCluster::new(seed, MemoryMachine::default),
         acknowledged: RefCell::default(),
     });
-    let tasks = LocalSet::new();
-    tasks.block_on(&runtime, async {
+    play(seed, async {
         world.hosts.start_all().await;
         let until = Instant::now() + Duration::from_secs(20);
         let mut running = tokio::task::JoinSet::new();

@@ -28,6 +28,8 @@ impl StoreBuilder<Types, LogStore, OpenraftAdapter> for Builder {
         let (log, writer) = Log::open(disk, PathBuf::from("/log"), options).unwrap();
         std::thread::spawn(move || writer.run());
         let applier = Applier::new(Arc::new(MemoryMachine::default()));
+        // The suite purges entries that it never applies, which a running member does not.
+        applier.set_persisted(u64::MAX);
         let store = LogStore::new(log, Arc::clone(&applier));
         Ok(((), store, OpenraftAdapter::new(applier).unwrap()))
     }
