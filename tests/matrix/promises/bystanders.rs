@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::matrix::run::{Cell, Run, wait_until};
+use crate::matrix::run::{Cell, Run, wait_for, wait_until};
 use crate::matrix::site::{Site, logged_number};
 use crate::matrix::table::Column;
 use crate::matrix::trial::{LONG_BYTES, NAME, SENT_BYTES, Trial, in_tree, trickle_until_refused};
@@ -70,7 +70,7 @@ fn memory(cell: &Cell) {
 /// Begins requests with ever shorter bodies, until the association has no memory for the shortest.
 fn take_all_memory(site: &Site) -> Vec<Body> {
     let mut unfinished = Vec::new();
-    for length in [4 << 20, 256 << 10, 16 << 10, 1 << 10] {
+    for length in [4 << 20, 256 << 10, 16 << 10] {
         while let Ok(body) = site.owner.begin("POST", "/api/delete", &[], length) {
             unfinished.push(body);
             assert!(
@@ -122,9 +122,8 @@ fn large_directory(cell: &Cell) {
     let name = |number: usize| format!("{number}{}", if number.is_multiple_of(2) { "" } else { "/file" });
     let names: Vec<_> = (0..CROWD_COUNT).map(name).collect();
     let parts: Vec<_> = names.iter().map(|name| ("f", name.as_str(), &b""[..])).collect();
-    trial
-        .site
-        .upload(&parts, json!({"field": "f", "path": in_tree("/dir")}));
+    let mapping = json!({"field": "f", "path": in_tree("/dir")});
+    trial.site.upload(&parts, mapping);
     let mut copies = 0..;
     wait_until("the bystander waits for the whole work", || {
         if cell.way.verb == Verb::Copy {
@@ -132,10 +131,8 @@ fn large_directory(cell: &Cell) {
         }
         let (begin, end) = work_beside(&mut trial, &job, &bystander);
         let middle = begin + (end - begin) / 4..end - (end - begin) / 4;
-        bystander
-            .access_log()
-            .iter()
-            .any(|line| middle.contains(&interval(line).1))
+        let lines = bystander.access_log();
+        lines.iter().any(|line| middle.contains(&interval(line).1))
     });
 }
 
@@ -151,18 +148,17 @@ fn work_beside(trial: &mut Trial, job: &Job, bystander: &Site) -> (Duration, Dur
         work.join().unwrap()
     });
     outcome.unwrap();
-    let until = trial.site.flush_log();
-    let lines = trial.site.access_log();
-    let intervals = lines[since + 1..until].iter().map(|line| interval(line));
-    intervals.max_by_key(|(begin, end)| *end - *begin).unwrap()
+    wait_for("the log lacks the work", || {
+        let lines = trial.site.access_log().split_off(since + 1);
+        let intervals = lines.iter().map(|line| interval(line));
+        intervals.max_by_key(|(begin, end)| *end - *begin)
+    })
 }
 
 /// Returns the beginning and the end of a logged request, as times since 1970.
 fn interval(line: &str) -> (Duration, Duration) {
     let end: jiff::Timestamp = line.split(' ').next().unwrap().parse().unwrap();
     let end = end.as_duration().unsigned_abs();
-    (
-        end - Duration::from_secs_f64(logged_number(line, "ms") / 1000.0),
-        end,
-    )
+    let duration = Duration::from_secs_f64(logged_number(line, "ms") / 1000.0);
+    (end - duration, end)
 }

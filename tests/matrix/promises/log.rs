@@ -17,38 +17,31 @@ fn the_access_log_has_a_line() {
 
 fn line(cell: &Cell) {
     let (way, mut trial) = (cell.way, cell.trial());
-    // A terminal that shows the log would obey this name.
-    let job = trial.job_with(&format!("\u{9b}2J{NAME}"), 100);
+    let job = trial.job();
     trial.succeed(&job);
-    let mut fields = vec![
-        format!(" operation={:?}", way.operation),
-        " result=\"ok\"".to_owned(),
-    ];
+    let mut fields = vec![format!(" operation={:?}", way.operation)];
+    fields.push(" result=\"ok\"".to_owned());
     if way.login != Login::Operator {
         fields.push(format!(" user={:?}", trial.user.name));
     }
     if way.has_path {
         let is_directory = matches!(way.verb, Verb::List | Verb::Zip);
-        fields.push(format!(
-            "={:?}",
-            in_tree(if is_directory { job.parent() } else { &job.path })
-        ));
+        let path = if is_directory { job.parent() } else { &job.path };
+        fields.push(format!("={:?}", in_tree(path)));
     }
-    let bytes = if way.is_transfer() { 100.0 } else { 0.0 };
-    let is_match = |line: &String| fields.iter().all(|field| line.contains(field));
-    wait_until(
-        &format!("no line has{} and {bytes} bytes", fields.concat()),
-        || {
-            let lines = trial.site.access_log();
-            assert!(
-                !lines.concat().contains('\u{9b}'),
-                "a control character is not escaped: {lines:?}"
-            );
-            lines
-                .iter()
-                .any(|line| is_match(line) && logged_number(line, "bytes") >= bytes)
-        },
-    );
+    let bytes = if way.is_transfer() { job.content.len() } else { 0 };
+    let is_match = |line: &String| {
+        fields.iter().all(|field| line.contains(field)) && logged_number(line, "bytes") >= bytes as f64
+    };
+    let failure = format!("no line has{} and {bytes} bytes", fields.concat());
+    wait_until(&failure, || trial.site.access_log().iter().any(is_match));
+
+    // A terminal that shows the log would obey this name. Some ways refuse it.
+    let job = trial.job_with("\u{9b}2J", 100);
+    let _ = trial.attempt(&job);
+    trial.site.flush_log();
+    let lines = trial.site.access_log().concat();
+    assert!(!lines.contains('\u{9b}'), "a control character: {lines:?}");
 }
 
 #[test]
