@@ -27,6 +27,7 @@ mod upload_appender;
 mod upload_batch;
 mod upload_target;
 mod user_files;
+pub mod zip;
 
 pub use self::active_upload::{ActiveUpload, end_upload};
 pub use self::bin::{BinItem, UserBin};

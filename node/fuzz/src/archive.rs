@@ -1,7 +1,7 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use filegrid_http::zip::{ArchiveEntry, Layout, Piece};
+use filegrid_files::zip::{ArchiveEntry, Layout, Piece};
 
 use super::Input;
 

@@ -1,4 +1,4 @@
-//! HTTP/1.1: exchanges on a connection, ranges, forms, ZIP archives, and the relay of requests.
+//! HTTP/1.1: exchanges on a connection, ranges, forms, and the relay of requests.
 //!
 //! It must not know a route: `api` and `dav` have those.
 
@@ -13,4 +13,3 @@ pub mod range;
 pub mod relay;
 pub mod upload_body;
 pub mod urlencoded;
-pub mod zip;

@@ -10,7 +10,7 @@ use filegrid_auth::Principal;
 use filegrid_base::budget::{Budget, Share};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_http::zip::{ArchiveEntry, Layout};
+use filegrid_files::zip::{ArchiveEntry, Layout};
 use filegrid_store::PinnedFile;
 use filegrid_tree::{AssociationId, TreePath};
 use parking_lot::{Mutex, MutexGuard};

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use filegrid_base::error::Error;
 use filegrid_files::Sink;
+use filegrid_files::zip::Piece;
 use filegrid_http::download::RangeContent;
 use filegrid_http::exchange::Exchange;
-use filegrid_http::zip::Piece;
 use filegrid_store::Store;
 
 use super::prepared_downloads::Download;
