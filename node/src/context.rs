@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use filegrid_api::{PreparedDownloads, ShareVisits};
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
 use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::Health;
@@ -51,10 +50,6 @@ pub(crate) struct NodeContext {
     pub login: Arc<Login>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
-    /// Prepared downloads.
-    pub prepared: Arc<PreparedDownloads>,
-    /// Downloads by share links.
-    pub share_visits: Arc<ShareVisits>,
     /// Memory, sessions, bandwidth and uploads of clients, which all shards count together.
     pub gate: SharedGate,
     /// Certificates for clients; `None` if no listener uses TLS.

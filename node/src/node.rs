@@ -98,8 +98,8 @@ impl Node {
         // them as they were.
         data_dir::save(&config.data, &context.shared.state)?;
         let visits = context
-            .share_visits
-            .load(context.shared.rows.snapshot().as_ref(), clock::now_ms());
+            .gate
+            .load_visits(context.shared.rows.snapshot().as_ref(), clock::now_ms());
         visits.map_err(|error| format!("cannot read the downloads of share links: {error}"))?;
         if config.is_passive {
             tracing::info!("passive start: no mirrors, webhooks or retention; storage targets are only read");
@@ -377,8 +377,6 @@ fn create_context(
         lifecycle,
         login,
         cluster,
-        prepared: Arc::default(),
-        share_visits: Arc::default(),
         tls,
         node_tls,
         ftp_public,

@@ -93,6 +93,10 @@ async fn live(
     let sockets = started.await.map_err(|_| "the node did not start".to_owned())?;
     let drained = Drained(&context.drained);
     serve_logs(context, &committers, logs, &store).await?;
+    // Links that an earlier version has created must be bound before a client moves their entries.
+    if let Err(error) = context.gate.bind_shares(&store).await {
+        tracing::warn!(%error, "cannot bind the share links to their entries");
+    }
     let background = Rc::new(Background {
         context: Arc::clone(context),
         number,
@@ -251,8 +255,6 @@ impl Services {
             authenticator: Authenticator::new(Arc::clone(&context.registry)),
             login: Arc::clone(&context.login),
             registrar: Arc::clone(&context.registrar),
-            prepared: Arc::clone(&context.prepared),
-            share_visits: Arc::clone(&context.share_visits),
             cluster: Arc::clone(&context.cluster),
             node_pool: Rc::clone(&links),
             settings: ApiSettings {

@@ -7,12 +7,13 @@ use std::process::Command;
 
 use filegrid_api::limits::{
     CHANGE_MAX_BYTES, FIELD_NAME_MAX_BYTES, LOGIN_BODY_MAX_BYTES, META_MAX_BYTES, PARTS_MAX_COUNT,
-    PREPARED_ASSOCIATION_MAX_BYTES, PREPARED_FILES_MAX_COUNT, UPLOAD_METADATA_MAX_BYTES,
+    UPLOAD_METADATA_MAX_BYTES,
 };
 use filegrid_auth::limits::{LINK_MAX_BYTES, TOKEN_MAX_BYTES};
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_files::limits::NAME_MAX_BYTES;
+use filegrid_files::limits::{PREPARED_ASSOCIATION_MAX_BYTES, PREPARED_FILES_MAX_COUNT};
 use filegrid_harness::Server;
 use filegrid_harness::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
 use filegrid_http::limits::{

@@ -253,6 +253,15 @@ fn links_end_in_time_by_revocation_and_with_their_creator() {
     let own = Link::create_as(&server, &server.login(&keys), &own);
     assert_eq!(own.get(&server).text(), "1");
     let user = format!("/admin/associations/{}/users/{}", keys[0], keys[1]);
+    for (scopes, status) in [("file.read", 403), ("link.create file.read", 200)] {
+        server.ask_admin(
+            server.operator_token(),
+            "PATCH",
+            &user,
+            &json!({"scopes": scopes}),
+        );
+        until(status, || own.get(&server));
+    }
     let deleted = server.ask_admin(server.operator_token(), "DELETE", &user, &Value::Null);
     assert!(matches!(deleted.status, 200 | 204), "{}", deleted.text());
     until(403, || own.get(&server));

@@ -39,6 +39,7 @@ mod routes;
 mod scrub;
 mod sessions;
 mod settings;
+mod share_entries;
 mod share_owners;
 mod shares;
 mod status;

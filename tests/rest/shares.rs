@@ -14,20 +14,20 @@ const BROWSER: (&str, &str) = ("Accept", "text/html,*/*;q=0.8");
 const HTML: &str = "text/html; charset=utf-8";
 
 /// Share link under test.
-struct Share {
+pub(super) struct Share {
     id: String,
     /// Path of its URL.
-    path: String,
+    pub(super) path: String,
 }
 
 impl Share {
     #[track_caller]
-    fn create(server: &Server, body: &Value) -> Self {
+    pub(super) fn create(server: &Server, body: &Value) -> Self {
         Self::create_as(server, &server.token, body)
     }
 
     #[track_caller]
-    fn create_as(server: &Server, token: &str, body: &Value) -> Self {
+    pub(super) fn create_as(server: &Server, token: &str, body: &Value) -> Self {
         let created = server.json(token, "/shares", body);
         assert_eq!(created.status, 201, "{}", created.text());
         let created = created.json();
@@ -39,7 +39,7 @@ impl Share {
     }
 
     /// Sends a request to the URL, or to one below it.
-    fn send(
+    pub(super) fn send(
         &self,
         server: &Server,
         method: &str,
@@ -50,7 +50,7 @@ impl Share {
         server.request("", method, &format!("{}{below}", self.path), fields, body)
     }
 
-    fn get(&self, server: &Server, below: &str) -> Response {
+    pub(super) fn get(&self, server: &Server, below: &str) -> Response {
         self.send(server, "GET", below, &[], b"")
     }
 
@@ -59,7 +59,7 @@ impl Share {
         self.send(server, "POST", "", &[FORM], &form(files, None))
     }
 
-    fn change(&self, server: &Server, body: &Value) -> Response {
+    pub(super) fn change(&self, server: &Server, body: &Value) -> Response {
         let target = format!("/shares/{}", self.id);
         server.request(
             &server.token,
@@ -70,13 +70,17 @@ impl Share {
         )
     }
 
-    fn status(&self, server: &Server) -> Value {
+    pub(super) fn status(&self, server: &Server) -> Value {
+        self.show(server)["status"].clone()
+    }
+
+    pub(super) fn show(&self, server: &Server) -> Value {
         let target = format!("/shares/{}", self.id);
-        server.request(&server.token, "GET", &target, &[], b"").json()["status"].clone()
+        server.request(&server.token, "GET", &target, &[], b"").json()
     }
 }
 
-fn names(listed: &Response) -> Vec<String> {
+pub(super) fn names(listed: &Response) -> Vec<String> {
     assert_eq!(listed.status, 200, "{}", listed.text());
     let listed = listed.json();
     let items = listed["items"].as_array().unwrap().iter();
@@ -348,6 +352,52 @@ fn a_download_counts_once_and_previews_do_not() {
     share.get(&server, "").is_problem(410);
     assert_eq!(share.change(&server, &json!({"maxDownloads": 4})).status, 200);
     assert!(share.get(&server, "").body == bytes);
+}
+
+#[test]
+fn a_file_at_the_start_of_an_archive_counts_and_a_used_up_link_shows_nothing() {
+    let server = Server::start();
+    server.put("/d/ticket", &random_bytes(2000, 1));
+    for name in ["/d/x", "/d/y"] {
+        server.put(name, &[0; 30_000]);
+    }
+    let share = Share::create(&server, &json!({"paths": ["/d"], "maxDownloads": 1}));
+    let start = |other: &str| {
+        let below = format!("/files?path=ticket&path={other}");
+        share.send(&server, "GET", &below, &[("Range", "bytes=0-2100")], b"")
+    };
+    assert_eq!(start("x").status, 206);
+    start("y").is_problem(410);
+    for below in ["", "/entries", "/info", "/files?path=x"] {
+        share.get(&server, below).is_problem(410);
+    }
+    assert_eq!(share.send(&server, "HEAD", "/files?path=x", &[], b"").status, 410);
+    assert_eq!(share.send(&server, "GET", "", &[BROWSER], b"").status, 410);
+    let rest = [("Range", "bytes=2101-")];
+    assert_eq!(
+        share
+            .send(&server, "GET", "/files?path=ticket&path=x", &rest, b"")
+            .status,
+        206
+    );
+}
+
+#[test]
+fn repeated_paths_are_one_archive_which_continues_only_while_the_link_has_them() {
+    let server = Server::start();
+    for path in ["/a", "/b", "/c"] {
+        server.put(path, path.as_bytes());
+    }
+    let share = Share::create(&server, &json!({"paths": ["/a", "/b"]}));
+    let whole = share.get(&server, "");
+    let repeated = format!("/files?{}", ["path"; 1000].join("&"));
+    assert!(share.get(&server, &repeated).body == whole.body);
+    server.put("/a", b"new content");
+    let range = [("Range", "bytes=0-")];
+    assert!(share.send(&server, "GET", "", &range, b"").body == whole.body);
+    share.change(&server, &json!({"paths": ["/b", "/c"]}));
+    let narrowed = share.send(&server, "GET", "", &range, b"").body;
+    assert!(narrowed == share.get(&server, "").body && narrowed != whole.body);
 }
 
 #[test]

@@ -59,11 +59,9 @@ use self::routes::ROUTES;
 use self::upload::tus;
 
 pub use self::admin::Admin;
-pub use self::download::prepared_downloads::PreparedDownloads;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
-pub use self::shares::{ShareVisits, forget_visits};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.
 #[derive(Debug, Clone)]
@@ -101,10 +99,6 @@ pub struct Api {
     pub login: Arc<Login>,
     /// Submits changes of accounts, and knows the home nodes.
     pub registrar: Arc<RegistryWriter>,
-    /// Prepared downloads of all shards.
-    pub prepared: Arc<PreparedDownloads>,
-    /// Downloads by share links on all shards.
-    pub share_visits: Arc<ShareVisits>,
     /// Client of the metadata cluster.
     pub cluster: Arc<MetadataClient>,
     /// Connections to other nodes.

@@ -30,8 +30,6 @@ pub const META_MAX_BYTES: usize = 4 << 20;
 pub const UPLOAD_METADATA_MAX_BYTES: usize = 8 << 10;
 /// Time that a request for a tus upload waits for the home node, or for an older request to end.
 pub(crate) const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Time after its last byte at which a tus upload ends, part of the API contract.
-pub const TUS_UPLOAD_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
 /// Time for which a replaced webhook secret still signs, part of the API contract.
 pub(crate) const WEBHOOK_SECRET_OVERLAP_MS: i64 = 24 * 3_600_000;
 /// Deliveries of a webhook on one page: at most 1 MiB with the replies of the receiver.
@@ -44,22 +42,6 @@ pub(crate) const MISSING_OBJECTS_PAGE_COUNT: usize = 1000;
 pub(crate) const ADMIN_PAGE_MAX_COUNT: usize = 500;
 /// Maximum number of entries on a page of `/api/list/entries`: some 300 KiB.
 pub(crate) const ENTRIES_PAGE_MAX_COUNT: usize = 1000;
-/// Lifetime of a prepared download, part of the API contract.
-pub(crate) const PREPARED_LIFETIME_MS: i64 = 600_000;
-/// Maximum number of files in a prepared download.
-pub const PREPARED_FILES_MAX_COUNT: usize = 200_000;
-/// Memory counted for each file of a prepared download beside its name: row, location and pins.
-pub(crate) const PREPARED_FILE_BYTES: usize = 768;
-/// Memory counted for a prepared download without its files.
-pub(crate) const PREPARED_BASE_BYTES: usize = 4 << 10;
-/// Memory for all prepared downloads of the node, each of which stays for 10 minutes.
-pub(crate) const PREPARED_MAX_BYTES: usize = 1 << 30;
-/// Memory for the prepared downloads of one association.
-///
-/// One of `PREPARED_FILES_MAX_COUNT` files fits, and some small ones.
-pub const PREPARED_ASSOCIATION_MAX_BYTES: usize = 256 << 20;
-/// Entries added to a prepared download in one step: a tenth of a millisecond.
-pub(crate) const PREPARE_STEP_ENTRIES: usize = 16;
 
 /// Events on one page of the change feed, part of the API contract.
 pub(crate) const EVENTS_PAGE_MAX_COUNT: usize = 1000;
@@ -76,18 +58,6 @@ pub(crate) const EVENTS_PATTERNS_FREE_BYTES: usize = 16 << 10;
 pub(crate) const LINK_LIFETIME_MAX_S: i64 = 7 * 24 * 3600;
 /// Longest `reference` of a signed link. Each event of its upload has it.
 pub(crate) const LINK_REFERENCE_MAX_BYTES: usize = 1024;
-/// Lifetime of a share link for uploads whose creator names none, part of the API contract.
-pub(crate) const SHARE_LIFETIME_MS: i64 = 30 * 24 * 3_600_000;
-/// Bytes that such a link takes if its creator names none, part of the API contract.
-pub(crate) const SHARE_MAX_BYTES: u64 = 10 << 30;
-/// Paths of a share link: a visitor sees them on one page.
-pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
-/// Time for which a visitor needs no second password.
-///
-/// An interrupted download can continue uncounted for as long.
-pub(crate) const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
-/// Interrupted downloads by share links that a node remembers, some 100 bytes each.
-pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;
 /// Resources on one page of a list. Only share links can be more.
 pub(crate) const RESOURCES_PAGE_COUNT: usize = 1000;
 /// Length from which a page of share links ends early: 1,000 links with one path take half of it.

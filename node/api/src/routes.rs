@@ -44,11 +44,11 @@ fn transfers() -> Vec<Route<Api>> {
             .user("POST", "/api/uploads", Api::create_upload),
         secret_url("upload").open("HEAD, PATCH, DELETE", "/api/uploads/{upload}", Api::serve_upload),
         links.local().user("POST", "/api/links", Api::create_link),
-        links.user("DELETE", "/api/links/{id}", Api::revoke_link),
+        links.files("DELETE", "/api/links/{id}", Api::revoke_link),
         secret_url("link").open("GET, HEAD, PUT, POST", "/l/{link}", Api::serve_link),
-        single.user("GET, HEAD, POST", "/api/download/single", Api::download),
-        files("prepare", &[Scope::FileRead]).user("POST", "/api/download/prepare", Api::prepare),
-        multi.user("GET, HEAD, POST", "/api/download/multi", Api::download_prepared),
+        single.files("GET, HEAD, POST", "/api/download/single", Api::download),
+        files("prepare", &[Scope::FileRead]).files("POST", "/api/download/prepare", Api::prepare),
+        multi.files("GET, HEAD, POST", "/api/download/multi", Api::download_prepared),
     ]
 }
 

@@ -60,6 +60,9 @@ pub struct SignedLink {
     /// Text that the events of an upload have; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reference: String,
+    /// True if it needs `link.create`. False for that of a webhook, or of an earlier version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_requested: bool,
 }
 
 impl SignedLink {
@@ -166,6 +169,7 @@ mod tests {
             max_bytes: Some(10),
             file_name: None,
             reference: "order 7".to_owned(),
+            is_requested: true,
         }
     }
 

@@ -100,6 +100,7 @@ impl UserBin<'_> {
     /// Those of [`UserBin::old_path`] and [`UserFiles::change`].
     pub async fn restore(&self, id: String, to: Option<TreePath>) -> Result<ChangeId, Error> {
         self.old_path(&id)?;
+        self.files.end_shares_in_bin(&id).await?;
         self.commit(Command::Restore { id, to }).await
     }
 

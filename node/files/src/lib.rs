@@ -14,10 +14,12 @@ mod file_writer;
 mod gate;
 mod kept_paths;
 pub mod limits;
+mod links;
 pub mod list_format;
 mod locks;
 mod name_pattern;
 mod placeholders;
+mod prepared;
 mod quota;
 mod read_ahead;
 mod receive_file;
@@ -36,12 +38,15 @@ pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::error_paths::{hide_root, hide_root_in_text};
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
-pub use self::gate::{
-    BufferMemory, Client, Delegation, Gate, Grant, Link, Memory, SharedGate, StoredUsage, UserFiles,
-};
+pub use self::gate::{BufferMemory, Client, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles};
 pub use self::kept_paths::KeptPath;
+pub use self::links::{
+    CountedDownload, Delegation, ShareAccess, ShareFacts, ShareSettings, ShareStatus, ShareVisitor,
+    forget_visits, link_scope, missing_entry, missing_share,
+};
 pub use self::locks::{AssociationLocks, Lock, LockedUse, forget_locks, lock_id};
 pub use self::name_pattern::Pattern;
+pub use self::prepared::{DownloadRequest, PreparedDownload};
 pub(crate) use self::quota::LimitedSource;
 pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};
 pub use self::read_ahead::{Ahead, copy, first_bytes};

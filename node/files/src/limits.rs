@@ -85,3 +85,40 @@ pub const EVENTS_STEP_MAX_COUNT: usize = 500;
 pub const EVENTS_STEP_TIMEOUT: Duration = Duration::from_millis(2);
 /// Events that such a step reads at least, since the consumer may not see the first ones.
 pub(crate) const EVENTS_STEP_MIN_COUNT: usize = 50;
+
+/// Time after its last byte at which a tus upload ends, part of the API contract.
+pub const TUS_UPLOAD_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
+
+/// Lifetime of a prepared download, part of the API contract.
+pub(crate) const PREPARED_LIFETIME_MS: i64 = 600_000;
+/// Maximum number of files in a prepared download.
+pub const PREPARED_FILES_MAX_COUNT: usize = 200_000;
+/// Memory counted for each file of a prepared download beside its name: row, location and pins.
+pub(crate) const PREPARED_FILE_BYTES: usize = 768;
+/// Memory counted for a prepared download without its files.
+pub(crate) const PREPARED_BASE_BYTES: usize = 4 << 10;
+/// Memory for all prepared downloads of the node, each of which stays for 10 minutes.
+pub(crate) const PREPARED_MAX_BYTES: usize = 1 << 30;
+/// Memory for the prepared downloads of one association.
+///
+/// One of `PREPARED_FILES_MAX_COUNT` files fits, and some small ones.
+pub const PREPARED_ASSOCIATION_MAX_BYTES: usize = 256 << 20;
+/// Part of that memory for the ZIP archives of links: one of `PREPARED_FILES_MAX_COUNT` files fits.
+pub(crate) const LINK_ARCHIVES_ASSOCIATION_MAX_BYTES: usize = 224 << 20;
+/// Part of `PREPARED_MAX_BYTES` for the ZIP archives of links.
+pub(crate) const LINK_ARCHIVES_MAX_BYTES: usize = 768 << 20;
+/// Entries added to a prepared download in one step: a tenth of a millisecond.
+pub(crate) const PREPARE_STEP_ENTRIES: usize = 16;
+
+/// Lifetime of a share link for uploads whose creator names none, part of the API contract.
+pub(crate) const SHARE_LIFETIME_MS: i64 = 30 * 24 * 3_600_000;
+/// Bytes that such a link takes if its creator names none, part of the API contract.
+pub(crate) const SHARE_MAX_BYTES: u64 = 10 << 30;
+/// Paths of a share link: a visitor sees them on one page.
+pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
+/// Time for which a visitor needs no second password.
+///
+/// An interrupted download can continue uncounted for as long.
+pub const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
+/// Interrupted downloads by share links that a node remembers, some 100 bytes each.
+pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;

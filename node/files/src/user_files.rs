@@ -251,6 +251,9 @@ impl UserFiles {
         inline_blobs: Vec<InlineBlob>,
         staged: Vec<StagedBlob>,
     ) -> Result<ChangeId, CommitError> {
+        if let Some(delegation) = self.grant().delegation() {
+            delegation.set_due();
+        }
         let created = self.authorize(&mut command)?;
         for condition in &source.conditions {
             self.check_inside(condition.path())?;
@@ -260,6 +263,9 @@ impl UserFiles {
             .commit(association, source, command, inline_blobs, staged)
             .await?;
         self.note_uploads(&created);
+        if let Some(Ok(visitor)) = self.grant().link().map(|_| self.visitor()) {
+            Box::pin(visitor.bind()).await;
+        }
         // The REST API counts its changes itself: HTTP and HTTPS have different counters, but one protocol here.
         let protocol = self.client().protocol;
         if !matches!(protocol, Protocol::Api | Protocol::Web) {

@@ -1,12 +1,13 @@
 //! Removes events, uploads and prepared downloads that have expired.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
-use filegrid_api::limits::TUS_UPLOAD_LIFETIME_MS;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::{clock, uring};
 use filegrid_common::calendar::DAY_MS;
+use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
 use filegrid_store::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
 use filegrid_tree::AssociationId;
 
@@ -44,10 +45,20 @@ pub(super) async fn remove_events(shard: &Background) -> Result<(), Error> {
 /// Removes the expired prepared downloads of all shards, which unpins their files.
 pub(super) async fn remove_prepared_downloads(shard: &Background) -> Result<(), Error> {
     let step = async || {
-        shard.context.prepared.expire();
+        shard.context.gate.expire_downloads();
         Ok(())
     };
     shard.repeat("expiry of prepared downloads", MINUTE, step).await
+}
+
+/// Stores the end of share links whose directories are gone, and removes the rows of deleted links.
+pub(super) async fn end_shares(shard: &Background) -> Result<(), Error> {
+    let (gate, mut missing) = (&shard.context.gate, HashSet::new());
+    let step = async || {
+        gate.bind_shares(&shard.store).await?;
+        gate.forget_shares(&shard.store, &mut missing).await
+    };
+    shard.repeat("expiry of share links", RESOURCES_PAUSE, step).await
 }
 
 /// Ends resumable uploads that nobody has continued in time, and those of deleted accounts.
@@ -86,7 +97,7 @@ pub(super) async fn end_upload_resources(shard: &Background) -> Result<(), Error
             in_steps(|cursor| committer.forget_links(cursor, now_ms)).await?;
             in_steps(|cursor| filegrid_files::forget_locks(committer, cursor, now_ms)).await?;
             in_steps(|cursor| committer.forget_references(cursor)).await?;
-            in_steps(|cursor| filegrid_api::forget_visits(committer, cursor, now_ms)).await?;
+            in_steps(|cursor| filegrid_files::forget_visits(committer, cursor, now_ms)).await?;
         }
         Ok(())
     };

@@ -72,6 +72,7 @@ impl Background {
         if !config.is_passive {
             self.spawn(orphan_gc::collect);
             self.spawn(expiry::remove_events);
+            self.spawn(expiry::end_shares);
             self.spawn(bin_expiry::remove_entries);
             self.spawn(association_sync::follow_registry);
             self.spawn(placeholders::settle);

@@ -22,6 +22,8 @@ const fn loss(second: u8) -> u16 {
 pub enum Consumer {
     /// Archived files that clients have read lately.
     RecentRead = letter(b'a'),
+    /// Places of the entries that share links open.
+    Anchor = letter(b'b'),
     /// Deliveries of webhooks.
     Delivery = letter(b'd'),
     /// Index of the placeholders.

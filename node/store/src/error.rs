@@ -51,6 +51,9 @@ pub enum StoreError {
     /// A share link has reached its maximum number of downloads or files.
     #[error("the link has reached its maximum number of {0}")]
     ShareUsedUp(&'static str),
+    /// A share link would exceed this number of files and directories.
+    #[error("the link takes at most {0} files and directories")]
+    ShareEntries(u64),
     /// A share link has no room for the bytes of an upload.
     ///
     /// The text must not tell how much others have sent.
@@ -126,7 +129,9 @@ impl From<StoreError> for Error {
             StoreError::Restoring { retry_after } => Self::Restoring { retry_after },
             StoreError::TooManyUploads => Self::Conflict(error.to_string()),
             StoreError::Quota(exceeded) => Self::QuotaExceeded(exceeded.to_string()),
-            StoreError::LinkEnded | StoreError::ShareUsedUp(_) => Self::Gone(error.to_string()),
+            StoreError::LinkEnded | StoreError::ShareUsedUp(_) | StoreError::ShareEntries(_) => {
+                Self::Gone(error.to_string())
+            }
             StoreError::ShareFull => Self::TooLarge(error.to_string()),
             StoreError::Fenced => Self::Fenced,
             StoreError::Damaged(place) => Self::Damaged(place),

@@ -107,3 +107,11 @@ pub(crate) const EVENTS_REMOVED_MAX_COUNT: usize = 500;
 pub(crate) const SHARE_UPLOADS_MAX_COUNT: usize = 200;
 /// Time without bytes after which a later upload by the same share link may end one to get its room.
 pub(crate) const SHARE_UPLOAD_IDLE_MS: i64 = 3_600_000;
+/// Files and directories that a share link takes besides `maxUploads`: `maxBytes` misses empty ones.
+pub const SHARE_ENTRIES_MAX_COUNT: u64 = 100_000;
+/// Time between two steps with which a client replaces a shared file: some round trips on a slow line.
+pub(crate) const REPLACEMENT_MAX_MS: i64 = 10_000;
+/// Anchors that one change may move or end: all links of an association, in 3.5 MiB of a segment.
+pub(crate) const ANCHOR_CHANGES_MAX_COUNT: usize = 10_000;
+/// Anchors that the operations of one change may concern, each counted as often as one does.
+pub(crate) const ANCHOR_STEPS_MAX_COUNT: usize = 4 * ANCHOR_CHANGES_MAX_COUNT;

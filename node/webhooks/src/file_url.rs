@@ -63,6 +63,7 @@ fn link_to(
         max_bytes: None,
         file_name: None,
         reference: String::new(),
+        is_requested: false,
     })
 }
 

@@ -2,6 +2,6 @@
 
 mod multi;
 mod prepare;
-pub(crate) mod prepared_downloads;
 mod single;
-mod zip_content;
+
+pub(crate) use self::multi::{Archive, download_request};

@@ -1,32 +1,74 @@
 //! `/api/download/multi`.
 
-use std::rc::Rc;
+use std::cell::Cell;
+use std::ops::Range;
 
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::zip::Piece;
+use filegrid_files::{DownloadRequest, PreparedDownload, Sink, UserFiles};
 use filegrid_http::conditional::{Validators, Verdict};
 use filegrid_http::content_headers::{Disposition, content_disposition};
-use filegrid_http::download::reply_with_ranges;
-use filegrid_http::exchange::Exchange;
+use filegrid_http::download::{RangeContent, reply_with_ranges};
+use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_http::range::Ranges;
 use filegrid_http::urlencoded::parameter;
 
-use super::prepared_downloads::Download;
-use super::zip_content::Archive;
 use crate::Api;
 use crate::response::empty;
+
+/// ZIP archive with the files of a prepared download, which is built while it is sent.
+pub(crate) struct Archive {
+    pub(crate) download: PreparedDownload,
+    /// Length of the smallest file of which a part was sent.
+    pub(crate) smallest_sent_bytes: Cell<u64>,
+}
+
+impl From<PreparedDownload> for Archive {
+    fn from(download: PreparedDownload) -> Self {
+        Self {
+            download,
+            smallest_sent_bytes: Cell::new(u64::MAX),
+        }
+    }
+}
+
+impl RangeContent for Archive {
+    async fn send_range(&self, exchange: &mut Exchange, range: Range<u64>) -> Result<(), Error> {
+        let (files, layout) = (exchange.files()?, self.download.layout());
+        for piece in layout.pieces(range) {
+            files.pace().await?;
+            match piece {
+                // The log counts these bytes too, so that it has the length of a whole archive.
+                Piece::Bytes(bytes) => Sink::write(exchange, &bytes).await?,
+                Piece::File { entry, range } => {
+                    let size = layout.entries().get(entry).map_or(0, |entry| entry.size);
+                    self.smallest_sent_bytes
+                        .set(size.min(self.smallest_sent_bytes.get()));
+                    files.send(exchange, &self.download.open(entry)?, range).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the kind of a request for a download.
+pub(crate) fn download_request(head: &RequestHead) -> DownloadRequest {
+    DownloadRequest {
+        is_head: head.method() == "HEAD",
+        has_range: head.header("range").is_some(),
+    }
+}
 
 impl Api {
     pub(crate) async fn download_prepared(
         &self,
         exchange: &mut Exchange,
-        principal: Rc<Principal>,
+        files: UserFiles,
     ) -> Result<(), Error> {
         let id = parameter(exchange.head(), "id")?;
-        let download = self.prepared.get(&id, &principal);
-        let download =
-            download.ok_or_else(|| Error::NotFound("there is no such prepared download".to_owned()))?;
-        self.send_prepared(exchange, &download, None).await
+        let download = files.prepared_download(&id)?;
+        self.send_prepared(exchange, &download.into(), None).await
     }
 
     /// Replies with a prepared download.
@@ -35,10 +77,11 @@ impl Api {
     pub(crate) async fn send_prepared(
         &self,
         exchange: &mut Exchange,
-        download: &Download,
+        archive: &Archive,
         archive_name: Option<&str>,
     ) -> Result<(), Error> {
-        let etag = download.layout.etag();
+        let download = &archive.download;
+        let etag = download.layout().etag();
         let validators = Validators {
             etag: &etag,
             modified_s: None,
@@ -61,21 +104,17 @@ impl Api {
                     &content_disposition(Disposition::Attachment, name),
                 )
         };
-        if let Some((entry, file)) = download.single().filter(|_| archive_name.is_none()) {
-            let content = self.store.read_pinned(download.association(), file);
+        if let Some(entry) = download.single().filter(|_| archive_name.is_none()) {
+            let content = download.open(0)?;
             let ranges = validators.ranges(exchange.head(), entry.size);
             let name = entry.name.rsplit('/').next().unwrap_or_default();
             let head = head(exchange, &ranges, name);
             let kind = "application/octet-stream";
             return reply_with_ranges(exchange, head, &content, ranges, entry.size, kind).await;
         }
-        let content = Archive {
-            store: &self.store,
-            download,
-        };
-        let length = download.layout.length();
+        let length = download.layout().length();
         let ranges = validators.ranges(exchange.head(), length);
         let head = head(exchange, &ranges, archive_name.unwrap_or("files.zip"));
-        reply_with_ranges(exchange, head, &content, ranges, length, "application/zip").await
+        reply_with_ranges(exchange, head, archive, ranges, length, "application/zip").await
     }
 }

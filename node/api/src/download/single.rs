@@ -1,24 +1,18 @@
 //! `/api/download/single`.
 
-use std::rc::Rc;
-
-use filegrid_auth::Principal;
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::download::{PRIVATE_CACHE, reply_with_file};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::urlencoded::parameter;
 use filegrid_tree::TreePath;
 
+use crate::Api;
 use crate::response::secret_urls::is_secret_url;
-use crate::{Api, path_of};
 
 impl Api {
-    pub(crate) async fn download(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
-        let path = path_of(&principal, &parameter(exchange.head(), "path")?)?;
+    pub(crate) async fn download(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
+        let path = files.parse_path(&parameter(exchange.head(), "path")?)?;
         exchange.log().set_paths([&path]);
         let name = path.name().unwrap_or_default();
         self.send_file(exchange, &path, name).await

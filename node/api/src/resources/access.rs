@@ -202,9 +202,9 @@ impl<'a> ResourceAccess<'a> {
     ) -> Result<(Arc<Resource>, Resource), Error> {
         let old = self.find_changeable::<S>(id)?;
         let mut new = (*old).clone();
-        let is_enabled = request.enabled == Some(true);
+        let (is_enabled, is_redirect) = (request.enabled == Some(true), request.is_redirect);
         self.apply::<S>(&mut new, request)?;
-        if !self.is_creator(&old) && self.takes_over::<S>(&old, &new, is_enabled)? {
+        if !self.is_creator(&old) && self.takes_over::<S>(&old, &new, is_enabled, is_redirect)? {
             self.name.clone_into(&mut new.created_by);
             new.account = self.principal.and_then(|user| user.account);
         }
@@ -219,9 +219,10 @@ impl<'a> ResourceAccess<'a> {
         old: &Resource,
         new: &Resource,
         is_enabled: bool,
+        is_redirect: bool,
     ) -> Result<bool, Error> {
         let (before, after): (S, S) = (settings_of(old)?, settings_of(new)?);
-        let is_same = after.reaches_same(&before, new.sealed != old.sealed);
+        let is_same = !is_redirect && after.reaches_same(&before, new.sealed != old.sealed);
         let registry = self.registrar.current();
         let lacks = |scopes: &[Scope]| match old.account {
             None => missing_right(&registry, old.association, &old.created_by, &old.root, scopes).is_some(),

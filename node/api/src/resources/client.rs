@@ -89,10 +89,12 @@ async fn create<S: ResourceSettings>(
 ) -> Result<(), Error> {
     let resources = api.resources(&principal);
     let request = resources.read_request::<S>(exchange).await?;
+    let fields: Vec<_> = request.settings.keys().cloned().collect();
     let resource = resources.create::<S>(request).await?;
+    S::note_saved(&exchange.files()?, &resource, &fields).await?;
     // The engine has no status yet.
     let mut created = resources.describe::<S>(&resource)?;
-    created.computed = S::computed_fields(api, exchange, &principal, &resource)?;
+    created.set_computed(S::computed_fields(api, exchange, &principal, &resource)?);
     api.created(exchange, &created).await
 }
 
@@ -112,10 +114,14 @@ async fn update<S: ResourceSettings>(
     principal: Rc<Principal>,
 ) -> Result<(), Error> {
     let resources = api.resources(&principal);
-    let request = resources.read_request::<S>(exchange).await?;
+    let mut request = resources.read_request::<S>(exchange).await?;
+    let (files, present) = (exchange.files()?, resources.find::<S>(exchange.parameter(0))?);
+    S::drop_unchanged(&files, &present, &mut request)?;
+    let fields: Vec<_> = request.settings.keys().cloned().collect();
     let (old, new) = resources.prepare_update::<S>(exchange.parameter(0), request)?;
     S::check_change(&api.engines, &old, Some(&new)).await?;
-    resources.submit_update(&old, new).await?;
+    resources.submit_update(&old, new.clone()).await?;
+    S::note_saved(&files, &new, &fields).await?;
     get::<S>(api, exchange, principal).await
 }
 
@@ -131,7 +137,7 @@ async fn delete<S: ResourceSettings>(
     api.resources(&principal)
         .delete::<S>(exchange.parameter(0))
         .await?;
-    S::forget(api, &resource).await;
+    S::forget(&exchange.files()?, &resource).await;
     api.no_content(exchange).await
 }
 
@@ -143,7 +149,7 @@ fn describe<S: ResourceSettings>(
     resource: &Resource,
 ) -> Result<ResourceJson, Error> {
     let mut described = api.resources(principal).describe::<S>(resource)?;
-    described.computed = S::computed_fields(api, exchange, principal, resource)?;
+    described.set_computed(S::computed_fields(api, exchange, principal, resource)?);
     // The status of the operator's resources could reveal facts about other associations.
     if !resource.association.is_nil() {
         described.status = S::status(&api.engines, resource)?;

@@ -23,6 +23,8 @@ pub(crate) struct ResourceRequest {
     pub(super) enabled: Option<bool>,
     pub(crate) settings: Fields,
     pub(crate) credentials: Fields,
+    /// True if the resource reaches other files afterwards, even with the same settings.
+    pub(crate) is_redirect: bool,
 }
 
 /// Fields that all resources have.
@@ -62,6 +64,14 @@ pub(crate) struct ResourceJson {
     pub(super) status: Option<Value>,
 }
 
+impl ResourceJson {
+    /// Sets the fields that the kind adds, in place of settings of the same name.
+    pub(super) fn set_computed(&mut self, computed: Fields) {
+        self.settings.retain(|name, _| !computed.contains_key(name));
+        self.computed = computed;
+    }
+}
+
 impl ResourceRequest {
     pub(super) fn parse<S: ResourceSettings>(mut object: Vec<u8>) -> Result<Self, Error> {
         normalize::<CommonFields>(&mut object);
@@ -78,6 +88,7 @@ impl ResourceRequest {
             enabled: common.enabled.map(|enabled| enabled.unwrap_or(true)),
             settings,
             credentials,
+            is_redirect: false,
         })
     }
 }

@@ -3,6 +3,7 @@
 use filegrid_auth::{Principal, RegistryWriter, Scope};
 use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, TreePath};
 use serde::de::DeserializeOwned;
@@ -63,6 +64,11 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(())
     }
 
+    /// Removes the fields of an API user's change that only repeat what a response has shown.
+    fn drop_unchanged(_: &UserFiles, _old: &Resource, _: &mut ResourceRequest) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Sets the fields that the server chooses if the client does not.
     ///
     /// `now_ms` is the time in Unix milliseconds.
@@ -113,8 +119,13 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(())
     }
 
+    /// Writes the rows of a resource after an API user's request with these `fields` has saved it.
+    async fn note_saved(_: &UserFiles, _: &Resource, _fields: &[String]) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Removes the rows of a resource that an API user has deleted.
-    async fn forget(_: &Api, _: &Resource) {}
+    async fn forget(_: &UserFiles, _: &Resource) {}
 
     /// Returns the field `status` of a resource, as its engine reports it; `None` if it has no engine.
     ///
@@ -125,7 +136,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(None)
     }
 
-    /// Returns further fields of each response to an API user.
+    /// Returns further fields of each response to an API user. They replace settings of the same name.
     fn computed_fields(_: &Api, _: &Exchange, _: &Principal, _: &Resource) -> Result<Fields, Error> {
         Ok(Fields::new())
     }

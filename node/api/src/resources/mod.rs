@@ -18,6 +18,7 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
+use filegrid_files::ShareSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
 use filegrid_targets::TargetSettings;
@@ -25,7 +26,6 @@ use filegrid_targets::TargetSettings;
 use crate::Api;
 use crate::admin::Admin;
 use crate::router::{Route, RouteRules};
-use crate::shares::ShareSettings;
 
 pub(crate) use self::json::{Fields, ResourceRequest, settings_of, write_fields};
 pub(crate) use self::kind::{ResourceSettings, SettingsContext};

@@ -3,15 +3,14 @@
 //! They replace nothing and tell nothing: a file whose name is taken gets another one.
 
 use filegrid_base::error::Error;
+use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::upload_body::receive_body;
-use filegrid_store::{StoreError, share_usage};
 use filegrid_tree::{NewFile, Precondition, TreePath};
 use percent_encoding::percent_decode_str;
 
-use super::open_share::OpenShare;
+use crate::Api;
 use crate::upload::tus::is_tus;
-use crate::{Api, check_length};
 
 impl Api {
     /// Stores the files of a request in the directory of a link.
@@ -20,22 +19,16 @@ impl Api {
     pub(super) async fn upload_by_share(
         &self,
         exchange: &mut Exchange,
-        share: &OpenShare,
+        files: &UserFiles,
         has_name: bool,
     ) -> Result<(), Error> {
-        if !share.settings.access.can_upload() {
-            return Err(Error::Forbidden("the link takes no files".to_owned()));
-        }
-        let directory = share.directory.as_ref();
-        let directory = directory.ok_or_else(|| Error::Conflict("the directory is a file".to_owned()))?;
-        let (principal, link) = (&*share.principal, share.upload_link());
-        self.check_uses_left(share)?;
+        let directory = files.visitor()?.upload_directory()?;
         if is_tus(exchange.head()) && !has_name {
-            return self.create_linked_upload(exchange, principal, link, None).await;
+            return self.create_linked_upload(exchange, None).await;
         }
         let new_file = |path: &TreePath, content| -> Result<NewFile, Error> {
             Ok(NewFile {
-                path: check_length(directory.join(path))?,
+                path: files.path(path)?,
                 content,
                 base: Precondition::Numbered {
                     fixed: directory.depth(),
@@ -48,30 +41,17 @@ impl Api {
             if exchange.head().framing() == Framing::None {
                 return Err(Error::LengthRequired);
             }
-            let room = exchange.files()?.room_for_any()?;
+            let room = files.room_for_any()?;
             let (batch, content) = receive_body(exchange, room).await?;
             return self
                 .publish(exchange, batch, vec![new_file(&path, content)?])
                 .await;
         }
         let mut form = self.receive_form(exchange).await?;
-        let files = form.take_linked_files()?.into_iter();
-        let files = files.map(|file| new_file(&file.path, file.content));
-        self.publish(exchange, form.batch, files.collect::<Result<_, _>>()?)
+        let sent = form.take_linked_files()?.into_iter();
+        let sent = sent.map(|file| new_file(&file.path, file.content));
+        self.publish(exchange, form.batch, sent.collect::<Result<_, _>>()?)
             .await
-    }
-
-    /// Refuses a body for which the link has no use left, before it arrives.
-    fn check_uses_left(&self, share: &OpenShare) -> Result<(), Error> {
-        let (view, association) = (self.store.view(), share.principal.association);
-        let usage = share_usage(view.as_ref(), association, &share.id.to_string())?;
-        if share.settings.max_uploads.is_some_and(|max| usage.uploads >= max) {
-            return Err(StoreError::ShareUsedUp("files").into());
-        }
-        if usage.uploaded_bytes >= share.settings.upload_bytes() {
-            return Err(StoreError::ShareFull.into());
-        }
-        Ok(())
     }
 }
 

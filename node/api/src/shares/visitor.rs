@@ -4,34 +4,27 @@
 
 use filegrid_auth::SHARE_PATH;
 use filegrid_base::error::Error;
+use filegrid_files::{ShareFacts, UserFiles, missing_entry};
 use filegrid_http::exchange::{Exchange, RequestHead, ResponseHead};
 use filegrid_http::problem;
-use filegrid_store::share_usage;
 use filegrid_tree::RowRef;
 use serde::{Deserialize, Serialize};
 
-use super::open_share::{OpenShare, missing_entry};
-use super::settings::ShareAccess;
-use crate::Api;
 use crate::limits::LOGIN_BODY_MAX_BYTES;
 use crate::list::entries::{EntriesRequest, EntryJson, PageJson};
 use crate::request::pages::PageRequest;
 use crate::request::{body, query};
 use crate::response::empty;
+use crate::{Api, parse_path};
 
 /// Facts that the page needs.
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ShareFacts {
+struct FactsJson {
     /// True if the visitor has to send the password first. There are no other facts then.
     needs_password: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    access: Option<ShareAccess>,
-    /// Name of the shared file or directory, unless there are several, or the visitor must not see it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<i64>,
+    #[serde(flatten)]
+    facts: Option<ShareFacts>,
 }
 
 #[derive(Deserialize)]
@@ -47,18 +40,18 @@ impl Api {
         if is_read && filegrid_web::accepts_page(exchange.head()) {
             let checked = self
                 .find_share(exchange)
-                .and_then(|share| self.check_share(&share));
-            let status = checked.map_or_else(|error| problem::status(&error), |_| Some(200));
+                .and_then(|share| self.gate.check_share(&share));
+            let status = checked.map_or_else(|error| problem::status(&error), |()| Some(200));
             return filegrid_web::send_share_page(exchange, status.unwrap_or(500)).await;
         }
         let operation = if is_read { "download" } else { "upload" };
-        let Some(share) = self.open_share(exchange, operation).await? else {
+        let Some(files) = self.open_share(exchange, operation).await? else {
             return Ok(());
         };
         let served = if is_read {
-            self.send_shared(exchange, &share, share.paths.clone()).await
+            self.send_shared(exchange, &files, &[]).await
         } else {
-            self.upload_by_share(exchange, &share, false).await
+            self.upload_by_share(exchange, &files, false).await
         };
         served.map_err(without_paths)
     }
@@ -66,86 +59,66 @@ impl Api {
     /// Returns the facts that the page needs, also to visitors who have not sent the password.
     pub(crate) async fn describe_to_visitor(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let opened = self.open_locked_share(exchange, "share").await?;
-        let Some((share, resource)) = opened else {
+        let Some((files, resource)) = opened else {
             return Ok(());
         };
-        match self.check_visitor(exchange, &resource).await {
-            Ok(()) => {}
-            Err(Error::Unauthorized(_)) => {
-                let locked = ShareFacts {
-                    needs_password: true,
-                    ..ShareFacts::default()
-                };
-                return self.json_of(exchange, &locked).await;
-            }
+        let facts = match self.check_visitor(exchange, &resource).await {
+            Ok(()) => Some(files.visitor()?.facts()?),
+            Err(Error::Unauthorized(_)) => None,
             Err(error) => return Err(error),
-        }
-        let (view, association) = (self.store.view(), share.principal.association);
-        let usage = share_usage(view.as_ref(), association, &share.id.to_string())?;
-        if let Some(reason) = share.settings.used_up_reason(&usage) {
-            return Err(Error::Gone(reason.to_owned()));
-        }
-        let access = share.settings.access;
-        let name = match share.paths.as_slice() {
-            [path] if access.can_read() => path.name().map(str::to_owned),
-            _ => None,
         };
-        let facts = ShareFacts {
-            needs_password: false,
-            access: Some(access),
-            name,
-            expires_at: share.settings.expires_at,
-        };
-        self.json_of(exchange, &facts).await
+        let needs_password = facts.is_none();
+        self.json_of(
+            exchange,
+            &FactsJson {
+                needs_password,
+                facts,
+            },
+        )
+        .await
     }
 
     /// Checks the password that a visitor has entered on the page, and remembers it in a cookie.
     pub(crate) async fn unlock_share(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let Some((share, resource)) = self.open_locked_share(exchange, "login").await? else {
+        let Some((_, resource)) = self.open_locked_share(exchange, "login").await? else {
             return Ok(());
         };
         let request: PasswordRequest = body::read_up_to(exchange, LOGIN_BODY_MAX_BYTES).await?;
         if let Some(hash) = self.password_hash_of(&resource)? {
-            self.check_share_password(exchange, share.id, request.password, hash.clone())
+            self.check_share_password(exchange, resource.id, request.password, hash.clone())
                 .await?;
-            self.set_share_cookie(exchange, share.id, &hash)?;
+            self.set_share_cookie(exchange, resource.id, &hash)?;
         }
         self.no_content(exchange).await
     }
 
     /// Lists the shared files, or those of a directory below.
     pub(crate) async fn list_shared(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let Some(share) = self.open_share(exchange, "list").await? else {
+        let Some(files) = self.open_share(exchange, "list").await? else {
             return Ok(());
         };
-        check_readable(&share)?;
         let path = query::last(exchange.head(), "path")?.unwrap_or_default();
         let cursor = PageRequest::parse(exchange.head())?.after()?;
-        let files = exchange.files()?;
-        let page = match share.resolve(&path)? {
+        let page = match files.visitor()?.listed(&parse_path(&path)?)? {
             Some(path) => {
                 let page = self.read_page(&files, &path, EntriesRequest::by_name(cursor));
                 page.await.map_err(without_paths)?
             }
-            None => self.shared_entries(&files, &share)?,
+            None => self.shared_entries(&files)?,
         };
         self.json_of(exchange, &page).await
     }
 
     /// Returns the entries that a link shares one by one.
-    fn shared_entries(
-        &self,
-        files: &filegrid_files::UserFiles,
-        share: &OpenShare,
-    ) -> Result<PageJson, Error> {
+    fn shared_entries(&self, files: &UserFiles) -> Result<PageJson, Error> {
         let mut items = Vec::new();
-        for path in &share.paths {
+        for path in files.visitor()?.paths() {
             match files.row(path) {
                 Ok(Some(row)) => {
                     let name = path.name().unwrap_or_default();
                     items.push(EntryJson::new(name, &RowRef::new(&row.encode())?));
                 }
-                // The entry was deleted since.
+                // The entry does not exist yet.
                 Ok(None) | Err(Error::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -167,42 +140,24 @@ impl Api {
                 .field("Location", &format!("{SHARE_PATH}{}", exchange.parameter(0)));
             return exchange.reply(empty(head)).await;
         }
-        let Some(share) = opened? else {
+        let Some(files) = opened? else {
             return Ok(());
         };
-        let mut paths = Vec::new();
-        for path in query::values(exchange.head(), "path")? {
-            match share.resolve(&path)? {
-                Some(path) => paths.push(path),
-                None => paths.extend_from_slice(&share.paths),
-            }
-        }
-        if paths.is_empty() {
-            paths.clone_from(&share.paths);
-        }
-        self.send_shared(exchange, &share, paths)
+        let texts = query::values(exchange.head(), "path")?;
+        let named: Result<Vec<_>, _> = texts.iter().map(|text| parse_path(text)).collect();
+        self.send_shared(exchange, &files, &named?)
             .await
             .map_err(without_paths)
     }
 
     /// Stores the body of a `PUT` under a name.
     pub(crate) async fn put_shared(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let Some(share) = self.open_share(exchange, "upload").await? else {
+        let Some(files) = self.open_share(exchange, "upload").await? else {
             return Ok(());
         };
-        let uploaded = self.upload_by_share(exchange, &share, true);
+        let uploaded = self.upload_by_share(exchange, &files, true);
         uploaded.await.map_err(without_paths)
     }
-}
-
-/// Checks that visitors may see the files.
-pub(super) fn check_readable(share: &OpenShare) -> Result<(), Error> {
-    if share.settings.access.can_read() {
-        return Ok(());
-    }
-    Err(Error::Forbidden(
-        "the link takes files, and shows none".to_owned(),
-    ))
 }
 
 /// Removes the paths from an error: they begin above those that the visitor sees.

@@ -7,22 +7,20 @@ mod upload;
 
 use std::rc::Rc;
 
-use filegrid_auth::{
-    LinkId, LinkMethod, Principal, Scope, Scopes, SignedLink, missing_link, rights_of_creator,
-};
+use filegrid_auth::{LinkId, LinkMethod, Principal, SignedLink, missing_link};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_files::{Delegation, Grant, Link};
+use filegrid_files::{UserFiles, link_scope};
 use filegrid_http::exchange::{Caller, Exchange};
 use filegrid_http::relay;
-use filegrid_store::{check_link, ended_link_row, uses_forgotten_at};
 use filegrid_tree::{Protocol, TreePath};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{LINK_LIFETIME_MAX_S, LINK_REFERENCE_MAX_BYTES, TUS_UPLOAD_LIFETIME_MS};
+use crate::Api;
+use crate::download::download_request;
+use crate::limits::{LINK_LIFETIME_MAX_S, LINK_REFERENCE_MAX_BYTES};
 use crate::request::body;
 use crate::response::secret_urls::without_token;
-use crate::{Api, path_of};
 
 /// Lifetime of a link whose creator names none.
 const LIFETIME_S: i64 = 3600;
@@ -56,12 +54,13 @@ impl Api {
         principal: Rc<Principal>,
     ) -> Result<(), Error> {
         let request: LinkRequest = body::read(exchange).await?;
-        principal.require(scope_of(request.method))?;
-        let mut link = new_link(request, &principal, clock::now_ms())?;
+        let files = exchange.files()?;
+        files.require(link_scope(request.method))?;
+        let mut link = new_link(request, &files, &principal.access_key, clock::now_ms())?;
         exchange.log().path = link.paths.first().cloned().unwrap_or_default();
         exchange.log().more = link.paths.len().saturating_sub(1);
         let id = LinkId {
-            root: principal.root.clone(),
+            root: files.root().clone(),
             expires_at: link.expires_at,
         };
         link.id = id.seal(&self.secrets, link.association)?;
@@ -75,21 +74,8 @@ impl Api {
     }
 
     /// Revokes a link, also one that has ended already.
-    pub(super) async fn revoke_link(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
-        let (id, association) = (exchange.parameter(0), principal.association);
-        let facts = LinkId::unseal(&self.secrets, association, id)?;
-        if facts.root.strip_prefix(&principal.root).is_none() {
-            return Err(missing_link());
-        }
-        let until_ms = uploads_end_ms(facts.expires_at);
-        if until_ms > clock::now_ms() {
-            let row = ended_link_row(association, id, until_ms);
-            self.events.write(association, vec![row]).await?;
-        }
+    pub(super) async fn revoke_link(&self, exchange: &mut Exchange, files: UserFiles) -> Result<(), Error> {
+        files.revoke_link(&self.secrets, exchange.parameter(0)).await?;
         self.no_content(exchange).await
     }
 
@@ -110,86 +96,33 @@ impl Api {
         }
         let paths: Vec<_> = link.paths.iter().map(|path| TreePath::from_walk(path)).collect();
         exchange.log().set_paths(&paths);
-        let principal = Rc::new(self.rights_of_link(&link, &paths)?);
-        exchange.log().caller = Caller::User(Rc::clone(&principal));
-        let delegation = Delegation {
-            creator: Principal::clone(&principal),
-            scopes: Scopes::of(&[scope_of(link.method)]),
-            paths: paths.clone(),
-            link: Some(Link {
-                upload: upload::upload_link(&link),
-                sealed: None,
-            }),
-        };
-        let entered = exchange.enter(&self.gate, Grant::Delegated(Box::new(delegation)), Protocol::Api);
-        entered
-            .await
-            .map_err(|error| without_token(error, missing_link))?;
-        let is_read = matches!(exchange.head().method(), "GET" | "HEAD");
+        let grant = self.gate.link_grant(&link)?;
+        if let Some(creator) = grant.creator() {
+            exchange.log().caller = Caller::User(Rc::new(creator.clone()));
+        }
+        let entered = exchange.enter(&self.gate, grant, Protocol::Api).await;
+        let files = entered.map_err(|error| without_token(error, missing_link))?;
+        let (is_read, name) = (
+            matches!(exchange.head().method(), "GET" | "HEAD"),
+            link.file_name.as_deref(),
+        );
         match link.method {
-            LinkMethod::Download if is_read => self.download_by_link(exchange, &link, &paths).await,
-            LinkMethod::Zip if is_read => self.zip_by_link(exchange, &principal, &link, &paths).await,
-            LinkMethod::Upload if !is_read => self.upload_by_link(exchange, &principal, &link).await,
+            LinkMethod::Download if is_read => {
+                let path = paths.first().ok_or_else(missing_link)?;
+                self.send_file(exchange, path, name.or_else(|| path.name()).unwrap_or_default())
+                    .await
+            }
+            LinkMethod::Zip if is_read => {
+                let archive = files
+                    .link_archive(&paths, download_request(exchange.head()))
+                    .await?;
+                self.send_prepared(exchange, &archive.into(), name.or(Some("files.zip")))
+                    .await
+            }
+            LinkMethod::Upload if !is_read => self.upload_by_link(exchange, name).await,
             LinkMethod::Download | LinkMethod::Zip => Err(not_allowed("GET, HEAD")),
             LinkMethod::Upload => Err(not_allowed("PUT, POST")),
         }
-    }
-
-    /// Returns the present rights of a link's creator, with the directory of the link as the root.
-    ///
-    /// So no error shows a path above that directory.
-    fn rights_of_link(&self, link: &SignedLink, paths: &[TreePath]) -> Result<Principal, Error> {
-        if link.expires_at <= clock::now_ms() {
-            return Err(Error::Gone("the link has expired".to_owned()));
-        }
-        let association = link.association;
-        let view = self.store.view();
-        check_link(view.as_ref(), association, &link.id)?;
-        if link.created_at < uses_forgotten_at(view.as_ref(), association)? {
-            return Err(Error::Gone(
-                "the link has ended: the server was restored after it was created".to_owned(),
-            ));
-        }
-        let (creator, scope) = ((link.creator.as_str(), link.account), scope_of(link.method));
-        let mut rights = rights_of_creator(
-            &self.registrar.current(),
-            association,
-            creator,
-            Scopes::of(&[scope]),
-            paths,
-        )?;
-        let first = paths.first().ok_or_else(missing_link)?;
-        let is_directory = link.method == LinkMethod::Upload || *first == rights.root;
-        rights.root = match first.parent() {
-            Some(parent) if !is_directory => parent,
-            _ => first.clone(),
-        };
-        Ok(rights)
-    }
-
-    async fn download_by_link(
-        &self,
-        exchange: &mut Exchange,
-        link: &SignedLink,
-        paths: &[TreePath],
-    ) -> Result<(), Error> {
-        let path = paths.first().ok_or_else(missing_link)?;
-        let name = link.file_name.as_deref().or_else(|| path.name());
-        self.send_file(exchange, path, name.unwrap_or_default()).await
-    }
-
-    async fn zip_by_link(
-        &self,
-        exchange: &mut Exchange,
-        principal: &Principal,
-        link: &SignedLink,
-        paths: &[TreePath],
-    ) -> Result<(), Error> {
-        let download = self
-            .archive_of(exchange, principal, link.id.clone(), paths)
-            .await?;
-        let name = link.file_name.as_deref().unwrap_or("files.zip");
-        self.send_prepared(exchange, &download, Some(name)).await
     }
 
     /// Returns the URL at which the client of a request reaches the cluster, without a slash at its end.
@@ -210,19 +143,6 @@ impl Api {
     }
 }
 
-/// Returns the scope that a creator needs for a link.
-fn scope_of(method: LinkMethod) -> Scope {
-    match method {
-        LinkMethod::Download | LinkMethod::Zip => Scope::FileRead,
-        LinkMethod::Upload => Scope::FileCreate,
-    }
-}
-
-/// Returns the time until which uploads that have begun before the end of a link can be completed.
-fn uploads_end_ms(expires_at: i64) -> i64 {
-    expires_at.saturating_add(TUS_UPLOAD_LIFETIME_MS)
-}
-
 fn not_allowed(allow: &str) -> Error {
     Error::MethodNotAllowed {
         allow: allow.to_owned(),
@@ -230,7 +150,12 @@ fn not_allowed(allow: &str) -> Error {
 }
 
 /// Checks a request, and returns its link without the ID.
-fn new_link(request: LinkRequest, principal: &Principal, now_ms: i64) -> Result<SignedLink, Error> {
+fn new_link(
+    request: LinkRequest,
+    files: &UserFiles,
+    creator: &str,
+    now_ms: i64,
+) -> Result<SignedLink, Error> {
     let refused = |detail: String| Err(Error::BadRequest(detail));
     let LinkRequest {
         method, max_bytes, ..
@@ -248,7 +173,7 @@ fn new_link(request: LinkRequest, principal: &Principal, now_ms: i64) -> Result<
     let paths = request
         .paths
         .iter()
-        .map(|path| Ok(path_of(principal, path)?.to_string()));
+        .map(|path| Ok(files.parse_path(path)?.to_string()));
     let paths = paths.collect::<Result<Vec<_>, Error>>()?;
     let reference = request.reference.unwrap_or_default();
     if method != LinkMethod::Upload && (max_bytes.is_some() || !reference.is_empty()) {
@@ -266,16 +191,17 @@ fn new_link(request: LinkRequest, principal: &Principal, now_ms: i64) -> Result<
     }
     Ok(SignedLink {
         id: String::new(),
-        association: principal.association,
+        association: files.association(),
         method,
         paths,
-        creator: principal.access_key.clone(),
-        account: principal.account,
+        creator: creator.to_owned(),
+        account: files.account(),
         created_at: now_ms,
         expires_at: now_ms + lifetime_s * 1000,
         max_bytes,
         file_name: request.file_name,
         reference,
+        is_requested: true,
     })
 }
 

@@ -2,33 +2,28 @@
 //!
 //! Each stores one new file, which ends the link.
 
-use filegrid_auth::{Principal, SignedLink};
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Framing};
 use filegrid_http::upload_body::receive_body;
-use filegrid_store::UploadLink;
 use filegrid_tree::{FileContent, NewFile, Precondition, TreeError, TreePath};
 
-use super::uploads_end_ms;
+use crate::Api;
 use crate::upload::tus::is_tus;
-use crate::{Api, check_length};
 
 impl Api {
-    /// Stores the file of a request in the directory of a link, which is the root of `principal`.
+    /// Stores the file of a request in the directory of a link. `name` is its `fileName`.
     pub(super) async fn upload_by_link(
         &self,
         exchange: &mut Exchange,
-        principal: &Principal,
-        link: &SignedLink,
+        name: Option<&str>,
     ) -> Result<(), Error> {
-        let name = link.file_name.as_deref();
         if is_tus(exchange.head()) {
-            let link = upload_link(link);
-            return self.create_linked_upload(exchange, principal, link, name).await;
+            return self.create_linked_upload(exchange, name).await;
         }
-        let path = name.map(|name| check_length(principal.root.join(&TreePath::from_walk(name))));
-        let path = path.transpose()?;
         let files = exchange.files()?;
+        let path = name
+            .map(|name| files.path(&TreePath::from_walk(name)))
+            .transpose()?;
         // Refuses a path that exists before the file arrives.
         if let Some(path) = &path
             && !files.is_free(path)?
@@ -43,7 +38,7 @@ impl Api {
             };
             let path = match path {
                 Some(path) => path,
-                None => check_length(principal.root.join(&file.path))?,
+                None => files.path(&file.path)?,
             };
             return self
                 .publish(exchange, form.batch, vec![new_file(path, file.content)])
@@ -68,16 +63,5 @@ fn new_file(path: TreePath, content: FileContent) -> NewFile {
         content,
         base: Precondition::Absent,
         mtime: None,
-    }
-}
-
-/// Returns what an upload needs to know of its link.
-pub(super) fn upload_link(link: &SignedLink) -> UploadLink {
-    UploadLink {
-        id: link.id.clone(),
-        until_ms: uploads_end_ms(link.expires_at),
-        max_bytes: link.max_bytes,
-        reference: link.reference.clone(),
-        share: None,
     }
 }

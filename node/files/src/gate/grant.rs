@@ -6,16 +6,15 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use filegrid_auth::client_limits::{LimitedUser, forbidden_network};
-use filegrid_auth::{AccountPrincipal, OwnUploads, Principal, Scopes, rights_of_creator};
+use filegrid_auth::{AccountPrincipal, OwnUploads, Principal, Scopes};
 use filegrid_base::error::Error;
 use filegrid_base::open_sessions::Revocable;
 use filegrid_base::uring;
-use filegrid_common::registry::Registry;
-use filegrid_store::{UploadLink, check_link};
+use filegrid_store::UploadLink;
 use filegrid_tree::{Actor, AssociationId, TreePath};
-use uuid::Uuid;
 
-use super::{Admission, UserFiles};
+use super::{Admission, Gate, UserFiles};
+use crate::Delegation;
 use crate::limits::SESSION_CHECK_INTERVAL_MS;
 
 static TREE_ROOT: LazyLock<TreePath> = LazyLock::new(TreePath::root);
@@ -30,26 +29,6 @@ pub enum Grant {
     Delegated(Box<Delegation>),
     /// Operator, who has all rights in an association.
     Operator(AssociationId),
-}
-
-/// Rights that a secret URL passes on. They end when its creator loses them.
-pub struct Delegation {
-    /// Creator of the URL. The root is the directory that the client sees.
-    pub creator: Principal,
-    /// Scopes of the client. The creator must keep all of them.
-    pub scopes: Scopes,
-    /// Entries that the client may use, with everything below them.
-    pub paths: Vec<TreePath>,
-    /// Link that the URL belongs to; `None` for the URL of a resumable upload by a user.
-    pub link: Option<Link>,
-}
-
-/// Signed link or share link.
-pub struct Link {
-    /// ID, and the limits of uploads. A change counts as a use of the link.
-    pub upload: UploadLink,
-    /// Encrypted password of a share link, as it was when the visitor was checked.
-    pub sealed: Option<String>,
 }
 
 impl Grant {
@@ -102,14 +81,16 @@ impl Grant {
     pub(super) fn valid_version(&self) -> u64 {
         match self {
             Self::Login(principal) => principal.verified_version(),
-            Self::Session(_) | Self::Delegated(_) | Self::Operator(_) => 0,
+            Self::Delegated(delegation) => delegation.version,
+            Self::Session(_) | Self::Operator(_) => 0,
         }
     }
 
-    fn has_owner_ended(&self) -> bool {
+    /// Returns true if the grant may have ended without a change of the registry.
+    fn is_due(&self) -> bool {
         match self {
             Self::Login(principal) => principal.has_owner_ended(),
-            Self::Delegated(delegation) => delegation.creator.has_owner_ended(),
+            Self::Delegated(delegation) => delegation.is_due(),
             Self::Session(_) | Self::Operator(_) => false,
         }
     }
@@ -122,12 +103,23 @@ impl Grant {
         }
     }
 
-    /// Returns the link by which the client has come, if any.
-    pub(crate) fn link(&self) -> Option<&UploadLink> {
+    pub(crate) fn delegation(&self) -> Option<&Delegation> {
         match self {
-            Self::Delegated(delegation) => delegation.link.as_ref().map(|link| &link.upload),
+            Self::Delegated(delegation) => Some(delegation),
             Self::Login(_) | Self::Session(_) | Self::Operator(_) => None,
         }
+    }
+
+    /// Returns the link by which the client has come, if any.
+    #[must_use]
+    pub fn link(&self) -> Option<&UploadLink> {
+        self.delegation()?.link.as_ref()
+    }
+
+    /// Returns the creator of the secret URL by which the client has come, if any.
+    #[must_use]
+    pub fn creator(&self) -> Option<&Principal> {
+        Some(&self.delegation()?.creator)
     }
 
     /// Returns the cause of changes, as events name it.
@@ -137,66 +129,38 @@ impl Grant {
             Self::Login(principal) => principal.actor(),
             Self::Session(account) => Actor::Account(account.username.clone()),
             Self::Delegated(delegation) => match &delegation.link {
-                Some(link) => Actor::Link(link.upload.id.clone()),
+                Some(link) => Actor::Link(link.id.clone()),
                 None => delegation.creator.actor(),
             },
             Self::Operator(_) => Actor::Operator,
         }
     }
 
-    /// Returns the scopes that the grant has in a registry, unless it was revoked there.
+    /// Returns the scopes that the grant has at this moment, unless it was revoked.
     ///
     /// A token or link that has only expired is not revoked: a transfer that has begun in time may end.
-    fn check(&self, registry: &Registry) -> Result<Scopes, Error> {
+    fn check(&self, gate: &Gate, used: Scopes) -> Result<Scopes, Error> {
         match self {
-            Self::Login(principal) => return principal.check_current(registry),
+            Self::Login(principal) => principal.check_current(&gate.registry().current()),
             // The protocol ends such a session with its own last words.
-            Self::Session(account) if !account.is_current(registry) => return Err(Error::Disconnected),
-            Self::Delegated(delegation) => delegation.check(registry)?,
-            Self::Session(_) | Self::Operator(_) => {}
+            Self::Session(account) if !account.is_current(&gate.registry().current()) => {
+                Err(Error::Disconnected)
+            }
+            Self::Delegated(delegation) => delegation.check(gate, used),
+            Self::Session(_) | Self::Operator(_) => Ok(self.scopes()),
         }
-        Ok(self.scopes())
-    }
-}
-
-impl Delegation {
-    fn check(&self, registry: &Registry) -> Result<(), Error> {
-        let creator = &self.creator;
-        let name = (creator.access_key.as_str(), creator.account);
-        rights_of_creator(registry, creator.association, name, self.scopes, &self.paths)?;
-        let Some(link) = self.link.as_ref().filter(|link| link.upload.share.is_some()) else {
-            return Ok(());
-        };
-        let share = Uuid::try_parse(&link.upload.id)
-            .ok()
-            .and_then(|id| registry.share(id));
-        let is_open = share.is_some_and(|share| {
-            share.enabled && link.sealed.as_ref().is_none_or(|sealed| *sealed == share.sealed)
-        });
-        if is_open {
-            return Ok(());
-        }
-        Err(Error::Gone(
-            "the link has ended: it was deleted or disabled".to_owned(),
-        ))
     }
 }
 
 impl Admission {
     fn check_current(&self) -> Result<(), Error> {
         let (gate, grant) = (&self.gate.0, &self.grant);
-        if let Some(link) = grant.link().filter(|link| link.share.is_none()) {
-            // The end of a signed link is a row of the store, and no change of the registry.
-            check_link(gate.store.view().as_ref(), grant.association(), &link.id)?;
-        }
         let version = gate.shared.registry.version();
-        if self.valid_version.get() == version && !grant.has_owner_ended() {
+        if self.valid_version.get() == version && !grant.is_due() {
             return Ok(());
         }
-        let (scopes, used) = (
-            grant.check(&gate.shared.registry.current())?,
-            self.used_scopes.get(),
-        );
+        let used = self.used_scopes.get();
+        let scopes = grant.check(&self.gate, used)?;
         if scopes.and(used) != used {
             return Err(Principal::changed_rights());
         }

@@ -37,7 +37,7 @@ use filegrid_tree::{AssociationId, Protocol, TreePath};
 
 pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
-pub use self::grant::{Delegation, Grant, Link};
+pub use self::grant::Grant;
 pub use self::operator::StoredUsage;
 use self::recent_uploads::RecentUploads;
 pub use self::resources::Memory;
@@ -46,19 +46,23 @@ use crate::events::EventStreams;
 use crate::limits::{
     BUFFERS_ASSOCIATION_MAX_BYTES, BUFFERS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES, REQUESTS_MAX_BYTES,
 };
+use crate::links::ShareVisits;
 use crate::locks::LockTable;
+use crate::prepared::KeptDownloads;
 use crate::reservations::Reservations;
 
 /// State that the gates of all shards share.
 #[derive(Clone)]
 pub struct SharedGate {
-    registry: Arc<RegistryCache>,
+    pub(crate) registry: Arc<RegistryCache>,
     memory: Arc<Budget>,
     buffers: Arc<Budget>,
     usage: Arc<ClientUsage>,
     reservations: Arc<Reservations>,
     locks: Arc<LockTable>,
     recent_uploads: Arc<RecentUploads>,
+    pub(crate) downloads: Arc<KeptDownloads>,
+    pub(crate) visits: Arc<ShareVisits>,
 }
 
 impl SharedGate {
@@ -73,6 +77,8 @@ impl SharedGate {
             reservations: Arc::default(),
             locks: Arc::default(),
             recent_uploads: Arc::default(),
+            downloads: Arc::default(),
+            visits: Arc::default(),
         }
     }
 

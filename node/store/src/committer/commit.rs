@@ -31,8 +31,8 @@ pub(super) struct ChangePins {
     pub _copy: Option<Rc<CopyPin>>,
     /// End of the upload resource whose file the change publishes.
     pub published: Option<ResumableChange>,
-    /// Row that ends the signed link of the upload, or counts the use of its share link.
-    pub link_row: Option<ConsumerRow>,
+    /// Changed anchors, and the row that ends the signed link of an upload or counts a share link's use.
+    pub link_rows: Vec<ConsumerRow>,
 }
 
 /// A change that is ready to be appended.
@@ -157,11 +157,15 @@ impl Committer {
         let priority = priority_of(command);
         self.check_writable(priority)?;
         self.check_shipping_limit(command)?;
-        let link = source.link.as_ref();
-        pins.link_row = link
-            .map(|link| self.use_up(association, link, command))
-            .transpose()?;
-        let mut resolved = self.resolve(association, source, command)?;
+        let resolved = self.resolve(association, source, command);
+        pins.link_rows.clear();
+        if let Some(link) = &source.link {
+            // An upload by a link replaces nothing, so each operation creates an entry.
+            let entries = resolved.as_ref().map_or(0, |resolved| resolved.change.ops.len());
+            let row = self.use_up(association, link, command, entries as u64)?;
+            pins.link_rows.push(row);
+        }
+        let mut resolved = resolved?;
         // A directory that is emptied becomes an entry of the bin. Even then, a delete must not need a quota.
         if priority != WritePriority::Delete
             && let Err(refusal) = self.check_quota(source, &resolved, pins.published.as_ref())
@@ -170,6 +174,11 @@ impl Committer {
             resolved = self.resolve(association, &source, command)?;
             self.check_quota(&source, &resolved, pins.published.as_ref())?;
         }
+        let (change, version) = (&resolved.change, self.version.get());
+        let followed = self
+            .anchors
+            .borrow()
+            .follow(change, version, &mut pins.link_rows)?;
         match command {
             // Only these commands get blobs from a client.
             Command::Publish { .. } => self.offloaded.check_change(&resolved.change)?,
@@ -177,6 +186,7 @@ impl Committer {
             _ => {}
         }
         let applied = self.append(resolved, inline_blobs, pins, priority)?;
+        self.anchors.borrow_mut().note(followed);
         self.forget_lost(association, command);
         Ok(applied)
     }
@@ -260,7 +270,7 @@ impl Committer {
         let mut places = staged.collect::<Result<Vec<(BlobId, RecordLocation)>, StoreError>>()?;
         let payload = record_payload::encode(&change, &places);
         let published = pins.published.as_ref().map(ResumableChange::encode);
-        let link_row = pins.link_row.as_ref().map(encode_row);
+        let link_rows: Vec<_> = pins.link_rows.iter().map(encode_row).collect();
         let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
         records.push(NewRecord {
             sequence,
@@ -272,7 +282,7 @@ impl Committer {
                 .map(|end| NewRecord::new(RecordKind::Resumable, end)),
         );
         records.extend(
-            link_row
+            link_rows
                 .iter()
                 .map(|row| NewRecord::new(RecordKind::Consumer, row)),
         );

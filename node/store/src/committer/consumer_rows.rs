@@ -37,6 +37,9 @@ impl Committer {
             .map(|row| NewRecord::new(RecordKind::Consumer, row));
         let records: Vec<_> = records.collect();
         let appended = self.log.append(&records, WritePriority::Change)?;
+        for (key, value) in rows {
+            self.anchors.borrow_mut().note_row(key, value.as_deref());
+        }
         let (done, applied) = oneshot::channel();
         let queued = Queued::ConsumerRows {
             rows: rows.to_vec(),

@@ -96,9 +96,10 @@ impl Committer {
         association: AssociationId,
         link: &UploadLink,
         command: &Command,
+        entries: u64,
     ) -> Result<ConsumerRow, StoreError> {
         if let Some(limits) = &link.share {
-            return self.count_uploads(association, link, limits, command);
+            return self.count_uploads(association, link, limits, command, entries);
         }
         check_link(self.rows.snapshot().as_ref(), association, &link.id)?;
         let row = ended_link_row(association, &link.id, link.until_ms);

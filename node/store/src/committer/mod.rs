@@ -4,6 +4,7 @@
 //! queued before it, appends the change to the current batch, and replies once this batch and all earlier ones
 //! are durable and applied to the tree.
 
+mod anchors;
 mod apply;
 mod bin;
 mod change_tail;
@@ -38,6 +39,7 @@ use filegrid_tree::{
     PurgeCursor,
 };
 
+use self::anchors::AnchorIndex;
 use self::apply::Live;
 use self::change_tail::ShippingState;
 use self::copy::OpenCopies;
@@ -55,6 +57,7 @@ use super::{Spawn, StoreError};
 use crate::disk::Disk;
 use crate::log::{NewRecord, RecordKind};
 
+pub use self::anchors::{Anchor, AnchorState, directory_path};
 pub(crate) use self::apply::read_row;
 pub use self::bin::DeletedEntry;
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
@@ -191,6 +194,7 @@ pub struct Committer {
     /// Usage of directories after all queued changes.
     usage: RefCell<UsageTable>,
     resumable_uploads: RefCell<ResumableIndex>,
+    anchors: RefCell<AnchorIndex>,
     open_copies: Rc<OpenCopies>,
     offloaded: OffloadedBlobs,
     /// Associations whose events are stored.

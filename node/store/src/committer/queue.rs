@@ -69,7 +69,7 @@ impl Queued {
     /// Returns `None` if the entry does not change the row.
     pub(super) fn consumer_value(&self, key: &[u8]) -> Option<&Option<Vec<u8>>> {
         let rows = match self {
-            Self::Change { pins, .. } => pins.link_row.as_slice(),
+            Self::Change { pins, .. } => pins.link_rows.as_slice(),
             Self::ConsumerRows { rows, .. } => rows.as_slice(),
             Self::Copies { .. } | Self::Resumable { .. } => &[],
         };
@@ -198,7 +198,7 @@ impl Committer {
                     if let Some(upload) = &pins.published {
                         applier.queued_resumable(upload)?;
                     }
-                    if let Some(row) = &pins.link_row {
+                    for row in &pins.link_rows {
                         applier.consumer_row(row);
                     }
                 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Overlay, Row, View};
 
 use super::Committer;
+use super::anchors::AnchorIndex;
 use super::apply::{AppliedState, Applier, Live, live_key, position_key};
 use super::change_tail::ShippingState;
 use super::consumer_rows::{ConsumerRow, decode_row};
@@ -110,6 +111,7 @@ impl Committer {
         replay.count_usage(&end, &is_own)?;
         replay.index_references(&end, &is_own)?;
         let last_events = read_last_events(rows.snapshot().as_ref(), &is_own)?;
+        let anchors = AnchorIndex::read(rows.snapshot().as_ref(), &is_own)?;
         if needs_copy {
             rows.request_copy();
         }
@@ -140,6 +142,7 @@ impl Committer {
             live: RefCell::new(replay.live),
             usage: RefCell::new(UsageTable::default()),
             resumable_uploads: RefCell::new(replay.uploads),
+            anchors: RefCell::new(anchors),
             open_copies: Rc::default(),
             offloaded: OffloadedBlobs::default(),
             stored_events: RefCell::new(replay.stored),

@@ -4,8 +4,8 @@
 //!
 //! # Layout
 //!
-//! Row of a consumer: `w`, `h`, association (16), ID of the link as text; numbers of downloads, of uploaded files, and
-//! of their bytes (8 each, little endian).
+//! Row of a consumer: `w`, `h`, association (16), ID of the link as text; numbers of downloads, of uploaded files, of
+//! their bytes, and of the files and directories that uploads have created (8 each, little endian).
 //!
 //! # Crash
 //!
@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 
 use super::consumer_rows::ConsumerRow;
 use super::{Committer, UploadLink};
-use crate::limits::{SHARE_UPLOAD_IDLE_MS, SHARE_UPLOADS_MAX_COUNT};
+use crate::limits::{SHARE_ENTRIES_MAX_COUNT, SHARE_UPLOAD_IDLE_MS, SHARE_UPLOADS_MAX_COUNT};
 use crate::resumable::ResumableChange;
 use crate::{Consumer, DownloadCount, StoreError};
 
-/// Limits of the uploads by a share link.
+/// Limits of the uploads by a share link, and the settings with which one has begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShareLimits {
@@ -30,6 +30,12 @@ pub struct ShareLimits {
     pub max_uploads: Option<u64>,
     /// Maximum size of all uploaded files together, in bytes.
     pub max_bytes: u64,
+    /// CRC32 of the encrypted password; `None` if an earlier version has stored the upload.
+    #[serde(default)]
+    pub password_mark: Option<u32>,
+    /// CRC32 of the path in the settings; `None` as above.
+    #[serde(default)]
+    pub directory_mark: Option<u32>,
 }
 
 /// Uses of a share link so far.
@@ -42,11 +48,30 @@ pub struct ShareUsage {
     pub uploads: u64,
     /// Size of these files in bytes.
     pub uploaded_bytes: u64,
+    /// Number of files and directories that uploads have created.
+    #[serde(skip)]
+    pub entries: u64,
 }
 
 impl ShareUsage {
+    /// Checks that a link takes `more` files.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::ShareUsedUp`] or [`StoreError::ShareEntries`].
+    pub fn check_files(&self, max_uploads: Option<u64>, more: u64) -> Result<(), StoreError> {
+        if max_uploads.is_some_and(|max| self.uploads + more > max) {
+            return Err(StoreError::ShareUsedUp("files"));
+        }
+        let max_entries = SHARE_ENTRIES_MAX_COUNT.saturating_add(max_uploads.unwrap_or(0));
+        if self.entries + more > max_entries {
+            return Err(StoreError::ShareEntries(max_entries));
+        }
+        Ok(())
+    }
+
     fn encode(&self) -> Vec<u8> {
-        let numbers = [self.downloads, self.uploads, self.uploaded_bytes];
+        let numbers = [self.downloads, self.uploads, self.uploaded_bytes, self.entries];
         numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
     }
 
@@ -61,6 +86,7 @@ impl ShareUsage {
             downloads: next(),
             uploads: next(),
             uploaded_bytes: next(),
+            entries: next(),
         }
     }
 }
@@ -138,7 +164,7 @@ impl Committer {
         }
     }
 
-    /// Returns the row that counts the files of an upload by a share link.
+    /// Returns the row that counts an upload by a share link, with the `entries` that it creates.
     ///
     /// # Errors
     ///
@@ -150,6 +176,7 @@ impl Committer {
         link: &UploadLink,
         limits: &ShareLimits,
         command: &Command,
+        entries: u64,
     ) -> Result<ConsumerRow, StoreError> {
         let Command::Publish { files, .. } = command else {
             return Err(StoreError::Bug("a share link can only publish files".to_owned()));
@@ -160,12 +187,11 @@ impl Committer {
         let key = key(association, &link.id);
         let mut usage = self.queued_share_usage(&key)?.unwrap_or_default();
         usage.uploads += files.len() as u64;
+        usage.entries += entries;
         for file in files {
             usage.uploaded_bytes = usage.uploaded_bytes.saturating_add(file.content.size);
         }
-        if limits.max_uploads.is_some_and(|max| usage.uploads > max) {
-            return Err(StoreError::ShareUsedUp("files"));
-        }
+        usage.check_files(limits.max_uploads, 0)?;
         if usage.uploaded_bytes > limits.max_bytes {
             return Err(StoreError::ShareFull);
         }
@@ -226,8 +252,23 @@ mod tests {
             downloads: 1,
             uploads: 1 << 40,
             uploaded_bytes: u64::MAX,
+            entries: 2,
         };
         assert_eq!(ShareUsage::decode(&usage.encode()), usage);
         assert_eq!(ShareUsage::decode(b""), ShareUsage::default());
+    }
+
+    #[test]
+    fn directories_count_as_entries_besides_the_files_that_the_creator_allows() {
+        let usage = ShareUsage {
+            uploads: 1,
+            entries: SHARE_ENTRIES_MAX_COUNT,
+            ..ShareUsage::default()
+        };
+        assert!(usage.check_files(None, 0).is_ok() && usage.check_files(Some(2), 1).is_ok());
+        assert!(matches!(
+            usage.check_files(None, 1),
+            Err(StoreError::ShareEntries(100_000))
+        ));
     }
 }

@@ -34,6 +34,8 @@ async fn upload(store: &Store, name: &str, bytes: usize) -> Result<ChangeId, Sto
             share: Some(ShareLimits {
                 max_uploads: Some(3),
                 max_bytes: 100,
+                password_mark: None,
+                directory_mark: None,
             }),
         }),
         ..ChangeSource::from(Protocol::Api)
@@ -66,12 +68,12 @@ fn parallel_requests_never_exceed_a_limit_and_counts_survive_a_power_cut() {
     let downloads = life.pool.run_until(join_all((0..9).map(|_| count(BEGIN))));
     assert_eq!(downloads.iter().filter(|download| download.is_ok()).count(), 3);
     life.pool.run_until(count(DownloadCount::Return)).unwrap();
-    let expected = ShareUsage {
-        downloads: 2,
-        uploads: 3,
-        uploaded_bytes: 30,
-    };
-    assert_eq!(usage(&store), expected);
+    let expected = usage(&store);
+    assert_eq!(
+        (expected.downloads, expected.uploads, expected.uploaded_bytes),
+        (2, 3, 30)
+    );
+    assert!(expected.entries >= 3);
     drop(life);
     // The tree has lost all rows, and gets them from the log.
     let (disk, rows) = (disk.power_cycle(Faults::default()), rows.power_cut(|_| 0));

@@ -31,18 +31,19 @@ impl Api {
             .await
     }
 
-    /// Creates an upload by a signed link to its directory, which is the root of `principal`.
+    /// Creates an upload in the directory of the request's link.
     ///
     /// `name` is that of the file if the link has one.
     pub(crate) async fn create_linked_upload(
         &self,
         exchange: &mut Exchange,
-        principal: &Principal,
-        link: UploadLink,
         name: Option<&str>,
     ) -> Result<(), Error> {
         check_version(exchange.head())?;
-        let info = linked_info(exchange.head(), principal, link, name)?;
+        let files = exchange.files()?;
+        let link = files.grant().creator().zip(files.grant().link());
+        let (principal, link) = link.ok_or_else(|| Error::Internal("the upload has no link".to_owned()))?;
+        let info = linked_info(exchange.head(), principal, link.clone(), name)?;
         let source = exchange.files()?.source();
         self.begin_upload(exchange, principal.association, source, info)
             .await
@@ -71,7 +72,7 @@ impl Api {
         body.verify()?;
         let mut change = None;
         if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, association, &mut upload, content);
+            let published = self.publish_upload(exchange, &mut upload, content);
             change = Some(published.await?);
         } else {
             upload.store(content).await?;

@@ -16,22 +16,23 @@ mod headers;
 use std::pin::pin;
 use std::time::Duration;
 
-use filegrid_auth::{Scope, Scopes, rights_of_creator};
+use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
-use filegrid_files::{ActiveUpload, Delegation, Grant, Link, StoredFile, check_file_length, end_upload};
+use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
+use filegrid_files::{ActiveUpload, StoredFile, check_file_length, end_upload};
 use filegrid_http::exchange::{Caller, Exchange, RequestHead, ResponseHead};
 use filegrid_http::relay;
 use filegrid_http::upload_body::check_space;
 use filegrid_store::{ChangeId, OpenUpload, UploadLock, UploadResource, UploadState};
-use filegrid_tree::{AssociationId, Id, TreePath};
+use filegrid_tree::{AssociationId, Id};
 use futures::future::{Either, select};
 
 use self::body::TusBody;
 use self::headers::{check_content_type, check_version, number};
 use crate::Api;
-use crate::limits::{TUS_UPLOAD_LIFETIME_MS, UPLOAD_WAIT_MAX};
+use crate::limits::UPLOAD_WAIT_MAX;
 use crate::response::empty;
 use crate::response::secret_urls::without_token;
 
@@ -56,10 +57,10 @@ impl Api {
         check_version(exchange.head())?;
         let mut lock = self.lock_upload(id).await?;
         let state = self.store.upload_state(association, id)?;
-        let state = state.ok_or_else(|| {
+        let mut state = state.ok_or_else(|| {
             Error::Gone("the upload was cancelled, has expired, or was completed long ago".to_owned())
         })?;
-        self.limit_upload(exchange, association, &state).await?;
+        self.limit_upload(exchange, association, &mut state).await?;
         let method = method_of(exchange.head()).to_owned();
         let head = match (method.as_str(), state) {
             ("DELETE", _) => {
@@ -93,26 +94,16 @@ impl Api {
         &self,
         exchange: &mut Exchange,
         association: AssociationId,
-        state: &UploadState,
+        state: &mut UploadState,
     ) -> Result<(), Error> {
         let UploadState::Unfinished(upload) = state else {
             return Ok(());
         };
-        let (info, protocol) = (&upload.resource.info, upload.resource.row.protocol);
-        let (scopes, paths) = (
-            Scopes::of(&[Scope::FileCreate]),
-            vec![TreePath::from_walk(&info.path)],
-        );
-        let creator = (info.creator.as_str(), info.account);
-        let creator = rights_of_creator(&self.registrar.current(), association, creator, scopes, &paths)?;
-        let link = info.link.clone().map(|upload| Link { upload, sealed: None });
-        let delegation = Delegation {
-            creator,
-            scopes,
-            paths,
-            link,
+        let grant = match self.gate.upload_grant(association, &mut upload.resource.info) {
+            Err(Error::Gone(_)) if method_of(exchange.head()) == "DELETE" => return Ok(()),
+            grant => grant?,
         };
-        let entered = exchange.enter(&self.gate, Grant::Delegated(Box::new(delegation)), protocol);
+        let entered = exchange.enter(&self.gate, grant, upload.resource.row.protocol);
         entered
             .await
             .map(drop)
@@ -168,14 +159,14 @@ impl Api {
     /// Returns the response to `HEAD`. An upload that has all its bytes is published first.
     async fn query_upload(&self, exchange: &mut Exchange, upload: OpenUpload) -> Result<ResponseHead, Error> {
         let UploadResource { info, row, .. } = &upload.resource;
-        let (association, last_byte_ms) = (upload.resource.association, row.mtime);
+        let last_byte_ms = row.mtime;
         log_upload(exchange, &upload.resource);
         let head = with_facts(self.head(exchange, 200), info.length, &info.metadata);
         let source = exchange.files()?.source();
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
         let change = match upload.unpublished() {
             Some(content) => {
-                let published = self.publish_upload(exchange, association, &mut upload, content);
+                let published = self.publish_upload(exchange, &mut upload, content);
                 Some(published.await?)
             }
             None => None,
@@ -191,13 +182,10 @@ impl Api {
         lock: &mut UploadLock,
     ) -> Result<ResponseHead, Error> {
         let resource = &upload.resource;
-        let (association, mut last_byte_ms) = (resource.association, resource.row.mtime);
+        let mut last_byte_ms = resource.row.mtime;
         log_upload(exchange, resource);
         check_content_type(exchange.head())?;
         check_offset(exchange.head(), resource.row.size)?;
-        if let Some(link) = &resource.info.link {
-            self.check_upload_link(association, link)?;
-        }
         check_space(exchange).await?;
         let source = exchange.files()?.source();
         let mut upload = ActiveUpload::resume(&self.store, source, upload);
@@ -218,7 +206,7 @@ impl Api {
         body.verify()?;
         let mut change = None;
         if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, association, &mut upload, content);
+            let published = self.publish_upload(exchange, &mut upload, content);
             change = Some(published.await?);
         } else if has_changed {
             upload.store(content).await?;
@@ -234,16 +222,10 @@ impl Api {
     async fn publish_upload(
         &self,
         exchange: &mut Exchange,
-        association: AssociationId,
         upload: &mut ActiveUpload,
         content: StoredFile,
     ) -> Result<ChangeId, Error> {
-        let info = &upload.info;
         let checked = exchange.files()?.require(Scope::FileCreate);
-        let checked = checked.and_then(|()| match &info.link {
-            Some(link) => self.check_upload_link(association, link),
-            None => Ok(()),
-        });
         if let Err(error) = checked {
             if upload.id().is_some() && content.length() > upload.offset() {
                 upload.store(content).await?;

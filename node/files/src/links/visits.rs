@@ -1,7 +1,8 @@
 //! Recognises interrupted downloads by share links, so that their rest does not count again.
 //!
-//! A download counts once a client has received more than half of the bytes. Less is a preview, such as chat programs
-//! make for a URL, and is taken back. The client can get the rest in ranges.
+//! A download counts once a client may have received more than half of a file. Less is a preview, such as chat programs
+//! make for a URL, and is taken back. The previews of a link add up, whoever makes them and in whatever archive. The
+//! client can get the rest in ranges.
 //!
 //! # Layout
 //!
@@ -14,7 +15,7 @@
 //! The row lacks the bytes of a request that was running, so the client can get those once more. The download stays
 //! counted, however few bytes follow.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::ops::ControlFlow;
 
@@ -23,13 +24,14 @@ use filegrid_tree::{AssociationId, View};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
+use crate::SharedGate;
 use crate::limits::{SHARE_VISIT_MS, SHARE_VISITS_MAX_COUNT};
 
 /// Parallel requests that belong to one download: more than browsers and download managers make.
 const REQUESTS_MAX_COUNT: u32 = 8;
 
 /// Client that downloads something by a share link.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Visitor {
     /// ID of the link.
     pub(super) share: Uuid,
@@ -64,8 +66,12 @@ struct Visit {
     running: u32,
     /// True if the download is counted.
     is_counted: bool,
-    /// True if an earlier start has counted it, which may have sent more bytes than it has noted.
-    is_loaded: bool,
+    /// True if it stays counted: it was no preview, or an earlier start may have sent unnoted bytes.
+    is_final: bool,
+    /// Bytes of its ended requests that the previews of the link do not have yet.
+    new_bytes: u64,
+    /// Length of the smallest file of which these requests have sent a part.
+    file_bytes: Option<u64>,
     last_ms: i64,
 }
 
@@ -80,10 +86,10 @@ impl Visit {
         let last_ms = i64::from_le_bytes(*rest.first_chunk()?);
         (last_ms.saturating_add(SHARE_VISIT_MS) > now_ms).then(|| Self {
             sent_bytes: u64::from_le_bytes(*sent_bytes),
-            running: 0,
             is_counted: true,
-            is_loaded: true,
+            is_final: true,
             last_ms,
+            ..Self::default()
         })
     }
 }
@@ -103,16 +109,22 @@ pub fn forget_visits(committer: &Committer, cursor: &mut Vec<u8>, now_ms: i64) -
 
 /// Downloads by share links on all shards.
 #[derive(Debug, Default)]
-pub struct ShareVisits(Mutex<HashMap<Visitor, Visit>>);
+pub(crate) struct ShareVisits {
+    visits: Mutex<BTreeMap<Visitor, Visit>>,
+    /// Bytes that were taken back since the last counted download, by link.
+    previews: Mutex<HashMap<Uuid, u64>>,
+}
 
-impl ShareVisits {
-    /// Reads the downloads of earlier starts. All logs must be recovered, and no request may have begun.
+impl SharedGate {
+    /// Reads the downloads by share links of earlier starts.
+    ///
+    /// All logs must be recovered, and no request may have begun.
     ///
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn load(&self, view: &dyn View, now_ms: i64) -> Result<(), StoreError> {
-        let mut visits = self.lock();
+    pub fn load_visits(&self, view: &dyn View, now_ms: i64) -> Result<(), StoreError> {
+        let mut visits = self.visits.lock();
         let (from, to) = Consumer::ShareVisit.range();
         view.scan(&from, &to, &mut |key, value| {
             visits.extend(Visitor::of_key(key).zip(Visit::decode(value, now_ms)));
@@ -123,6 +135,27 @@ impl ShareVisits {
             }
         })?;
         Ok(())
+    }
+}
+
+impl ShareVisits {
+    /// Forgets the previews of the links for which `exists` returns false.
+    pub(super) fn retain_links(&self, exists: impl Fn(Uuid) -> bool) {
+        self.previews.lock().retain(|link, _| exists(*link));
+    }
+
+    /// Returns true if a counted download of a visitor can continue.
+    pub(super) fn has(&self, visitor: &Visitor) -> bool {
+        self.lock().get(visitor).is_some_and(|visit| visit.is_counted)
+    }
+
+    /// Works like [`ShareVisits::has`] for any file or archive. The entity tag of `first` must be empty.
+    pub(super) fn has_any(&self, first: &Visitor) -> bool {
+        let visits = self.lock();
+        let mut own = visits
+            .range(first..)
+            .take_while(|(other, _)| (other.share, other.client) == (first.share, first.client));
+        own.any(|(_, visit)| visit.is_counted)
     }
 
     /// Returns the current row of a visitor. It has a value only if a counted download can continue.
@@ -163,7 +196,6 @@ impl ShareVisits {
             return false;
         }
         *visit = Visit {
-            // Previews add up, or a client could get the whole file by them.
             sent_bytes: if continues || !visit.is_counted {
                 visit.sent_bytes
             } else {
@@ -171,36 +203,55 @@ impl ShareVisits {
             },
             running: 1,
             is_counted: true,
-            is_loaded: false,
             last_ms: now_ms,
+            ..Visit::default()
         };
         true
     }
 
     /// Notes the end of a request that was joined or begun.
     ///
-    /// `length` is that of the whole file or archive. Returns true if the download must be taken back.
-    pub(super) fn end(&self, visitor: &Visitor, sent_bytes: u64, length: u64, now_ms: i64) -> bool {
+    /// The lengths are those of the whole file or archive, and of the smallest file in the response. Returns true if
+    /// the download must be taken back.
+    pub(super) fn end(
+        &self,
+        visitor: &Visitor,
+        sent_bytes: u64,
+        (length, file_bytes): (u64, u64),
+        now_ms: i64,
+    ) -> bool {
         let mut visits = self.lock();
         let Some(visit) = visits.get_mut(visitor) else {
             return false;
         };
         visit.running = visit.running.saturating_sub(1);
         visit.sent_bytes = visit.sent_bytes.saturating_add(sent_bytes);
-        visit.last_ms = now_ms;
+        visit.new_bytes = visit.new_bytes.saturating_add(sent_bytes);
+        let file_bytes = file_bytes.min(visit.file_bytes.unwrap_or(length));
+        (visit.file_bytes, visit.last_ms) = (Some(file_bytes), now_ms);
         if visit.running > 0 {
             return false;
         }
+        if !visit.is_final {
+            let mut previews = self.previews.lock();
+            let total = previews
+                .remove(&visitor.share)
+                .unwrap_or(0)
+                .saturating_add(visit.new_bytes);
+            // A response without content, such as `304`, shows nothing of a file that is smaller than the previews.
+            visit.is_final = !is_preview(if visit.new_bytes == 0 { 0 } else { total }, file_bytes);
+            visit.is_counted = visit.is_final;
+            previews.extend((!visit.is_final).then_some((visitor.share, total)));
+        }
+        let is_returned = !visit.is_counted;
         if visit.sent_bytes >= length {
             visits.remove(visitor);
-            return false;
         }
-        visit.is_counted = visit.is_loaded || !is_preview(visit.sent_bytes, length);
-        !visit.is_counted
+        is_returned
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Visitor, Visit>> {
-        self.0.lock()
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Visitor, Visit>> {
+        self.visits.lock()
     }
 }
 
@@ -226,11 +277,11 @@ mod tests {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         assert!(!visits.join(&one, 100), "nothing was counted");
         assert!(visits.begin(&one, false, 0));
-        assert!(!visits.end(&one, 60, 100, 0));
+        assert!(!visits.end(&one, 60, (100, 100), 0));
         assert!(!visits.join(&visitor(2), 100));
         // Two parallel ranges get the rest.
         assert!(visits.join(&one, 100) && visits.join(&one, 100));
-        assert!(!visits.end(&one, 20, 100, 0) && !visits.end(&one, 20, 100, 0));
+        assert!(!visits.end(&one, 20, (100, 100), 0) && !visits.end(&one, 20, (100, 100), 0));
         assert!(!visits.join(&one, 100), "a complete download is over");
     }
 
@@ -239,10 +290,19 @@ mod tests {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         for (continues, expected) in [(true, true), (false, false)] {
             assert!(visits.begin(&one, continues, 0));
-            assert_eq!(visits.end(&one, 40, 100, 0), expected);
+            assert_eq!(visits.end(&one, 40, (100, 100), 0), expected);
         }
         assert!(is_preview(0, 1) && is_preview(50, 100));
         assert!(!is_preview(0, 0) && !is_preview(1, 1) && !is_preview(51, 100));
+    }
+
+    #[test]
+    fn previews_of_all_visitors_add_up_to_half_of_the_smallest_file() {
+        let visits = ShareVisits::default();
+        for (last, expected) in [(1, true), (2, true), (3, false), (4, true)] {
+            assert!(visits.begin(&visitor(last), true, 0));
+            assert_eq!(visits.end(&visitor(last), 20, (1000, 100), 0), expected);
+        }
     }
 
     #[test]
@@ -250,7 +310,7 @@ mod tests {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         assert!(visits.begin(&one, false, 0));
         assert!(!visits.begin(&one, false, 0));
-        assert!(!visits.end(&one, 100, 100, 0));
+        assert!(!visits.end(&one, 100, (100, 100), 0));
         assert!(visits.begin(&one, false, 0));
     }
 
@@ -259,7 +319,7 @@ mod tests {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         assert!(visits.begin(&one, false, 0));
         assert!(visits.join(&one, 100));
-        assert!(!visits.end(&one, 100, 100, 0));
+        assert!(!visits.end(&one, 100, (100, 100), 0));
         assert!(!visits.join(&one, 100), "the client has all bytes");
         let (visits, all) = (ShareVisits::default(), 0..2 * REQUESTS_MAX_COUNT);
         assert!(visits.begin(&one, false, 0));
@@ -271,7 +331,7 @@ mod tests {
     fn a_row_has_the_visit_for_a_day() {
         let (visits, one) = (ShareVisits::default(), visitor(1));
         visits.begin(&one, false, 0);
-        visits.end(&one, 60, 100, 5);
+        visits.end(&one, 60, (100, 100), 5);
         let (key, value) = visits.row(AssociationId::from_bytes([7; 16]), &one);
         assert_eq!(Visitor::of_key(&key), Some(one));
         let sent_bytes =
@@ -290,7 +350,7 @@ mod tests {
         let loaded = Visit::decode(&value.unwrap(), 0).unwrap();
         visits.lock().insert(one.clone(), loaded);
         assert!(visits.join(&one, 100));
-        assert!(!visits.end(&one, 20, 100, 0));
+        assert!(!visits.end(&one, 20, (100, 100), 0));
     }
 
     #[test]
@@ -302,7 +362,7 @@ mod tests {
                 ..visitor(1)
             };
             visits.begin(&one, false, 0);
-            visits.end(&one, 60, 100, 0);
+            visits.end(&one, 60, (100, 100), 0);
         }
         assert!(visits.lock().len() <= SHARE_VISITS_MAX_COUNT);
     }

@@ -1,0 +1,271 @@
+//! Binds share links to their entries.
+//!
+//! The registry has the paths that the creator has named, and the home node an [`Anchor`] for each. The committer
+//! changes it when the entry moves or is deleted. Readers find out here what has happened to the directories above the
+//! entry, and store the end of a link, so that it lasts.
+
+use std::collections::HashSet;
+
+use filegrid_auth::Scope;
+use filegrid_base::error::Error;
+use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_store::{Anchor, AnchorState, Store, directory_path, forgotten_share_row};
+use filegrid_tree::{AssociationId, DirId, Row, TreePath, View, lookup};
+use uuid::Uuid;
+
+use super::share::ended;
+use super::{ConsumerRow, ShareSettings};
+use crate::{SharedGate, UserFiles};
+
+/// Entries of a share link, in the order of its paths.
+pub(super) struct SharedEntries {
+    /// Root directory of the link.
+    root: TreePath,
+    /// Mark of each path, with the present path of its entry or the reason why it has none.
+    entries: Vec<(u32, Result<TreePath, AnchorState>)>,
+    /// Anchors that are not stored yet.
+    rows: Vec<ConsumerRow>,
+}
+
+/// Returns the mark by which an anchor or an upload names a path in the settings of its link.
+pub(super) fn mark_of(path: &TreePath) -> u32 {
+    crc32fast::hash(path.as_str().as_bytes())
+}
+
+impl SharedEntries {
+    /// Returns the settings of a link, and finds its entries. `is_new` ignores the stored anchors.
+    pub(super) fn read(
+        store: &Store,
+        share: &Resource,
+        is_new: bool,
+    ) -> Result<(ShareSettings, Self), Error> {
+        let (settings, view) = (ShareSettings::of(share)?, store.view());
+        let (view, association) = (view.as_ref(), share.association);
+        let mut anchors = Anchor::of_link(view, association, share.id)?;
+        let root = TreePath::from_walk(&share.root);
+        let (mut entries, mut rows, mut last_directory) = (Vec::new(), Vec::new(), None);
+        for (index, text) in (0..u8::MAX).zip(&settings.paths) {
+            let named = TreePath::parse(text)
+                .map_err(|error| Error::Internal(format!("a share link has an invalid path: {error}")))?;
+            let path = root.join(&named);
+            let (mark, stored) = (mark_of(&path), anchors.remove(&index));
+            let (anchor, found) = match stored.clone().filter(|anchor| anchor.mark == mark && !is_new) {
+                Some(anchor) => {
+                    let found = locate(view, association, &root, &anchor, &mut last_directory)?;
+                    let state = found.as_ref().err().copied().unwrap_or(AnchorState::Present);
+                    (Some(Anchor { state, ..anchor }), found)
+                }
+                // The root is no entry of its user: it stays what it is, whatever happens to the directory.
+                None if named.is_root() => (None, Ok(path)),
+                None => (anchor_at(view, association, &path)?, Ok(path)),
+            };
+            if anchor != stored {
+                rows.push(Anchor::row((association, share.id, index), anchor.as_ref()));
+            }
+            entries.push((mark, found));
+        }
+        let obsolete = anchors.into_keys();
+        rows.extend(obsolete.map(|index| Anchor::row((association, share.id, index), None)));
+        Ok((settings, Self { root, entries, rows }))
+    }
+
+    pub(super) fn take_rows(&mut self) -> Vec<ConsumerRow> {
+        std::mem::take(&mut self.rows)
+    }
+
+    /// Returns mark and present path of the entries that are left.
+    pub(super) fn live(&self) -> impl Iterator<Item = (u32, &TreePath)> {
+        let entries = self.entries.iter();
+        entries.filter_map(|(mark, found)| Some((*mark, found.as_ref().ok()?)))
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = &TreePath> {
+        self.live().map(|(_, path)| path)
+    }
+
+    /// Returns true if the settings still name an entry that had this mark and this path.
+    pub(super) fn has(&self, mark: u32, path: &TreePath) -> bool {
+        let mut entries = self.entries.iter();
+        entries.any(|(known, found)| *known == mark || found.as_ref() == Ok(path))
+    }
+
+    pub(super) fn check_any_left(&self) -> Result<(), Error> {
+        match self.entries.first() {
+            _ if self.live().next().is_some() => Ok(()),
+            Some((_, Err(AnchorState::MovedOut))) => Err(ended(
+                "the shared file or directory was moved out of its creator's reach",
+            )),
+            _ => Err(ended("the shared file or directory was deleted")),
+        }
+    }
+
+    /// Returns the paths for the owner: those of the entries that are left, or else those of the settings.
+    pub(super) fn shown(&self, settings: &ShareSettings) -> Vec<String> {
+        let entries = self.entries.iter().zip(&settings.paths);
+        let shown = entries.filter_map(|((mark, found), text)| match found.as_ref().ok()? {
+            path if mark_of(path) == *mark => Some(text.clone()),
+            path => Some(path.strip_prefix(&self.root)?.to_string()),
+        });
+        let shown: Vec<_> = shown.collect();
+        if shown.is_empty() {
+            return settings.paths.clone();
+        }
+        shown
+    }
+}
+
+/// Returns the anchor for a path; `None` while its parent directory does not exist.
+fn anchor_at(view: &dyn View, association: AssociationId, path: &TreePath) -> Result<Option<Anchor>, Error> {
+    let parent = lookup(view, association, &path.parent().unwrap_or_default())?;
+    let (Some(Row::Dir(parent)), Some(name)) = (parent, path.name()) else {
+        return Ok(None);
+    };
+    Ok(Some(Anchor {
+        mark: mark_of(path),
+        state: AnchorState::Present,
+        directory: parent.id,
+        name: name.to_owned(),
+    }))
+}
+
+/// Returns the present path of an anchor, or the reason why it has none.
+///
+/// `last` has the directory of the previous call, because the entries of a link are mostly in one.
+fn locate(
+    view: &dyn View,
+    association: AssociationId,
+    root: &TreePath,
+    anchor: &Anchor,
+    last: &mut Option<(DirId, Option<TreePath>)>,
+) -> Result<Result<TreePath, AnchorState>, Error> {
+    if anchor.state != AnchorState::Present {
+        return Ok(Err(anchor.state));
+    }
+    if last.as_ref().is_none_or(|(known, _)| *known != anchor.directory) {
+        *last = Some((
+            anchor.directory,
+            directory_path(view, association, anchor.directory)?,
+        ));
+    }
+    Ok(match last {
+        Some((_, Some(above))) if above.starts_with(root) => {
+            Ok(above.join(&TreePath::from_walk(&anchor.name)))
+        }
+        Some((_, Some(_))) => Err(AnchorState::MovedOut),
+        _ => Err(AnchorState::Deleted),
+    })
+}
+
+/// Stores anchors. After a failure, such as a full disk, the next reader of the link tries it again.
+pub(super) async fn store_anchors(store: &Store, association: AssociationId, rows: Vec<ConsumerRow>) {
+    if !rows.is_empty()
+        && let Err(error) = store.event_log().write(association, rows).await
+    {
+        tracing::debug!(%association, error = error.to_string(), "cannot store the anchors of share links");
+    }
+}
+
+/// Removes the anchors and the uses of a deleted link.
+async fn forget(store: &Store, association: AssociationId, link: Uuid) -> Result<(), Error> {
+    let anchors = Anchor::of_link(store.view().as_ref(), association, link)?.into_keys();
+    let rows = anchors.map(|index| Anchor::row((association, link, index), None));
+    let rows = rows.chain([forgotten_share_row(association, &link.to_string())]);
+    Ok(store.event_log().write(association, rows.collect()).await?)
+}
+
+impl SharedGate {
+    /// Binds the share links of a shard's logs that have no anchors, and stores the end of others.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub async fn bind_shares(&self, store: &Store) -> Result<(), Error> {
+        let registry = self.registry.current();
+        for association in registry.associations().map(|state| state.association().key) {
+            if store.owns(association) && !matches!(self.registry.remote_home(association), Ok(Some(_))) {
+                self.bind_shares_of(store, association).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Works like [`SharedGate::bind_shares`] for one association.
+    async fn bind_shares_of(&self, store: &Store, association: AssociationId) -> Result<(), Error> {
+        let registry = self.registry.current();
+        let (mut slice, mut rows) = (Slice::first(), Vec::new());
+        for listed in registry.resources_of(association, ResourceKind::Share) {
+            if slice.is_over() {
+                store_anchors(store, association, std::mem::take(&mut rows)).await;
+                slice.renew(Party::Association(association)).await;
+            }
+            // Its paths may have changed meanwhile.
+            if let Some(share) = self.registry.current().share(listed.id) {
+                rows.extend(SharedEntries::read(store, share, false)?.1.rows);
+            }
+        }
+        store_anchors(store, association, rows).await;
+        Ok(())
+    }
+
+    /// Removes the rows of share links that were deleted without a request, as with their account.
+    ///
+    /// `missing` has the links that the last call did not find. Only those are removed: a link leaves the registry for
+    /// a moment when it gets another creator.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub async fn forget_shares(&self, store: &Store, missing: &mut HashSet<Uuid>) -> Result<(), Error> {
+        let (registry, earlier) = (self.registry.current(), std::mem::take(missing));
+        self.visits.retain_links(|link| registry.share(link).is_some());
+        let (mut slice, mut after) = (Slice::first(), None);
+        loop {
+            after = Anchor::next_link(store.view().as_ref(), after)?;
+            let Some((association, link)) = after else {
+                return Ok(());
+            };
+            if store.owns(association) && self.registry.current().share(link).is_none() {
+                if earlier.contains(&link) {
+                    forget(store, association, link).await?;
+                } else {
+                    missing.insert(link);
+                }
+            }
+            slice.renew(Party::Association(association)).await;
+        }
+    }
+}
+
+impl UserFiles {
+    /// Binds a share link to the entries that its paths name at this moment.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`UserFiles::require`], or the tree cannot be read.
+    pub async fn bind_share(&self, share: &Resource) -> Result<(), Error> {
+        self.require(Scope::ShareManage)?;
+        let (_, entries) = SharedEntries::read(self.store(), share, true)?;
+        store_anchors(self.store(), share.association, entries.rows).await;
+        Ok(())
+    }
+
+    /// Stores the end of the links below a deleted directory, which its restore would open again.
+    pub(crate) async fn end_shares_in_bin(&self, id: &str) -> Result<(), Error> {
+        let (store, association) = (self.store(), self.association());
+        let entry = store.find_in_bin(association, id)?;
+        if entry.is_some_and(|entry| matches!(entry.row, Row::Dir(_))) {
+            self.gate().shared().bind_shares_of(store, association).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the anchors and the uses of a share link that was deleted.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read or written.
+    pub async fn forget_share(&self, link: Uuid) -> Result<(), Error> {
+        forget(self.store(), self.association(), link).await
+    }
+}
