@@ -165,6 +165,18 @@ fn a_link_to_a_missing_path_belongs_to_the_first_entry_there() {
 }
 
 #[test]
+fn a_start_binds_links_that_have_no_entry_yet() {
+    let mut server = Server::start();
+    // Without a parent directory it has no anchor, like a link of an earlier version.
+    let link = share(&server, "/d/f");
+    server.put("/d/f", b"shared");
+    server.stop_and_restart();
+    rename(&server, "/d/f", "/g");
+    server.put("/d/f", b"later");
+    assert_eq!(link.get(&server, "").text(), "shared");
+}
+
+#[test]
 fn a_resumable_upload_is_checked_against_the_present_link() {
     let server = Server::start();
     for (change, status) in [
