@@ -160,6 +160,12 @@ pub(crate) trait Upload {
     /// Ends the upload after its last byte, and waits for the reply.
     fn finish(self: Box<Self>) -> Outcome;
 
+    /// Sends the rest of the content, and ends the upload.
+    fn complete(mut self: Box<Self>, rest: &[u8]) -> Outcome {
+        self.send(rest)?;
+        self.finish()
+    }
+
     /// Gives the upload up for good.
     fn cancel(self: Box<Self>) {}
 }
@@ -266,6 +272,12 @@ impl Way {
         way.logged_as("bin").without_path()
     }
 
+    /// Returns the scopes that the way needs, with that of its link.
+    pub(crate) fn all_scopes(&self) -> Vec<&'static str> {
+        let own = self.scopes.iter().copied();
+        own.chain(self.login.link_scope()).collect()
+    }
+
     pub(crate) fn is_transfer(&self) -> bool {
         !matches!(self.driver, Driver::Request(_))
     }
@@ -279,11 +291,7 @@ impl Way {
     pub(crate) fn take(&self, client: Client, job: &Job) -> Outcome<Vec<u8>> {
         let mut shown = Vec::new();
         match self.driver {
-            Driver::Upload(begin) => {
-                let mut upload = begin(client, job)?;
-                upload.send(&job.content)?;
-                upload.finish()?;
-            }
+            Driver::Upload(begin) => begin(client, job)?.complete(&job.content)?,
             Driver::Download(begin) => {
                 let read = begin(client, job)?.read_to_end(&mut shown);
                 read.map_err(|error| error.to_string())?;

@@ -40,12 +40,10 @@ fn rival_during_upload(trial: &mut Trial, condition: Condition) {
     }
     let job = with_condition(trial, job, condition);
     let client = trial.connect(&job);
-    let mut upload = trial.begin_upload(client, &job, SENT_BYTES).unwrap();
+    let upload = trial.begin_upload(client, &job, SENT_BYTES).unwrap();
     trial.site.put_at(&path, OTHER, NEW_TIME_S);
     // The server may refuse the upload, give it another name, or append it to the rival's version.
-    let sent = upload
-        .send(&job.content[SENT_BYTES..])
-        .and_then(|()| upload.finish());
+    let sent = upload.complete(&job.content[SENT_BYTES..]);
     let (content, _) = trial.site.get(&path).unwrap();
     assert!(content.starts_with(OTHER), "the version of the rival is lost");
     let is_stored = trial.site.usage()["bytes"] == OTHER.len() + LONG_BYTES;

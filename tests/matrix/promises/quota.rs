@@ -55,11 +55,10 @@ fn set(trial: &Trial, quota: Quota, limit: &Value) {
     match quota {
         Quota::Association => trial.site.set(limit),
         Quota::Account => trial.user.set(limit),
-        Quota::Share => drop(trial.site.owner.call(
-            "PATCH",
-            &trial.user.link.as_ref().unwrap().resource,
-            limit,
-        )),
+        Quota::Share => {
+            let share = &trial.user.link.as_ref().unwrap().resource;
+            trial.site.owner.call("PATCH", share, limit);
+        }
     }
 }
 
@@ -67,7 +66,7 @@ fn parallel_uploads(trial: &mut Trial, quota: Quota) {
     let job = trial.job_with(NAME, FILE_BYTES);
     let client = trial.connect(&job);
     set(trial, quota, &json!({"maxBytes": QUOTA_BYTES}));
-    let mut first = trial.begin_upload(client, &job, PAUSE_BYTES).unwrap();
+    let first = trial.begin_upload(client, &job, PAUSE_BYTES).unwrap();
     trial.site.wait_for_bytes(PAUSE_BYTES - (64 << 10));
 
     for name in ["second", "third"] {
@@ -79,7 +78,7 @@ fn parallel_uploads(trial: &mut Trial, quota: Quota) {
         let failure = "the quota does not count an unfinished upload";
         if trial.way.login == Login::Scp {
             // The server can refuse a file only before its first byte or after its last one.
-            let sent = upload.send(&job.content).and_then(|()| upload.finish());
+            let sent = upload.complete(&job.content);
             assert!(sent.is_err(), "{failure}");
             continue;
         }
@@ -91,9 +90,7 @@ fn parallel_uploads(trial: &mut Trial, quota: Quota) {
 
     let has_one_session = || trial.site.sessions().len() == 1;
     wait_until("the refused uploads do not end", has_one_session);
-    let sent = first
-        .send(&job.content[PAUSE_BYTES..])
-        .and_then(|()| first.finish());
+    let sent = first.complete(&job.content[PAUSE_BYTES..]);
     trial.assert_done(&job, sent.map(|()| Vec::new()));
     // A form needs some room for its envelope.
     let rest = trial.job_with("rest", QUOTA_BYTES - FILE_BYTES - 4096);

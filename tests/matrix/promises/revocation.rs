@@ -68,13 +68,7 @@ fn cases(way: &Way) -> Vec<Case> {
         NetworkExcluded,
         EndedByOperator,
     ]);
-    kinds.extend(
-        way.scopes
-            .iter()
-            .copied()
-            .chain(way.login.link_scope())
-            .map(ScopeLost),
-    );
+    kinds.extend(way.all_scopes().into_iter().map(ScopeLost));
     kinds.extend((!way.login.needs_account()).then_some(UserExpired));
     // The secret URL of a link or a resumable upload outlives the login that has created it.
     if !way.has_secret_url() {
@@ -111,10 +105,8 @@ fn revocation(cell: &Cell, case: Case) {
             (Transfer::Upload(mut upload), Case::During(_)) => {
                 trickle_until_refused(&mut *upload, "the upload continues")
             }
-            (Transfer::Upload(mut upload), _) => {
-                let sent = upload
-                    .send(&job.content[SENT_BYTES..])
-                    .and_then(|()| upload.finish());
+            (Transfer::Upload(upload), _) => {
+                let sent = upload.complete(&job.content[SENT_BYTES..]);
                 sent.expect_err("the upload succeeds")
             }
         };

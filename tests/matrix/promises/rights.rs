@@ -8,8 +8,7 @@ use crate::matrix::way::{Job, Verb, Way};
 
 #[test]
 fn each_scope_is_needed() {
-    let scopes = |way: &Way| way.scopes.iter().copied().chain(way.login.link_scope()).collect();
-    Run::of(Column::Rights).test_cases(scopes, without_scope);
+    Run::of(Column::Rights).test_cases(Way::all_scopes, without_scope);
 }
 
 fn without_scope(cell: &Cell, scope: &str) {
@@ -55,11 +54,9 @@ fn adds_but_never_replaces(trial: &mut Trial, job: &Job) {
 
     let job = trial.job_with(&format!("later-{NAME}"), LONG_BYTES);
     let client = trial.connect(&job);
-    let mut upload = trial.begin_upload(client, &job, SENT_BYTES).unwrap();
+    let upload = trial.begin_upload(client, &job, SENT_BYTES).unwrap();
     trial.site.put(&in_tree(&job.path), OTHER);
-    let _ = upload
-        .send(&job.content[SENT_BYTES..])
-        .and_then(|()| upload.finish());
+    let _ = upload.complete(&job.content[SENT_BYTES..]);
     assert_is_kept(
         trial,
         &job,
