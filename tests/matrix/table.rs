@@ -68,6 +68,7 @@ pub(crate) const TABLE: &[Row] = rows! {
     //                              only  cation       ory         off   dition                   width       crets
     rest::FORM          X    X      X     X      X     X     X     X     NOIF   X     X     X     X     X     X;
     rest::TUS           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
+    rest::TUS_PARTS     X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
     rest::DOWNLOAD      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X;
     rest::RECALL        X    X      X     X      X     FIXED X     X     READ   X     X     X     X     X     X;
     rest::ZIP           X    X      X     X      NOADD X     X     X     READ   X     X     X     X     X     X;
@@ -92,12 +93,14 @@ pub(crate) const TABLE: &[Row] = rows! {
     link::PUT           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
     link::FORM          X    X      X     X      X     X     X     X     X      X     NOTIM X     X     X     X;
     link::TUS           X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
+    link::TUS_PARTS     X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
     link::DOWNLOAD      X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X;
     link::ZIP           X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X;
 
     share::PUT          X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
     share::FORM         X    X      X     X      X     X     X     X     X      X     NOTIM X     X     X     X;
     share::TUS          X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
+    share::TUS_PARTS    X    X      X     X      X     FIXED X     X     X      X     NOTIM X     X     X     X;
     share::DOWNLOAD     X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X;
     share::ZIP          X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X;
     share::LIST         X    X      X     X      NOADD FIXED X     STEP  READ   X     X     X     STEP  X     X;

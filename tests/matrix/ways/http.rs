@@ -222,17 +222,37 @@ impl Http {
 
     /// Creates a tus upload with the rest of the job's path as its name, and begins its only `PATCH`.
     pub(super) fn tus(&self, target: &str, job: &Job) -> Outcome<Box<dyn Upload>> {
-        let (length, name) = (job.content.len().to_string(), pair("filename", job.split().1));
-        let mut fields = vec![VERSION, ("Upload-Length", &length), ("Upload-Metadata", &name)];
-        if job.condition == Some(Condition::Absent) {
-            fields.push(("If-None-Match", "*"));
+        Ok(Box::new(self.begin_tus(&self.naming(job), target, job)?))
+    }
+
+    /// Works like [`Self::tus`] for a part of a parallel upload, which a last request makes the file.
+    pub(super) fn tus_part(&self, target: &str, job: &Job) -> Outcome<Box<dyn Upload>> {
+        let part = self.begin_tus(&self.with("Upload-Concat", "partial"), target, job)?;
+        let concat = format!("final;{ORIGIN}{}", part.tus_upload.as_ref().unwrap().base);
+        let endpoint = self.below(&format!("{}{target}", self.base));
+        Ok(Box::new(Part {
+            body: Box::new(part),
+            last_request: endpoint.naming(job).with("Upload-Concat", &concat),
+        }))
+    }
+
+    /// Returns a client that sends the name and the condition of a job as tus does.
+    fn naming(&self, job: &Job) -> Self {
+        let http = self.with("Upload-Metadata", &pair("filename", job.split().1));
+        match job.condition {
+            Some(Condition::Absent) => http.with("If-None-Match", "*"),
+            _ => http,
         }
-        let created = self.send("POST", target, &fields, b"")?;
+    }
+
+    fn begin_tus(&self, creator: &Self, target: &str, job: &Job) -> Outcome<Body> {
+        let length = job.content.len().to_string();
+        let created = creator.send("POST", target, &[VERSION, ("Upload-Length", &length)], b"")?;
         let upload = self.below(&self.secret_url(created.field("location").unwrap()));
         let fields = [VERSION, BYTES, ("Upload-Offset", "0")];
         let mut body = upload.begin("PATCH", "", &fields, job.content.len())?;
         body.tus_upload = Some(upload);
-        Ok(Box::new(body))
+        Ok(body)
     }
 }
 
@@ -266,6 +286,27 @@ impl Upload for Body {
             // The server may have ended the upload with its refusal.
             let _ = upload.send("DELETE", "", &[VERSION], b"");
         }
+    }
+}
+
+/// Part of a parallel tus upload.
+struct Part {
+    body: Box<Body>,
+    last_request: Http,
+}
+
+impl Upload for Part {
+    fn send(&mut self, bytes: &[u8]) -> Outcome {
+        self.body.send(bytes)
+    }
+
+    fn finish(self: Box<Self>) -> Outcome {
+        self.body.finish()?;
+        self.last_request.send("POST", "", &[VERSION], b"").map(drop)
+    }
+
+    fn cancel(self: Box<Self>) {
+        self.body.cancel();
     }
 }
 

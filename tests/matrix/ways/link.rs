@@ -14,6 +14,9 @@ pub(crate) const FORM: Way = Way::upload(SignedLink, |client, job| client.http()
 
 pub(crate) const TUS: Way = Way::tus(SignedLink, |client, job| client.http().tus("", job));
 
+pub(crate) const TUS_PARTS: Way =
+    Way::tus(SignedLink, |client, job| client.http().tus_part("", job)).without_path();
+
 pub(crate) const DOWNLOAD: Way =
     Way::download(SignedLink, |client, _| client.http().download("")).covers(&["GET /l/{link}"]);
 

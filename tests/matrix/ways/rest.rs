@@ -30,6 +30,12 @@ pub(super) fn tus(client: Client, job: &Job) -> Outcome<Box<dyn Upload>> {
         .tus(&format!("/api/uploads?path={}", encode(job.split().0)), job)
 }
 
+pub(crate) const TUS_PARTS: Way = Way::tus(Token, |client, job| {
+    let target = format!("/api/uploads?path={}", encode(job.split().0));
+    client.http().tus_part(&target, job)
+})
+.without_path();
+
 pub(crate) const DOWNLOAD: Way =
     Way::download(Token, download).covers(&["GET /api/download/single", "POST /api/download/single"]);
 

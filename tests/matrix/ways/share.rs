@@ -20,6 +20,9 @@ pub(crate) const FORM: Way = Way::upload(Share, |client, job| client.http().form
 
 pub(crate) const TUS: Way = Way::tus(Share, |client, job| client.http().tus("", job));
 
+pub(crate) const TUS_PARTS: Way =
+    Way::tus(Share, |client, job| client.http().tus_part("", job)).without_path();
+
 pub(crate) const DOWNLOAD: Way = Way::download(Share, |client, job| {
     client
         .http()
