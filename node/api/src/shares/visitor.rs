@@ -101,6 +101,7 @@ impl Api {
         let cursor = PageRequest::parse(exchange.head())?.after()?;
         let page = match files.visitor()?.listed(&parse_path(&path)?)? {
             Some(path) => {
+                exchange.log().set_paths([&path]);
                 let page = self.read_page(&files, &path, EntriesRequest::by_name(cursor));
                 page.await.map_err(without_paths)?
             }
