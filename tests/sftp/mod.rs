@@ -5,6 +5,7 @@ mod hostile;
 mod imported_accounts;
 mod limits;
 mod logins;
+mod open_files;
 mod openssh;
 mod partials;
 mod requests;

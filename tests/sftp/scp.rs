@@ -56,6 +56,14 @@ fn openssh_both_ways() {
         );
         assert_eq!(std::fs::read(at.join(format!("back/f{n}"))).unwrap(), sent);
     }
+    let chosen = at.join("chosen");
+    std::fs::create_dir(&chosen).unwrap();
+    assert_success(&scp(
+        &server,
+        &["-O"],
+        &[":/{tree,other}/below/a\\ b/f{1,2}", "chosen"],
+    ));
+    assert_eq!(std::fs::read_dir(chosen).unwrap().count(), 2);
     for refused in [
         [":/none", "none"],
         ["up", ":/none/x"],
