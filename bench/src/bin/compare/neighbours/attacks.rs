@@ -32,7 +32,7 @@ const REFUSED: Duration = Duration::from_millis(10);
 const FILE_BYTES: usize = 64 << 10;
 const CLIENTS: usize = 8;
 
-pub(super) const ALL: [Attack; 8] = [
+pub(super) const ALL: [Attack; 11] = [
     Attack {
         title: "8 sessions of FTP list 100,000 files by a pattern that fits none",
         prepare: |site| {
@@ -135,6 +135,45 @@ pub(super) const ALL: [Attack; 8] = [
                 }
             }
             Ok(())
+        },
+    },
+    Attack {
+        title: "4 clients send forms with 10,000 files, each in 200 folders of its own",
+        prepare: |_| Ok(()),
+        threads: 4,
+        act: |site, number| {
+            let folders = "a/".repeat(199);
+            send_empty_files(site, number, (0..10_000).map(|file| format!("{file}/{folders}x"))).map(drop)
+        },
+    },
+    Attack {
+        title: "4 clients preview a retention rule below 20 others with long patterns",
+        prepare: prepare_preview,
+        threads: 4,
+        act: |site, number| {
+            let rule = site.rule.get().map_or("", String::as_str);
+            let mut wire = site.http(number)?;
+            wire.write_all(
+                site.head(&format!("/retention/{rule}/preview"), "application/json", 0)
+                    .as_bytes(),
+            )?;
+            read_response(site, &mut wire).map(drop)
+        },
+    },
+    Attack {
+        title: "4 clients copy 100,000 files, and delete the copies",
+        prepare: fill,
+        threads: 4,
+        act: |site, number| {
+            let to = format!("/copy{number}");
+            let copies = json!({"Copylist": [{"from": "/big", "to": to}]}).to_string();
+            let mut wire = site.http(number)?;
+            let head = site.head("/api/copy", "application/json", copies.len());
+            wire.write_all(format!("{head}{copies}").as_bytes())?;
+            read_response(site, &mut wire)?;
+            site.ask("/api/delete", &json!({"Filelist": [to]}))
+                .map(drop)
+                .map_err(std::io::Error::other)
         },
     },
 ];
@@ -265,32 +304,74 @@ fn hold(
     Ok(())
 }
 
-/// Creates the directory that is listed.
+/// Creates the directory that is listed or copied.
 fn fill(site: &Arc<TargetNode>) -> Result<(), String> {
     const PER_REQUEST: usize = 8000;
-    for first in (0..LISTED).step_by(PER_REQUEST) {
-        let mut body = String::from("--b0\r\nContent-Disposition: form-data; name=\"meta\"\r\n\r\n");
-        body.push_str("{\"files\":[{\"field\":\"f\",\"path\":\"/big\"}]}\r\n");
-        for number in first..(first + PER_REQUEST).min(LISTED) {
-            body.push_str("--b0\r\nContent-Disposition: form-data; name=\"f\"; filename=\"");
-            body.push_str(&format!("{}{number:06}{}", "a".repeat(10), "a".repeat(224)));
-            body.push_str("\"\r\n\r\n\r\n");
-        }
-        body.push_str("--b0--\r\n");
-        let failed = |error: std::io::Error| format!("cannot create the files of the attack: {error}");
-        let mut wire = site.http(0).map_err(failed)?;
-        let head = site.head("/api/upload", "multipart/form-data; boundary=b0", body.len());
-        wire.write_all(format!("{head}{body}").as_bytes())
-            .map_err(failed)?;
-        wire.stream
-            .set_read_timeout(Some(Duration::from_secs(60)))
-            .map_err(failed)?;
-        let mut answer = [0; 4096];
-        let count = wire.read(&mut answer).map_err(failed)?;
-        let answer = String::from_utf8_lossy(answer.get(..count).unwrap_or_default());
-        if !answer.starts_with("HTTP/1.1 200") {
-            return Err(format!("cannot create the files of the attack: {answer}"));
+    let name = |number| format!("big/{}{number:06}{}", "a".repeat(10), "a".repeat(224));
+    let mut firsts = (0..LISTED).step_by(PER_REQUEST);
+    firsts.try_for_each(|first| create_files(site, (first..(first + PER_REQUEST).min(LISTED)).map(name)))
+}
+
+/// Creates files with long paths, rules that keep none of them, and the rule that is previewed.
+fn prepare_preview(site: &Arc<TargetNode>) -> Result<(), String> {
+    let directory = format!("{}/", "ab".repeat(120)).repeat(4);
+    let letters = |number: u32| {
+        format!("{:032b}", number.wrapping_mul(2_654_435_761))
+            .replace('0', "a")
+            .replace('1', "b")
+    };
+    create_files(
+        site,
+        (0..3000).map(|number| format!("{directory}{}", letters(number).repeat(7))),
+    )?;
+    for number in 0..20 {
+        let pattern = format!("{}{}c{number}", "*a".repeat(100), "?".repeat(100));
+        site.ask(
+            "/retention",
+            &json!({"path": "/", "action": "keep", "match": pattern}),
+        )?;
+    }
+    let rule = json!({"path": "/", "action": "delete", "olderThanDays": 0, "enabled": false});
+    let id = site
+        .ask("/retention", &rule)?
+        .get("id")
+        .and_then(|id| id.as_str().map(str::to_owned));
+    site.rule.get_or_init(|| id.unwrap_or_default());
+    Ok(())
+}
+
+fn create_files(site: &Arc<TargetNode>, paths: impl Iterator<Item = String>) -> Result<(), String> {
+    match send_empty_files(site, 0, paths) {
+        Ok(response) if response.starts_with("HTTP/1.1 200") => Ok(()),
+        failed => Err(format!("cannot create the files of the attack: {failed:?}")),
+    }
+}
+
+/// Sends a form with empty files, and returns the beginning of the response.
+fn send_empty_files(
+    site: &Arc<TargetNode>,
+    network: usize,
+    paths: impl Iterator<Item = String>,
+) -> std::io::Result<String> {
+    let part =
+        |path| format!("--b0\r\nContent-Disposition: form-data; name=\"f\"; filename=\"{path}\"\r\n\r\n\r\n");
+    let body = paths.map(part).collect::<String>() + "--b0--\r\n";
+    let mut wire = site.http(network)?;
+    let head = site.head("/api/upload", "multipart/form-data; boundary=b0", body.len());
+    wire.write_all(format!("{head}{body}").as_bytes())?;
+    read_response(site, &mut wire)
+}
+
+/// Waits for a response until the attack ends, and returns its beginning.
+fn read_response(site: &TargetNode, wire: &mut CountingStream) -> std::io::Result<String> {
+    let mut response = [0; 4096];
+    loop {
+        match wire.read(&mut response) {
+            Ok(count) => {
+                return Ok(String::from_utf8_lossy(response.get(..count).unwrap_or_default()).into_owned());
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock && !site.is_stopped() => {}
+            Err(error) => return Err(error),
         }
     }
-    Ok(())
 }

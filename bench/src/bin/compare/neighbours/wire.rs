@@ -2,8 +2,8 @@
 
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use loadtest::profile::Operation;
@@ -26,6 +26,8 @@ pub(super) struct TargetNode {
     authorization: String,
     /// AssociationKey of the neighbour.
     association: String,
+    /// ID of the retention rule that an attack uses.
+    pub(super) rule: OnceLock<String>,
     bytes: AtomicU64,
     stopped: AtomicBool,
 }
@@ -43,6 +45,7 @@ impl TargetNode {
             ftp: address(Service::Ftp)?,
             sftp: address(Service::Sftp)?,
             association: tenants.other_key.clone(),
+            rule: OnceLock::new(),
             bytes: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
         })
