@@ -5,7 +5,8 @@
 import Uppy from "@uppy/core";
 import Tus from "@uppy/tus";
 
-const uppy = new Uppy({ autoProceed: true }).use(Tus, {});
+// Otherwise Uppy remembers a complete upload, and skips the same file if it is chosen for another directory.
+const uppy = new Uppy({ autoProceed: true }).use(Tus, { removeFingerprintOnSuccess: true });
 // Each file needs a link of its own. For the same order, the application returns the same one.
 uppy.addPreProcessor(async ([id]) => {
   const response = await fetch("/link");

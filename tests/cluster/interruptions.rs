@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use filegrid_harness::tus::{BYTES, ROUTE, VERSION, pair};
+use filegrid_harness::tus::{BYTES, ROUTE, VERSION, pair, path_of};
 use filegrid_harness::{Server, random_bytes, request};
 use serde_json::Value;
 
@@ -104,7 +104,7 @@ impl Client {
             let target = format!("{ROUTE}?path=/client-{}", self.number);
             let token = nodes.token.lock().unwrap().clone();
             let created = exchange(port, &request(&token, "POST", &target, &fields, b""))?;
-            self.current = Some((field(&created, "Location")?.to_owned(), seed));
+            self.current = Some((path_of(field(&created, "Location")?), seed));
             return Some(());
         };
         let head = exchange(port, &request("", "HEAD", &url, &[VERSION], b""))?;

@@ -29,6 +29,8 @@ const WITHOUT_FILES: &str = "
     GET /ftpaccounts/list
     GET DELETE /ftpaccounts/id/{id}
     DELETE /api/links/{id}
+    GET /uploads
+    DELETE /uploads/{id}
     GET /shares
     GET PATCH DELETE /shares/{id}
     GET /s/{share}/info

@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use filegrid_harness::tus::url_of;
 use filegrid_harness::{Response, Server, form, random_bytes, until};
 use serde_json::{Value, json};
 
@@ -160,7 +161,7 @@ fn each_kind_of_upload_stores_one_new_file() {
         let begun = link.begin(&server, "6");
         assert_eq!(begun.status, 201, "{}", begun.text());
         assert_eq!(begun.field("access-control-allow-origin"), Some(ORIGIN.1));
-        begun.field("location").unwrap().to_owned()
+        url_of(&begun)
     });
     let append = |url: &str| {
         let fields = [
@@ -181,6 +182,33 @@ fn each_kind_of_upload_stores_one_new_file() {
         assert_eq!(server.get(path).text(), text);
     }
     assert_eq!(server.tree().len(), 5);
+}
+
+#[test]
+fn a_form_is_not_stored_as_the_body_of_a_put() {
+    let server = Server::start();
+    let body = form(&[("file", "a", b"1")], None);
+    let link = Link::to_upload(&server, Some("a"), None);
+    link.send(&server, "PUT", &[FORM], &body).is_problem(415);
+    let share = server
+        .json(
+            &server.token,
+            "/shares",
+            &json!({"paths": ["/in"], "access": "upload"}),
+        )
+        .json();
+    let share = share["url"]
+        .as_str()
+        .unwrap()
+        .strip_prefix("http://localhost")
+        .unwrap();
+    server
+        .request("", "PUT", &format!("{share}/a"), &[FORM], &body)
+        .is_problem(415);
+    assert_eq!(link.put(&server, b"1").status, 200);
+    // For WebDAV it is the type of the file.
+    let stored = server.request(&server.token, "PUT", "/dav/form", &[FORM], &body);
+    assert_eq!((stored.status, server.get("/form").body), (201, body));
 }
 
 #[test]
@@ -308,7 +336,7 @@ fn secrets_in_urls_are_not_logged() {
     server.put("/f", b"1");
     let link = Link::create(&server, &json!({"method": "download", "paths": ["/f"]}));
     let begun = Link::to_upload(&server, None, None).begin(&server, "6");
-    let upload = begun.field("location").unwrap();
+    let upload = &url_of(&begun);
     assert_eq!(link.get(&server).status, 200);
     for url in [link.path.as_str(), upload] {
         for (method, below, status) in [("GET", "/x", 404), ("DELETE", "/x", 404), ("GET", "?a=1", 0)] {

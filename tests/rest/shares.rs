@@ -4,6 +4,7 @@ use std::thread;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use filegrid_harness::tus::url_of;
 use filegrid_harness::{Response, Server, form, poll, random_bytes, until};
 use serde_json::{Value, json};
 
@@ -279,7 +280,7 @@ fn an_upload_link_replaces_nothing_and_shows_nothing() {
         ("Upload-Offset", "0"),
         ("Content-Type", "application/offset+octet-stream"),
     ];
-    let last = server.request("", "PATCH", begun.field("location").unwrap(), &fields, b"5");
+    let last = server.request("", "PATCH", &url_of(&begun), &fields, b"5");
     assert_eq!(last.status, 204, "{}", last.text());
     for (path, text) in [
         ("/in/a.txt", "old"),

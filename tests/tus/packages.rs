@@ -94,6 +94,23 @@ fn tus_js_client_uploads_over_connections_that_break() {
     upload_with("node", "tus-js-client.js");
 }
 
+#[test]
+#[ignore = "needs node, npm:tus-js-client"]
+fn tus_js_client_uploads_parts_in_parallel() {
+    let server = Server::start();
+    let (file, bytes) = (directory(&server, "files").join("f"), random_bytes(6_000_001, 1));
+    std::fs::write(&file, &bytes).unwrap();
+    let route = format!("http://127.0.0.1:{}{ROUTE}", start_proxy(&server, 1));
+    let mut upload = Command::new("node");
+    upload.env("NODE_PATH", NODE_MODULES).env("NO_PROXY", "127.0.0.1");
+    upload.arg(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/tus/tus-js-client.js"
+    ));
+    assert_success(&run(upload.args([&route, &server.token]).arg(file).arg("3")));
+    assert!(server.get("/f").body == bytes);
+}
+
 /// A page of another origin uploads by a signed link, with Uppy in a real browser.
 #[test]
 #[ignore = "needs node, chromium, npm:@uppy/core, npm:@uppy/tus, npm:esbuild, npm:playwright-core"]

@@ -71,7 +71,9 @@ fn options_report_versions_and_extensions() {
         assert_eq!(options.field("tus-version"), Some("1.0.0"));
         assert_eq!(
             options.field("tus-extension"),
-            Some("creation,creation-with-upload,creation-defer-length,expiration,checksum,termination")
+            Some(
+                "creation,creation-with-upload,creation-defer-length,expiration,checksum,termination,concatenation"
+            )
         );
         assert_eq!(
             options.field("tus-checksum-algorithm"),
@@ -91,7 +93,10 @@ fn a_field_overrides_the_method() {
     let appended = send(&server, "POST", &url, &fields, b"abc");
     assert_eq!((appended.status, offset_of(&appended)), (204, 3));
     assert_eq!(send(&server, "POST", &url, &[method("HEAD")], b"").status, 200);
-    assert_eq!(send(&server, "GET", &url, &[method("DELETE")], b"").status, 204);
+    // Limits and the check of the origin depend on the method, and spare those that only read.
+    send(&server, "GET", &url, &[method("DELETE")], b"").is_problem(405);
+    send(&server, "GET", ROUTE, &[method("POST")], b"").is_problem(405);
+    assert_eq!(send(&server, "POST", &url, &[method("DELETE")], b"").status, 204);
     assert_eq!(send(&server, "HEAD", &url, &[], b"").status, 410);
 }
 

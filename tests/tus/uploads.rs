@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
+use filegrid_harness::limits::set_limits;
 use filegrid_harness::tus::{
     BYTES, ROUTE, VERSION, append, create, hang, offset, offset_of, pair, send, url_of,
 };
@@ -52,6 +53,8 @@ fn directory_and_name_are_parameters_or_metadata() {
     let name = pair("filename", "a.txt");
     let of_folder = format!("{name},{}", pair("relativePath", "holiday/a.txt"));
     let of_file = format!("{name},{}", pair("relativePath", "null"));
+    let (path, relative) = (pair("path", "null"), pair("relativePath", "undefined"));
+    let without_values = format!("{},{path},{relative}", pair("filename", "b.txt"));
     let in_metadata = format!("{name},{}", pair("path", "/metadata"));
     for (target, metadata) in [
         (ROUTE, &name),
@@ -59,11 +62,13 @@ fn directory_and_name_are_parameters_or_metadata() {
         ("/api/uploads/?path=/folders", &of_folder),
         ("/api/uploads?path=/files", &of_file),
         (ROUTE, &in_metadata),
+        (ROUTE, &without_values),
     ] {
         assert_eq!(upload(&server, target, metadata), 201, "{target} {metadata}");
     }
     for path in [
         "/a.txt",
+        "/b.txt",
         "/in%20box/a.txt",
         "/folders/holiday/a.txt",
         "/files/a.txt",
@@ -145,7 +150,7 @@ fn each_upload_causes_one_event_though_another_file_has_its_name() {
 }
 
 #[test]
-fn the_creator_must_still_have_the_right_at_the_end() {
+fn the_creator_must_still_have_the_right() {
     let server = Server::start();
     let id = server.add_account("anna", "secret", "/", "RW");
     let login = json!({"username": "anna", "password": "secret"});
@@ -158,12 +163,54 @@ fn the_creator_must_still_have_the_right_at_the_end() {
     ];
     let token = token.as_str().unwrap();
     let url = url_of(&server.request(token, "POST", ROUTE, &fields, b""));
-    server.delete_account(id);
-    until(401, || server.json(token, "/api/list/files", &json!({})));
+    let other = url_of(&server.request(token, "POST", ROUTE, &fields, b""));
     assert_eq!(append(&server, &url, 0, &[b'x'; 200_000]).status, 204);
-    append(&server, &url, 200_000, &[b'x'; 100_000]).is_problem(403);
-    assert_eq!(send(&server, "HEAD", &url, &[], b"").status, 403);
+    set_limits(&server, Some(id), &json!({"enabled": false}));
+    until(401, || server.json(token, "/api/list/files", &json!({})));
+    append(&server, &url, 200_000, b"x").is_problem(403);
+    assert_eq!(offset(&server, &url), 200_000);
+    assert_eq!(send(&server, "DELETE", &other, &[], b"").status, 204);
     assert_eq!(server.tree(), ["/"]);
+    set_limits(&server, Some(id), &json!({"enabled": true}));
+    until(204, || append(&server, &url, 200_000, &[b'x'; 100_000]));
+}
+
+#[test]
+fn an_upload_is_complete_only_while_its_file_is_there() {
+    let server = Server::start();
+    let [replaced, deleted] = ["a", "d/b"].map(|name| {
+        let url = create(&server, name, 3);
+        assert_eq!(append(&server, &url, 0, b"abc").status, 204);
+        assert_eq!(offset(&server, &url), 3);
+        url
+    });
+    server.put("/a", b"abc");
+    server.call("/api/delete", json!({"Filelist": ["/d"]}));
+    for url in [replaced, deleted] {
+        assert_eq!(send(&server, "HEAD", &url, &[], b"").status, 410);
+        append(&server, &url, 3, b"").is_problem(410);
+    }
+}
+
+#[test]
+fn the_url_is_absolute_unless_its_scheme_is_unknown() {
+    let name = pair("filename", "a");
+    let base = |server: &Server, field: (&str, &str)| {
+        let fields = [("Upload-Length", "3"), ("Upload-Metadata", name.as_str()), field];
+        let created = send(server, "POST", ROUTE, &fields, b"");
+        created
+            .field("location")
+            .unwrap()
+            .split_once(ROUTE)
+            .unwrap()
+            .0
+            .to_owned()
+    };
+    let (server, proxy) = (Server::start(), ("X-Forwarded-Proto", "https"));
+    assert_eq!(base(&server, ("Accept", "*/*")), "http://localhost");
+    assert_eq!(base(&server, proxy), "");
+    let server = Server::start_with(&[("external_url", "https://files.example")]);
+    assert_eq!(base(&server, proxy), "https://files.example");
 }
 
 #[test]

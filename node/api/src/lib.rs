@@ -37,7 +37,6 @@ use filegrid_base::access_log::report_error;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
-use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_base::metrics;
 use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::metadata::MetadataClient;
@@ -50,7 +49,7 @@ use filegrid_lifecycle::Lifecycle;
 use filegrid_net::Drain;
 use filegrid_store::{EventLog, Store};
 use filegrid_targets::Targets;
-use filegrid_tree::{PathError, Protocol, TreePath};
+use filegrid_tree::{Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
 
 use self::login::session;
@@ -156,7 +155,7 @@ impl Api {
         exchange: &mut Exchange,
         principal: Result<Rc<Principal>, Error>,
     ) -> Result<(), Error> {
-        if tus::method_of(exchange.head()) == "OPTIONS" {
+        if exchange.head().method() == "OPTIONS" {
             exchange.log().operation = "preflight";
             return self.preflight(exchange).await;
         }
@@ -219,21 +218,6 @@ impl Api {
             None => Err(error),
         }
     }
-}
-
-/// Returns the path in the tree for a path in a request.
-fn path_of(principal: &Principal, text: &str) -> Result<TreePath, Error> {
-    check_length(principal.root.join(&parse_path(text)?))
-}
-
-/// Refuses a path that is too long together with the root.
-///
-/// An API user with a longer root could otherwise create files that users with a shorter one cannot name.
-fn check_length(path: TreePath) -> Result<TreePath, Error> {
-    if path.text_bytes() > PATH_MAX_BYTES {
-        return Err(Error::BadRequest(PathError::TooLong.to_string()));
-    }
-    Ok(path)
 }
 
 /// Returns the root of an API user as a prefix of paths: empty for the root of the association.

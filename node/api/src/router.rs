@@ -13,7 +13,6 @@ use filegrid_http::urlencoded::pairs;
 use futures::future::LocalBoxFuture;
 
 use crate::request::json::shown_name;
-use crate::upload::tus::method_of;
 
 /// Methods of a route that only reads.
 pub(crate) const GET: &str = "GET, HEAD";
@@ -297,7 +296,7 @@ fn lookup<'r, S>(routes: &'r [Route<S>], head: &RequestHead) -> Result<(&'r Rout
         Some("") | None => head.path(),
         Some(path) => path,
     };
-    let (method, mut allowed) = (method_of(head), Vec::new());
+    let (method, mut allowed) = (head.method(), Vec::new());
     for route in routes {
         if let Some(parameters) = route.matches(path) {
             if route.methods.split(", ").any(|known| known == method) {

@@ -31,6 +31,7 @@ fn files(operation: &'static str, scopes: &'static [Scope]) -> RouteRules {
 
 fn transfers() -> Vec<Route<Api>> {
     let upload = files("upload", &[Scope::FileCreate]);
+    let unfinished = RouteRules::managing("uploads", &[Scope::FileCreate, Scope::FileDelete]);
     let links = files("links", &[Scope::LinkCreate]);
     let single = files("download", &[Scope::FileRead, Scope::Edge]).compatible(&["path"]);
     let multi = files("download", &[Scope::FileRead]).compatible(&["id"]);
@@ -41,7 +42,7 @@ fn transfers() -> Vec<Route<Api>> {
         // A misspelt `path` would misplace the file.
         upload
             .only(&["path"])
-            .user("POST", "/api/uploads", Api::create_upload),
+            .files("POST", "/api/uploads", Api::create_upload),
         secret_url("upload").open("HEAD, PATCH, DELETE", "/api/uploads/{upload}", Api::serve_upload),
         links.local().user("POST", "/api/links", Api::create_link),
         links.files("DELETE", "/api/links/{id}", Api::revoke_link),
@@ -49,6 +50,8 @@ fn transfers() -> Vec<Route<Api>> {
         single.files("GET, HEAD, POST", "/api/download/single", Api::download),
         files("prepare", &[Scope::FileRead]).files("POST", "/api/download/prepare", Api::prepare),
         multi.files("GET, HEAD, POST", "/api/download/multi", Api::download_prepared),
+        unfinished.paged().files(GET, "/uploads", Api::list_uploads),
+        unfinished.files("DELETE", "/uploads/{id}", Api::cancel_upload),
     ]
 }
 

@@ -27,7 +27,7 @@ impl DavRequest<'_> {
         let expected = headers::text(exchange.head(), "x-expected-entity-length");
         let expected: Option<u64> = expected.and_then(|length| length.trim().parse().ok());
         let announced = exchange.body_remaining().or(expected);
-        let room = self.files.check_room(&self.path, announced)?;
+        let room = self.files.make_room(&self.path, announced).await?;
         let mtime = headers::modified_ms(exchange.head());
         let (mut batch, content) = receive_body(exchange, room).await?;
         if let Some(expected) = expected.filter(|expected| content.size < *expected) {

@@ -11,6 +11,7 @@ mod equivalent_names;
 mod error_paths;
 pub mod events;
 mod file_writer;
+mod found_upload;
 mod gate;
 mod kept_paths;
 pub mod limits;
@@ -25,19 +26,21 @@ mod read_ahead;
 mod receive_file;
 mod reservations;
 mod send_file;
+mod unfinished_uploads;
 mod upload_appender;
 mod upload_batch;
 mod upload_target;
 mod user_files;
 pub mod zip;
 
-pub use self::active_upload::{ActiveUpload, end_upload};
+pub use self::active_upload::{ActiveUpload, NewUpload, UploadChunk};
 pub use self::bin::{BinItem, UserBin};
 pub use self::continued_content::append_to;
 pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::error_paths::{hide_root, hide_root_in_text};
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
+pub use self::found_upload::{FoundUpload, UploadStatus};
 pub use self::gate::{BufferMemory, Client, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles};
 pub use self::kept_paths::KeptPath;
 pub use self::links::{
@@ -52,13 +55,14 @@ pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};
 pub use self::read_ahead::{Ahead, copy, first_bytes};
 pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents};
 pub use self::send_file::Sink;
+pub use self::unfinished_uploads::UnfinishedUpload;
 pub use self::upload_batch::UploadBatch;
 pub use self::upload_target::{ContinuedUpload, NewContent, UploadTarget, log_unless_kept};
 pub use self::user_files::CommitError;
 // Values that only the gate hands out.
 pub use filegrid_store::kv::Moment;
 pub use filegrid_store::limits::INLINE_MAX_BYTES;
-pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, log_of};
+pub use filegrid_store::{BlobWriter, ChangeId, FileReader, OpenFile, UploadLock, log_of};
 
 #[cfg(test)]
 mod tests;

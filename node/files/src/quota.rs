@@ -47,6 +47,32 @@ impl UploadRoom {
         self
     }
 
+    /// Returns the bytes that unfinished uploads hold in the smallest quota.
+    pub(crate) fn unfinished_bytes(&self) -> u64 {
+        self.smallest_quota()
+            .map_or(0, |(_, limit)| limit.unfinished_bytes)
+    }
+
+    /// Returns the bytes by which an unfinished upload may exceed the quotas to replace a file.
+    ///
+    /// Files that exceed a lowered quota can be replaced too.
+    pub(crate) fn lent_bytes(&self) -> u64 {
+        let of_files = |limit: &ByteLimit| excess_bytes(limit).saturating_sub(limit.unfinished_bytes);
+        match self.replaced_bytes {
+            0 => 0,
+            replaced => replaced.saturating_add(self.limits.iter().map(of_files).max().unwrap_or(0)),
+        }
+    }
+
+    /// Returns the room without the bytes by which unfinished uploads exceed the quotas already.
+    #[must_use]
+    pub(crate) fn without_borrowed(mut self) -> Self {
+        let of_uploads = |limit: &ByteLimit| excess_bytes(limit).min(limit.unfinished_bytes);
+        let borrowed = self.limits.iter().map(of_uploads).max().unwrap_or(0);
+        self.replaced_bytes = self.replaced_bytes.saturating_sub(borrowed);
+        self
+    }
+
     /// Refuses a file with `length` bytes if it would not fit even without other uploads.
     ///
     /// # Errors
@@ -54,8 +80,13 @@ impl UploadRoom {
     /// [`Error::QuotaExceeded`], or [`Error::TooLarge`] for the limit of a link.
     pub fn check(&self, length: u64) -> Result<(), Error> {
         check_file_length(length, self.max_file_bytes.unwrap_or(u64::MAX))?;
-        self.refusal(length)
-            .map_or(Ok(()), |refusal| Err(refused(refusal)))
+        let Some(refusal) = self.refusal(length) else {
+            return Ok(());
+        };
+        Err(match self.unfinished_bytes() {
+            0 => refused(refusal),
+            bytes => Error::QuotaExceeded(format!("{refusal}; unfinished uploads hold {bytes} bytes of it")),
+        })
     }
 
     /// Reserves the room of a file that has grown to `length` bytes.
@@ -98,6 +129,10 @@ impl UploadRoom {
 
 fn free_bytes(limit: &ByteLimit) -> u64 {
     limit.max_bytes.saturating_sub(limit.used_bytes)
+}
+
+fn excess_bytes(limit: &ByteLimit) -> u64 {
+    limit.used_bytes.saturating_sub(limit.max_bytes)
 }
 
 fn quota_owner(owner: &LimitOwner) -> Option<QuotaOwner> {
@@ -197,6 +232,8 @@ struct UsedQuota {
     owner: LimitOwner,
     quota: Quota,
     bytes: u64,
+    /// Part of the bytes that belongs to unfinished uploads.
+    unfinished_bytes: u64,
     files: u64,
 }
 
@@ -207,6 +244,7 @@ impl UsedQuota {
             max_bytes: self.quota.max_bytes?,
             owner: self.owner.clone(),
             used_bytes: self.bytes,
+            unfinished_bytes: self.unfinished_bytes,
         })
     }
 
@@ -262,7 +300,7 @@ pub fn with_limits(
 /// # Errors
 ///
 /// [`Error::QuotaExceeded`] if a file with `announced` bytes does not fit, or if there may be no further file.
-pub(super) fn check_room(
+fn check_room(
     store: &Store,
     association: AssociationId,
     quota: Option<&QuotaCheck>,
@@ -335,6 +373,7 @@ impl UserFiles {
                     owner: LimitOwner::Link(link.id.clone()),
                     max_bytes: share.max_bytes,
                     used_bytes: usage.uploaded_bytes,
+                    unfinished_bytes: 0,
                 });
             }
         }
@@ -419,6 +458,7 @@ fn used_quotas(
             owner: LimitOwner::Association(association),
             quota: check.association,
             bytes: usage.files.bytes.saturating_add(usage.upload_bytes),
+            unfinished_bytes: usage.upload_bytes,
             files: usage.files.entries,
         });
     }
@@ -429,6 +469,7 @@ fn used_quotas(
             owner: LimitOwner::Account(association, account.id),
             quota: account.quota,
             bytes: usage.bytes.saturating_add(upload_bytes),
+            unfinished_bytes: upload_bytes,
             files: usage.entries,
         });
     }
@@ -453,6 +494,7 @@ mod tests {
             owner,
             quota: Quota { max_bytes, max_files },
             bytes: 60,
+            unfinished_bytes: 0,
             files: 5,
         }
     }

@@ -24,6 +24,8 @@ pub(crate) struct ByteLimit {
     pub(crate) max_bytes: u64,
     /// Stored bytes that count against it.
     pub(crate) used_bytes: u64,
+    /// Part of these bytes that belongs to unfinished uploads.
+    pub(crate) unfinished_bytes: u64,
 }
 
 /// Counters of the limits for which uploads are in progress.
@@ -159,6 +161,7 @@ mod tests {
             owner,
             max_bytes,
             used_bytes,
+            unfinished_bytes: 0,
         }]
     }
 

@@ -16,12 +16,10 @@ use filegrid_tree::{AssociationId, Extent, FileContent};
 
 use super::read_ahead::Ahead;
 use super::receive_file::{SLOW_AFTER, Source, StoredFile, content_of_extents};
-use crate::limits::UPLOAD_CHECKPOINT_BYTES;
+use crate::gate::MIDDLE_BYTES;
+use crate::limits::{BUFFER_MIN_BYTES, UPLOAD_CHECKPOINT_BYTES};
+use crate::{BufferMemory, UserFiles};
 
-/// Size of a buffer for a slow client.
-const SMALL_BYTES: usize = 16 << 10;
-/// Size of a buffer for the largest part that goes to the log, and one block more to detect its end.
-const MIDDLE_BYTES: usize = INLINE_MAX_BYTES + BLOCK_BYTES;
 /// Parts at the end of an upload that are in the log, before they are joined or move to the blob file.
 ///
 /// Each request writes the list of extents again.
@@ -48,6 +46,7 @@ pub(super) struct UploadAppender<'a> {
     writer: Option<BlobWriter>,
     /// Received bytes that are not written yet.
     buffer: AlignedBuf,
+    memory: BufferMemory,
     /// Time at which the buffer was empty.
     since: Instant,
     /// Number of bytes that are still to come; `u64::MAX` if it is unknown.
@@ -58,20 +57,14 @@ pub(super) struct UploadAppender<'a> {
 
 impl<'a> UploadAppender<'a> {
     /// Creates an appender for a request with `announced` bytes, or an unknown number of them.
-    pub(super) fn new(
-        store: &'a Store,
-        association: AssociationId,
-        before: Option<&'a OpenUpload>,
-        announced: Option<u64>,
-    ) -> Self {
+    pub(super) fn new(files: &'a UserFiles, before: Option<&'a OpenUpload>, announced: Option<u64>) -> Self {
         let kept = before.map_or(0, |before| {
             before.resource.row.extents.len() - before.logged_extents
         });
         let remaining = announced.unwrap_or(u64::MAX);
-        let is_small = remaining < (SMALL_BYTES - BLOCK_BYTES) as u64;
         Self {
-            store,
-            association,
+            store: files.store(),
+            association: files.association(),
             before,
             // An extent is added for each blob file that could not be continued. In the end all are copied into one.
             kept: if kept < FILE_EXTENTS_MAX_COUNT / 2 {
@@ -80,7 +73,8 @@ impl<'a> UploadAppender<'a> {
                 0
             },
             writer: None,
-            buffer: AlignedBuf::with_capacity(if is_small { SMALL_BYTES } else { MIDDLE_BYTES }),
+            buffer: AlignedBuf::with_capacity(BUFFER_MIN_BYTES),
+            memory: files.buffer_memory(),
             since: clock::monotonic(),
             remaining,
             saved: 0,
@@ -149,14 +143,17 @@ impl<'a> UploadAppender<'a> {
         }
     }
 
-    /// Makes room in a full buffer. Small parts stay in memory.
+    /// Makes room in a full buffer. Small parts stay in memory, unless that is short.
     async fn make_room(&mut self) -> Result<(), Error> {
-        if self.writer.is_none() && self.buffer.capacity() < MIDDLE_BYTES {
+        if self.writer.is_none()
+            && self.buffer.capacity() < MIDDLE_BYTES
+            && self.memory.fit(MIDDLE_BYTES) == MIDDLE_BYTES
+        {
             self.replace_buffer(MIDDLE_BYTES);
             return Ok(());
         }
         let next = if clock::monotonic() - self.since > SLOW_AFTER {
-            SMALL_BYTES
+            BUFFER_MIN_BYTES
         } else if self.remaining <= INLINE_MAX_BYTES as u64 {
             MIDDLE_BYTES
         } else {
@@ -167,20 +164,20 @@ impl<'a> UploadAppender<'a> {
 
     /// Releases memory, because the client has paused.
     async fn release_memory(&mut self) -> Result<(), Error> {
-        if self.buffer.capacity() <= SMALL_BYTES {
+        if self.buffer.capacity() <= BUFFER_MIN_BYTES {
             return Ok(());
         }
         if self.writer.is_some() {
-            return self.write_blocks(SMALL_BYTES).await;
+            return self.write_blocks(BUFFER_MIN_BYTES).await;
         }
-        if self.buffer.len() + BLOCK_BYTES <= SMALL_BYTES {
-            self.replace_buffer(SMALL_BYTES);
+        if self.buffer.len() + BLOCK_BYTES <= BUFFER_MIN_BYTES {
+            self.replace_buffer(BUFFER_MIN_BYTES);
         }
         Ok(())
     }
 
     fn replace_buffer(&mut self, capacity: usize) {
-        let mut other = AlignedBuf::with_capacity(capacity);
+        let mut other = AlignedBuf::with_capacity(self.memory.fit(capacity));
         other.append(&self.buffer);
         self.buffer = other;
     }
@@ -276,7 +273,7 @@ impl<'a> UploadAppender<'a> {
                 return self.append_to_log(self.kept_extents(), bytes);
             }
         }
-        self.write_blocks(SMALL_BYTES).await?;
+        self.write_blocks(BUFFER_MIN_BYTES).await?;
         let Some(mut writer) = self.writer.take() else {
             return Err(Error::Internal(
                 "cannot finish an upload: its blob file is not open".to_owned(),

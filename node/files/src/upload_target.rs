@@ -105,6 +105,17 @@ impl UploadTarget {
         Ok(room)
     }
 
+    /// Works like [`UploadTarget::check_room`] after making room, see [`UserFiles::make_room`].
+    ///
+    /// # Errors
+    ///
+    /// As for [`UserFiles::check_room`].
+    pub async fn make_room(&self, announced: Option<u64>) -> Result<UploadRoom, Error> {
+        self.files
+            .make_room_by(&self.path, announced, || self.check_room(None))
+            .await
+    }
+
     /// Ends the interrupted upload. Returns false if there is none.
     ///
     /// # Errors

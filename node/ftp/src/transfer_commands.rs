@@ -94,7 +94,7 @@ impl Session {
         announced: Option<u64>,
         base: impl FnOnce(&UploadTarget) -> Result<UploadBase, CommandResult>,
     ) -> CommandResult {
-        let (mut upload, base) = match self.begin_upload(text, announced, base) {
+        let (mut upload, base) = match self.begin_upload(text, announced, base).await {
             Ok(begun) => begun,
             Err(refusal) => return self.refuse_transfer(refusal),
         };
@@ -116,7 +116,7 @@ impl Session {
         transfer_reply(end, &format!("Stored as {}", path.name().unwrap_or_default()))
     }
 
-    fn begin_upload(
+    async fn begin_upload(
         &self,
         text: &str,
         announced: Option<u64>,
@@ -126,7 +126,7 @@ impl Session {
         let base = base(&target)?;
         let upload = Upload {
             replaced: target.files.check_target(&target.path)?,
-            room: target.check_room(announced)?,
+            room: target.make_room(announced).await?,
             target,
             publishes_unconfirmed: self.user()?.publish_unconfirmed,
         };

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::{Source, UploadBatch, UploadRoom};
-use filegrid_tree::{FileContent, FileDigests};
+use filegrid_tree::{FileContent, FileDigests, Protocol};
 
 use super::exchange::{Exchange, Framing, RequestHead};
 
@@ -34,7 +34,8 @@ pub async fn check_space(exchange: &Exchange) -> Result<(), Error> {
 /// # Errors
 ///
 /// Those of [`UploadRoom::reserve`] and [`check_space`], [`Error::BadRequest`] if a digest differs, or if the body is
-/// only a part of the file. Otherwise if the client disconnects or the disk fails.
+/// only a part of the file. [`Error::UnsupportedMedia`] for a form. Otherwise if the client disconnects or the disk
+/// fails.
 pub async fn receive_body(
     exchange: &mut Exchange,
     room: UploadRoom,
@@ -42,6 +43,14 @@ pub async fn receive_body(
     if exchange.head().header("content-range").is_some() {
         let detail = "Content-Range is not accepted: send the whole file, or use /api/uploads";
         return Err(Error::BadRequest(detail.to_owned()));
+    }
+    // Clients of WebDAV send no forms, and the type that they name is that of the file.
+    if has_media_type(exchange.head(), "multipart/form-data")
+        && exchange.files()?.client().protocol != Protocol::WebDav
+    {
+        let detail = "PUT takes the bytes of the file, not a form: send them alone (formData: false in Uppy), or send \
+                      the form by POST";
+        return Err(Error::UnsupportedMedia(detail.to_owned()));
     }
     room.check(exchange.body_remaining().unwrap_or(0))?;
     check_space(exchange).await?;
@@ -55,6 +64,14 @@ pub async fn receive_body(
     batch.digests = body.owncloud_digests()?;
     content.sha256 = body.verify()?.or(content.sha256);
     Ok((batch, content))
+}
+
+/// Returns true if `Content-Type` names a media type, with any parameters.
+#[must_use]
+pub fn has_media_type(head: &RequestHead, media_type: &str) -> bool {
+    let field = head.header("content-type").unwrap_or_default();
+    let named = field.split(|byte| *byte == b';').next().unwrap_or_default();
+    named.trim_ascii().eq_ignore_ascii_case(media_type.as_bytes())
 }
 
 /// Body of an upload. Computes only the digests that the client has sent.

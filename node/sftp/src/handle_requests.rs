@@ -101,7 +101,7 @@ impl Session {
             target.end_interrupted().await?;
         }
         let mut upload = Upload::new(target, mode);
-        upload.check_room(None)?;
+        upload.make_room(None).await?;
         Ok(upload)
     }
 

@@ -66,11 +66,16 @@ impl Upload {
         }
     }
 
-    /// Returns the room for the file. Refuses one with `announced` bytes, or any, that does not fit.
-    pub(super) fn check_room(&mut self, announced: Option<u64>) -> Result<&mut UploadRoom, Error> {
+    /// Takes the room for the file. Refuses one with `announced` bytes, or any, that does not fit.
+    pub(super) async fn make_room(&mut self, announced: Option<u64>) -> Result<(), Error> {
+        self.room = Some(self.target.make_room(announced).await?);
+        Ok(())
+    }
+
+    fn room(&mut self) -> Result<&mut UploadRoom, Error> {
         let room = match self.room.take() {
             Some(room) => room,
-            None => self.target.check_room(announced)?,
+            None => self.target.check_room(None)?,
         };
         Ok(self.room.insert(room))
     }
@@ -206,7 +211,7 @@ impl Upload {
     ) -> Result<(), Error> {
         let at = at.map_or_else(|| self.size(), Ok)?;
         let end = at.saturating_add(data.len() as u64);
-        let checked = self.check_room(None).and_then(|room| room.reserve(end));
+        let checked = self.room().and_then(|room| room.reserve(end));
         if let Err(Error::QuotaExceeded(reason)) = &checked {
             self.refusal = Some(reason.clone());
         }
@@ -225,7 +230,7 @@ impl Upload {
     /// Truncates or extends the file and sets its modification time, as far as `changes` has them.
     pub(super) fn set_attrs(&mut self, changes: AttrChanges) -> Result<(), Error> {
         if let Some(size) = changes.size {
-            self.check_room(None)?.reserve(size)?;
+            self.room()?.reserve(size)?;
             self.writer(None)?.resize(size)?;
         }
         self.mtime = changes.mtime_ms().or(self.mtime);

@@ -7,9 +7,12 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::{clock, uring};
 use filegrid_common::calendar::DAY_MS;
+use filegrid_common::registry::Registry;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
+use filegrid_store::ResourceFacts;
 use filegrid_store::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
 use filegrid_tree::AssociationId;
+use uuid::Uuid;
 
 use super::{Background, MINUTE, SECOND};
 
@@ -61,10 +64,11 @@ pub(super) async fn end_shares(shard: &Background) -> Result<(), Error> {
     shard.repeat("expiry of share links", RESOURCES_PAUSE, step).await
 }
 
-/// Ends resumable uploads that nobody has continued in time, and those of deleted accounts.
+/// Ends resumable uploads that nobody has continued in time, and those whose creator or link is gone.
 pub(super) async fn end_resumable_uploads(shard: &Background) -> Result<(), Error> {
     let keep = Duration::from_secs(shard.context.config.raw.keep_partial_s);
     let keep_ms = i64::try_from(keep.as_millis()).unwrap_or(i64::MAX);
+    let mut cursors = vec![Vec::new(); shard.committers.len()];
     let step = async || {
         let registry = shard.context.registry.current();
         let oldest_ms = clock::now_ms().saturating_sub(keep_ms);
@@ -73,12 +77,28 @@ pub(super) async fn end_resumable_uploads(shard: &Background) -> Result<(), Erro
             interrupted_ms <= oldest_ms || account.is_none()
         };
         let mut done = Ok(());
-        for (_, committer) in shard.committers.iter() {
+        let is_deleted = |upload: &ResourceFacts| is_creator_deleted(&registry, upload);
+        for ((_, committer), cursor) in shard.committers.iter().zip(&mut cursors) {
             done = done.and(committer.end_uploads(&is_over).await);
+            done = done.and(committer.end_hopeless_uploads(cursor, &is_deleted).await);
         }
         Ok(done?)
     };
     shard.repeat("expiry of resumable uploads", SECOND, step).await
+}
+
+/// Returns true if the API user, account or share link that has begun an upload does not exist.
+fn is_creator_deleted(registry: &Registry, upload: &ResourceFacts) -> bool {
+    let has_user = match upload.account {
+        Some(id) => registry.account(upload.association, id).is_some(),
+        None => registry.user(upload.association, &upload.creator).is_some(),
+    };
+    let share = upload
+        .link
+        .as_deref()
+        .filter(|_| upload.signed_until_ms.is_none());
+    let has_share = |id: &str| Uuid::try_parse(id).is_ok_and(|id| registry.share(id).is_some());
+    !has_user || !share.is_none_or(has_share)
 }
 
 /// Ends upload resources that nobody has continued in time, and forgets those that were published.

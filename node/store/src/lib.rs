@@ -107,8 +107,8 @@ pub use self::pins::{AllPins, PinSet, Pinned, Pins};
 pub use self::references::{ARCHIVE_DIRECTORY, RemoteFile, RemoteFileScan, recovering_associations};
 pub use self::remote_content::RemoteStore;
 pub use self::resumable::{
-    OpenUpload, PublishedUpload, ResumableUpload, UploadInfo, UploadLock, UploadLocks, UploadResource,
-    UploadState,
+    OpenUpload, PublishedUpload, ResourceFacts, ResumableUpload, UploadInfo, UploadLock, UploadLocks,
+    UploadResource, UploadState,
 };
 pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, VersionRange, WantedFile, content_of};

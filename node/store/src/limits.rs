@@ -88,6 +88,8 @@ pub(crate) const RESUMABLE_ASSOCIATION_PART: usize = 8;
 pub(crate) const RESUMABLE_MAX_BYTES: u64 = 1 << 40;
 /// Unfinished upload resources of an association, part of the API contract.
 pub const UPLOAD_RESOURCES_MAX_COUNT: usize = 10_000;
+/// Parts that one upload joins. Browsers send six at a time, and each part adds extents to the file.
+pub const UPLOAD_PARTS_MAX_COUNT: usize = 64;
 /// Time for which the URL of a published upload is still answered, in case the last response was lost.
 pub const PUBLISHED_UPLOAD_LIFETIME_MS: i64 = 3_600_000;
 /// Bytes of a file sent in one call, so that a fast client does not block the shard.
@@ -105,8 +107,8 @@ pub(crate) const EVENTS_REMOVED_MAX_COUNT: usize = 500;
 ///
 /// They count towards those of its association, which needs some itself.
 pub(crate) const SHARE_UPLOADS_MAX_COUNT: usize = 200;
-/// Time without bytes after which a later upload by the same share link may end one to get its room.
-pub(crate) const SHARE_UPLOAD_IDLE_MS: i64 = 3_600_000;
+/// Time without bytes after which a part, or an upload by a share link, may end to make room.
+pub const SHARE_UPLOAD_IDLE_MS: i64 = 3_600_000;
 /// Files and directories that a share link takes besides `maxUploads`: `maxBytes` misses empty ones.
 pub const SHARE_ENTRIES_MAX_COUNT: u64 = 100_000;
 /// Time between two steps with which a client replaces a shared file: some round trips on a slow line.

@@ -26,13 +26,17 @@ pub fn send(server: &Server, method: &str, url: &str, fields: &[(&str, &str)], b
     server.request(token, method, url, &fields, body)
 }
 
-/// Returns the URL of a response that has created an upload.
+/// Returns the path in the URL of a response that has created an upload.
 #[track_caller]
 pub fn url_of(created: &Response) -> String {
     assert_eq!(created.status, 201, "{}", created.text());
-    let url = created.field("location").unwrap().to_owned();
-    assert!(url.starts_with("/api/uploads/"), "{url}");
-    url
+    path_of(created.field("location").unwrap())
+}
+
+/// Returns the path in the URL of an upload.
+#[track_caller]
+pub fn path_of(url: &str) -> String {
+    url[url.find("/api/uploads/").unwrap()..].to_owned()
 }
 
 /// Creates an upload of `length` bytes, and returns its URL.

@@ -48,8 +48,8 @@ impl Api {
                 "Access-Control-Expose-Headers",
                 "Accept-Ranges, Content-Disposition, Content-Range, DAV, ETag, Filegrid-Cursor, Filegrid-Event, \
                  Filegrid-Lag-Ms, Location, Lock-Token, Repr-Digest, Request-Id, Retry-After, Tus-Checksum-Algorithm, \
-                 Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Defer-Length, Upload-Expires, \
-                 Upload-Length, Upload-Metadata, Upload-Offset",
+                 Tus-Extension, Tus-Max-Size, Tus-Resumable, Tus-Version, Upload-Concat, Upload-Defer-Length, \
+                 Upload-Expires, Upload-Length, Upload-Metadata, Upload-Offset",
             ),
             None => head,
         }

@@ -2,21 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use filegrid_base::error::Error;
+use filegrid_common::registry::Edit;
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_store::disk::sim::{Faults, Random, SimDisk};
 use filegrid_store::kv::MemoryStore;
 use filegrid_store::log::LogOptions;
 use filegrid_store::simulation::audit::audit_uploads;
 use filegrid_store::simulation::life::{self, Life, association, read};
-use filegrid_store::{ChangeSource, Store, UploadInfo, UploadState, collect_garbage, sweep};
-use filegrid_tree::{AssociationId, Id, Protocol, Row, TreePath, lookup};
+use filegrid_store::{Store, UploadState, collect_garbage, sweep};
+use filegrid_tree::{AssociationId, Id, Row, TreePath, lookup};
 
-use super::Bytes;
-use crate::{ActiveUpload, end_upload};
+use super::{Bytes, LOG, User, create, resume};
+use crate::found_upload::end_upload;
 
-const LOG: u8 = 0;
+static USER: LazyLock<User> = LazyLock::new(|| User::new(Edit::default()));
+
+/// Path of a part.
+const PART: &str = "/";
 const STEPS: u64 = 20;
 /// Several uploads have the same path at a time.
 const PATHS: [&str; 3] = ["/d/a", "/d/b", "/e/a"];
@@ -53,6 +58,8 @@ enum Step {
     /// Appends bytes, which are the last ones if the flag is true.
     Append(Id, Vec<u8>, bool),
     End(Id),
+    /// Publishes a file that consists of parts.
+    Join(String, Vec<Id>),
 }
 
 impl Step {
@@ -62,13 +69,17 @@ impl Step {
         let bytes = random.bytes(length);
         let number = usize::try_from(random.below(4)).unwrap();
         let upload = model.uploads.keys().nth(number).copied();
-        match (upload, random.below(10)) {
-            (Some(upload), 0..=6) => Self::Append(upload, bytes, random.one_in(4)),
-            (Some(upload), 7) => Self::End(upload),
-            _ => {
-                let path = PATHS[usize::try_from(random.below(3)).unwrap()];
-                Self::Create(path.to_owned(), bytes, random.one_in(4))
+        let parts = model.uploads.iter().filter(|(_, (path, _))| path == PART);
+        let parts: Vec<_> = parts.map(|(id, _)| *id).rev().collect();
+        let path = PATHS[usize::try_from(random.below(3)).unwrap()].to_owned();
+        match (upload, random.below(13)) {
+            (Some(upload), 0..=6) if !parts.contains(&upload) => {
+                Self::Append(upload, bytes, random.one_in(4))
             }
+            (Some(upload), 7) => Self::End(upload),
+            (_, 0..=2) if !parts.is_empty() => Self::Join(path, parts),
+            (_, 10..) => Self::Create(PART.to_owned(), bytes, true),
+            _ => Self::Create(path, bytes, random.one_in(4)),
         }
     }
 
@@ -76,11 +87,11 @@ impl Step {
     fn after(&self, before: &Model, id: Option<Id>) -> Model {
         let mut model = before.clone();
         match self {
-            Self::Create(path, bytes, true) => {
+            Self::Create(path, bytes, true) if path != PART => {
                 model.published.extend(id.map(|id| (id, bytes.len() as u64)));
                 model.publish(path, bytes.clone());
             }
-            Self::Create(path, bytes, false) => {
+            Self::Create(path, bytes, _) => {
                 model
                     .uploads
                     .extend(id.map(|id| (id, (path.clone(), bytes.clone()))));
@@ -96,6 +107,14 @@ impl Step {
                 }
             }
             Self::End(id) => drop(model.uploads.remove(id)),
+            Self::Join(path, parts) => {
+                let bytes: Vec<_> = parts
+                    .iter()
+                    .flat_map(|id| model.uploads.remove(id).unwrap().1)
+                    .collect();
+                model.published.extend(id.map(|id| (id, bytes.len() as u64)));
+                model.publish(path, bytes);
+            }
         }
         model
     }
@@ -103,41 +122,22 @@ impl Step {
 
 /// Runs a step, and returns the ID of the upload.
 async fn take(store: &Store, step: &Step) -> Result<Id, Error> {
-    let (key, source) = (association(LOG), ChangeSource::from(Protocol::Api));
+    let files = USER.enter(store);
     let (mut upload, bytes, is_last) = match step {
-        Step::Create(path, bytes, is_last) => {
-            let info = UploadInfo {
-                path: path.clone(),
-                creator: "AK_1".to_owned(),
-                account: None,
-                root: "/".to_owned(),
-                length: None,
-                is_new: false,
-                metadata: "filename YQ==".to_owned(),
-                link: None,
-            };
-            (ActiveUpload::create(store, key, source, info)?, bytes, is_last)
+        Step::Create(path, bytes, is_last) => (create(&files, path), bytes, is_last),
+        Step::Append(id, bytes, is_last) => (resume(&files, *id), bytes, is_last),
+        Step::End(id) => return end_upload(store, association(LOG), *id).await.map(|()| *id),
+        Step::Join(path, parts) => {
+            let mut upload = create(&files, path);
+            upload.join(parts, "parts".to_owned()).await?;
+            return Ok(upload.status()?.id);
         }
-        Step::Append(id, bytes, is_last) => match store.upload_state(key, *id)? {
-            Some(UploadState::Unfinished(upload)) => {
-                (ActiveUpload::resume(store, source, *upload), bytes, is_last)
-            }
-            _ => panic!("upload {id} is missing"),
-        },
-        Step::End(id) => return end_upload(store, key, *id).await.map(|()| *id),
     };
     if *is_last {
-        upload.info.length = Some(upload.offset() + bytes.len() as u64);
+        upload.set_length(upload.offset() + bytes.len() as u64)?;
     }
-    let announced = Some(bytes.len() as u64);
-    let (content, broken) = upload.receive(&mut Bytes(bytes), announced, false).await?;
-    assert!(broken.is_none());
-    if upload.is_complete(&content) {
-        upload.publish(content).await?;
-    } else {
-        upload.store(content).await?;
-    }
-    Ok(upload.id().unwrap())
+    upload.append(Bytes(bytes), Some(bytes.len() as u64)).await?;
+    Ok(upload.status()?.id)
 }
 
 /// Returns the files, and the state of all uploads that `known` has.
@@ -256,18 +256,13 @@ fn only_the_request_that_knows_the_length_changes_an_upload() {
     life.pool.run_until(async {
         let create = Step::Create("/a".to_owned(), vec![1; 10], false);
         let id = take(&store, &create).await.unwrap();
-        let open = || match store.upload_state(key, id).unwrap() {
-            Some(UploadState::Unfinished(upload)) => {
-                ActiveUpload::resume(&store, ChangeSource::from(Protocol::Api), *upload)
-            }
-            _ => panic!("the upload is missing"),
-        };
+        let open = || resume(&USER.enter(&store), id);
         let (mut first, mut second) = (open(), open());
-        second.info.length = Some(12);
+        second.set_length(12).unwrap();
         let (ours, _) = first.receive(&mut Bytes(&[2]), None, false).await.unwrap();
         let (theirs, _) = second.receive(&mut Bytes(&[3; 2]), None, false).await.unwrap();
         first.store(ours).await.unwrap();
-        let published = second.publish(theirs).await;
+        let published = second.publish(theirs, Vec::new(), String::new()).await;
         assert!(matches!(published, Err(Error::Conflict(_))), "{published:?}");
         assert_eq!(open().offset(), 11);
         let view = store.view();

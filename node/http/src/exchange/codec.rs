@@ -53,6 +53,8 @@ impl Span {
 pub struct RequestHead {
     bytes: Box<[u8]>,
     method: Span,
+    /// Method in the request line, which decides the framing of the response.
+    received_method: Span,
     target: Span,
     /// Normalised target, if it differs from the received one.
     rewritten: Option<String>,
@@ -64,10 +66,28 @@ pub struct RequestHead {
 }
 
 impl RequestHead {
-    /// Returns the method as received.
+    /// Returns the method.
+    ///
+    /// A `POST` to `/api/uploads` may name another one, for clients that cannot send `PATCH`.
     #[must_use]
     pub fn method(&self) -> &str {
         self.text(self.method)
+    }
+
+    /// Returns the method in the request line.
+    pub(crate) fn received_method(&self) -> &str {
+        self.text(self.received_method)
+    }
+
+    /// Returns the method in `X-HTTP-Method-Override`, where that counts.
+    fn overriding_method(&self) -> Option<Span> {
+        if self.slice(self.received_method) != b"POST" {
+            return None;
+        }
+        let below = self.path().strip_prefix("/api/uploads")?;
+        let named = self.header("x-http-method-override")?.trim_ascii();
+        let is_method = !named.is_empty() && named.iter().all(u8::is_ascii_alphabetic);
+        (is_method && (below.is_empty() || below.starts_with('/'))).then(|| Span::of(named, &self.bytes))
     }
 
     /// Returns the path, in which only reserved characters are percent-encoded.
@@ -147,8 +167,8 @@ impl RequestHead {
         self.http11
     }
 
-    pub(super) fn is_head(&self) -> bool {
-        self.method() == "HEAD"
+    pub(crate) fn is_head(&self) -> bool {
+        self.received_method() == "HEAD"
     }
 
     fn has_token(&self, name: &str, token: &str) -> bool {
@@ -241,6 +261,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Error> {
     let method = request.method.unwrap_or_default();
     let mut head = RequestHead {
         method: span(method.as_bytes()),
+        received_method: span(method.as_bytes()),
         target: span(target.as_bytes()),
         rewritten: request_target::normalize(method, target)?,
         fields: request
@@ -255,6 +276,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Error> {
         expect_continue: false,
     };
     head.check_host()?;
+    head.method = head.overriding_method().unwrap_or(head.method);
     head.framing = head.read_framing()?;
     let close = head.has_token("connection", "close");
     head.keep_alive = !close && (head.http11 || head.has_token("connection", "keep-alive"));

@@ -141,7 +141,7 @@ pub(super) fn relay_header(exchange: &mut Exchange) -> Vec<u8> {
 /// Writes the relay header and the head of the request.
 fn write_head(out: &mut Vec<u8>, header: &[u8], head: &RequestHead, expects_continue: bool) {
     out.extend_from_slice(header);
-    for part in [head.method(), " ", head.target(), " HTTP/1.1\r\n"] {
+    for part in [head.received_method(), " ", head.target(), " HTTP/1.1\r\n"] {
         out.extend_from_slice(part.as_bytes());
     }
     let mut has_host = false;
@@ -292,7 +292,7 @@ async fn send_response(
     exchange: &mut Exchange,
     node: u64,
 ) -> Result<bool, Error> {
-    let is_head = exchange.head().method() == "HEAD";
+    let is_head = exchange.head().is_head();
     let framing = response.framing().ok_or_else(|| no_response(node))?;
     let length = match framing {
         Framing::None => BodyLength::Exact(0),

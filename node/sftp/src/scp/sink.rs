@@ -114,7 +114,7 @@ async fn take(
     let target = session.upload_target(path);
     target.end_interrupted().await.map_err(Error::from)?;
     let mut upload = Upload::new(target, mode);
-    if let Err(error) = upload.check_room(Some(size)) {
+    if let Err(error) = upload.make_room(Some(size)).await {
         return pipe.refuse(error);
     }
     session.show(Some(&upload.operation()));

@@ -29,8 +29,8 @@ pub(super) struct ChangePins {
     pub _large: PinSet,
     /// Directory with copies that the change adds or publishes.
     pub _copy: Option<Rc<CopyPin>>,
-    /// End of the upload resource whose file the change publishes.
-    pub published: Option<ResumableChange>,
+    /// Ends of the upload resource whose file the change publishes, and of its parts.
+    pub published: Vec<ResumableChange>,
     /// Changed anchors, and the row that ends the signed link of an upload or counts a share link's use.
     pub link_rows: Vec<ConsumerRow>,
 }
@@ -168,11 +168,11 @@ impl Committer {
         let mut resolved = resolved?;
         // A directory that is emptied becomes an entry of the bin. Even then, a delete must not need a quota.
         if priority != WritePriority::Delete
-            && let Err(refusal) = self.check_quota(source, &resolved, pins.published.as_ref())
+            && let Err(refusal) = self.check_quota(source, &resolved, &pins.published)
         {
             let source = self.without_replaced(association, source, refusal)?;
             resolved = self.resolve(association, &source, command)?;
-            self.check_quota(&source, &resolved, pins.published.as_ref())?;
+            self.check_quota(&source, &resolved, &pins.published)?;
         }
         let (change, version) = (&resolved.change, self.version.get());
         let followed = self
@@ -269,7 +269,10 @@ impl Committer {
         });
         let mut places = staged.collect::<Result<Vec<(BlobId, RecordLocation)>, StoreError>>()?;
         let payload = record_payload::encode(&change, &places);
-        let published = pins.published.as_ref().map(ResumableChange::encode);
+        if let Some(ResumableChange::Published(_, note)) = pins.published.first_mut() {
+            note.name_file(&change);
+        }
+        let published: Vec<_> = pins.published.iter().map(ResumableChange::encode).collect();
         let link_rows: Vec<_> = pins.link_rows.iter().map(encode_row).collect();
         let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
         records.push(NewRecord {
@@ -289,7 +292,7 @@ impl Committer {
         let appended = self.log.append(&records, priority)?;
         self.resumable_uploads
             .borrow_mut()
-            .note_change(&change, pins.published.as_ref());
+            .note_change(&change, &pins.published);
         places.extend(inline_blobs.iter().map(|blob| blob.id).zip(appended.places));
         self.sequence.set(sequence);
         self.note_events(&change);

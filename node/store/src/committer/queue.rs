@@ -195,7 +195,7 @@ impl Committer {
                     applier.change(change, *sequence)?;
                     applier.usage(usage);
                     // The file refers to the blobs by now, so they stay.
-                    if let Some(upload) = &pins.published {
+                    for upload in &pins.published {
                         applier.queued_resumable(upload)?;
                     }
                     for row in &pins.link_rows {

@@ -22,12 +22,12 @@ struct QueuedUsage<'a> {
 impl Committer {
     /// Refuses a change by which the association or the account of its source would exceed a quota.
     ///
-    /// `published` ends the upload resource whose file the change publishes. Its bytes count already.
+    /// `published` ends the upload resources whose file the change publishes. Their bytes count already.
     pub(super) fn check_quota(
         &self,
         source: &ChangeSource,
         resolved: &ResolvedChange,
-        published: Option<&ResumableChange>,
+        published: &[ResumableChange],
     ) -> Result<(), StoreError> {
         let Some(quota) = &source.quota else { return Ok(()) };
         let ResolvedChange { change, usage } = resolved;

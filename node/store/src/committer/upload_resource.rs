@@ -6,8 +6,8 @@
 //!
 //! # Crash
 //!
-//! The change of the file and the end of its upload are in one batch of the log. After a crash there are both or none,
-//! and the file has exactly one event.
+//! The change of the file and the ends of its upload and parts are in one batch of the log. After a crash there are all
+//! or none, and the file has exactly one event.
 
 use std::ops::ControlFlow;
 
@@ -15,19 +15,21 @@ use filegrid_base::clock;
 use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
 
 use super::commit::ChangePins;
-use super::{ChangeId, Committer, Submission, UploadLink};
+use super::{ChangeId, Committer, Submission, check_link};
 use crate::StoreError;
 use crate::kv::KvBatch;
-use crate::limits::UPLOAD_RESOURCES_MAX_COUNT;
+use crate::limits::{UPLOAD_PARTS_MAX_COUNT, UPLOAD_RESOURCES_MAX_COUNT};
 use crate::log::WritePriority;
 use crate::resumable::{
-    PublishedUpload, ResumableChange, UploadInfo, UploadResource, published_keys, resource_key,
+    PublishedUpload, ResourceFacts, ResumableChange, UploadInfo, UploadResource, published_keys, resource_key,
 };
 
 /// Uploads that end in one step of the expiry: some 100 KiB of records.
 const ENDED_MAX_COUNT: usize = 1000;
 /// Rows that the expiry reads in one step: a millisecond.
 const ROWS_STEP_COUNT: usize = 1000;
+/// Time in which a client creates all parts of a file. A younger empty part is not abandoned.
+const PARTS_CREATION_MS: i64 = 10_000;
 
 /// A command for an upload resource.
 #[derive(Debug, Clone)]
@@ -54,6 +56,10 @@ pub enum UploadOp {
         info: UploadInfo,
         /// Complete content.
         content: FileContent,
+        /// ID and length of each part whose extents the content has. They end too.
+        parts: Vec<(Id, u64)>,
+        /// The parts as the client has named them; empty without any.
+        joined: String,
     },
     /// End the upload, and forget a published one.
     End,
@@ -94,7 +100,6 @@ impl Committer {
         match op {
             UploadOp::Store { info, content } => {
                 let now_ms = clock::now_ms();
-                let link = info.link.clone();
                 let bytes = match length {
                     // There must be room for the whole file before its first byte.
                     None => info.length.unwrap_or(content.size),
@@ -104,10 +109,7 @@ impl Committer {
                 let store = || {
                     self.check_writable(WritePriority::Upload)?;
                     self.check_upload(association, &key, length)?;
-                    let mut changes = match &link {
-                        Some(link) => self.end_others(association, link, &key, length.is_none(), bytes)?,
-                        None => Vec::new(),
-                    };
+                    let mut changes = self.end_others(&upload, length.is_none(), bytes)?;
                     changes.push(ResumableChange::Stored(Box::new(upload.clone())));
                     self.check_upload_quota(association, &source, &changes)?;
                     self.append_resumable(changes, &inline_blobs, &mut pins, WritePriority::Upload)
@@ -115,21 +117,31 @@ impl Committer {
                 let applied = self.when_fits(association, store).await?;
                 applied.await.map_err(|_| StoreError::Fenced)?;
             }
-            UploadOp::Publish { info, content } => {
+            UploadOp::Publish {
+                info,
+                content,
+                parts,
+                joined,
+            } => {
                 let note = PublishedUpload {
                     time_ms: clock::now_ms(),
                     length: content.size,
                     metadata: info.metadata.clone(),
+                    file: Some((info.path.clone(), 0)),
+                    joined,
                 };
+                let mut published = vec![ResumableChange::Published(key.clone(), note)];
+                let part_keys = parts.iter().map(|(part, _)| resource_key(association, *part));
+                published.extend(part_keys.map(ResumableChange::Ended));
                 let command = publish(&info, content);
                 let mut pins = ChangePins {
                     _large: pins,
-                    published: Some(ResumableChange::Published(key.clone(), note)),
+                    published,
                     ..ChangePins::default()
                 };
                 let publish = || {
-                    if length.is_some() {
-                        self.check_upload(association, &key, length)?;
+                    for (id, length) in continued.iter().chain(&parts) {
+                        self.check_upload(association, &resource_key(association, *id), Some(*length))?;
                     }
                     self.submit(association, &source, &command, &inline_blobs, &mut pins)
                 };
@@ -170,25 +182,86 @@ impl Committer {
 
     /// Returns the changes that end other unfinished uploads of the same link.
     ///
-    /// Otherwise whoever has the link could fill the disk with them. A signed link has one upload, and a share link has
-    /// room for `bytes` more.
+    /// Otherwise whoever has the link could fill the disk with them. A share link has room for `bytes` more. A signed
+    /// link has one upload, or the parts of one file: a part ends older ones if it needs their room.
     fn end_others(
         &self,
-        association: AssociationId,
-        link: &UploadLink,
-        key: &[u8],
+        upload: &UploadResource,
         is_new: bool,
         bytes: u64,
     ) -> Result<Vec<ResumableChange>, StoreError> {
+        let (association, key) = (upload.association, upload.key());
+        let Some(link) = &upload.info.link else {
+            return Ok(Vec::new());
+        };
         if let Some(limits) = &link.share {
-            return self.make_share_room(association, link, limits, key, bytes);
+            return self.make_share_room(association, link, limits, &key, bytes);
         }
         let uploads = self.resumable_uploads.borrow();
-        let others = uploads.of_link(association, &link.id).into_iter();
-        let others = others.filter(|_| is_new);
-        Ok(others
-            .map(|(other, _)| ResumableChange::Ended(other.clone()))
-            .collect())
+        let (mut parts, mut ended) = (Vec::new(), Vec::new());
+        for (other, known) in uploads.of_link(association, &link.id) {
+            match &known.resource {
+                _ if *other == key => {}
+                Some(facts) if facts.is_part && upload.info.is_part() => {
+                    parts.push((other, known, facts.length.max(known.bytes)));
+                }
+                _ if is_new => ended.push(ResumableChange::Ended(other.clone())),
+                _ => {}
+            }
+        }
+        let claimed: u128 = parts.iter().map(|(.., length)| u128::from(*length)).sum();
+        let (mut count, mut total) = (parts.len(), claimed + u128::from(bytes));
+        let fits = |count: usize, total: u128| {
+            count < UPLOAD_PARTS_MAX_COUNT && link.max_bytes.is_none_or(|max| total <= u128::from(max))
+        };
+        for (other, known, length) in parts {
+            let may_be_former = known.bytes > 0 || known.kept_at < upload.row.mtime - PARTS_CREATION_MS;
+            if may_be_former && *other < key && !fits(count, total) {
+                count -= 1;
+                total -= u128::from(length);
+                ended.push(ResumableChange::Ended(other.clone()));
+            }
+        }
+        if fits(count, total) {
+            Ok(ended)
+        } else {
+            Err(StoreError::ShareFull)
+        }
+    }
+
+    /// Ends upload resources that can never be completed.
+    ///
+    /// Their signed link has ended, or `is_deleted` returns true because their creator or share link is gone. Reads a
+    /// limited number after `cursor`, and sets that to the last one, or clears it at the end.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced.
+    pub async fn end_hopeless_uploads(
+        &self,
+        cursor: &mut Vec<u8>,
+        is_deleted: &dyn Fn(&ResourceFacts) -> bool,
+    ) -> Result<(), StoreError> {
+        let has_link_ended = |facts: &ResourceFacts| match (&facts.link, facts.signed_until_ms) {
+            (Some(link), Some(until_ms)) => {
+                let checked = check_link(self.rows.snapshot().as_ref(), facts.association, link);
+                until_ms <= clock::now_ms() || matches!(checked, Err(StoreError::LinkEnded))
+            }
+            _ => false,
+        };
+        let mut keys = Vec::new();
+        {
+            let (uploads, after) = (self.resumable_uploads.borrow(), std::mem::take(cursor));
+            for (count, (key, facts)) in (1..=ROWS_STEP_COUNT).zip(uploads.resources_after(&after)) {
+                if is_deleted(facts) || has_link_ended(facts) {
+                    keys.push(key.clone());
+                }
+                if count == ROWS_STEP_COUNT {
+                    cursor.clone_from(key);
+                }
+            }
+        }
+        self.end(keys).await
     }
 
     /// Ends upload resources for which `is_over` returns true. Returns true if more of them may remain.

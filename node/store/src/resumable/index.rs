@@ -1,11 +1,11 @@
 //! Index of a log's resumable uploads in memory, with the limits on their number and size.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 use filegrid_tree::{AssociationId, BlobId, Change, DirId, Id, Op, Row, View, keys};
 
-use super::{ResumableChange, ResumableUpload, UploadResource, account, names, resource_key};
+use super::{ResumableChange, ResumableUpload, UploadInfo, UploadResource, account, names, resource_key};
 use crate::StoreError;
 use crate::limits::{
     RESUMABLE_ACCOUNT_MAX_BYTES, RESUMABLE_ACCOUNT_MAX_COUNT, RESUMABLE_ASSOCIATION_PART,
@@ -24,8 +24,42 @@ pub(crate) struct IndexEntry {
     pub bytes: u64,
     pub kept_at: i64,
     pub blobs: Vec<BlobId>,
-    /// ID of the signed link or share link that has begun an upload resource.
+    /// Facts about an upload resource.
+    pub resource: Option<ResourceFacts>,
+}
+
+/// Facts about an upload resource that decide if it may stay.
+#[derive(Debug, Clone)]
+pub struct ResourceFacts {
+    /// Association of the upload.
+    pub association: AssociationId,
+    /// AccessKey of the API user that has created it, or `Username` of the account.
+    pub creator: String,
+    /// ID of the account; `None` for an API user.
+    pub account: Option<u64>,
+    /// ID of the signed link or share link that has begun it.
     pub link: Option<String>,
+    /// Time until which a signed link takes it, in Unix milliseconds; `None` without such a link.
+    pub signed_until_ms: Option<i64>,
+    /// True for a part of a file.
+    pub(crate) is_part: bool,
+    /// Announced length in bytes; 0 if it is unknown.
+    pub(crate) length: u64,
+}
+
+impl ResourceFacts {
+    fn of(association: AssociationId, info: &UploadInfo) -> Self {
+        let link = info.link.as_ref();
+        Self {
+            association,
+            creator: info.creator.clone(),
+            account: info.account,
+            link: link.map(|link| link.id.clone()),
+            signed_until_ms: link.filter(|link| link.share.is_none()).map(|link| link.until_ms),
+            is_part: info.is_part(),
+            length: info.length.unwrap_or(0),
+        }
+    }
 }
 
 impl IndexEntry {
@@ -38,7 +72,7 @@ impl IndexEntry {
             bytes: upload.row.size,
             kept_at: upload.row.mtime,
             blobs: upload.blobs(),
-            link: None,
+            resource: None,
         }
     }
 
@@ -51,7 +85,7 @@ impl IndexEntry {
             bytes: upload.row.size,
             kept_at: upload.row.mtime,
             blobs: upload.blobs(),
-            link: upload.info.link.as_ref().map(|link| link.id.clone()),
+            resource: Some(ResourceFacts::of(upload.association, &upload.info)),
         }
     }
 
@@ -156,9 +190,23 @@ impl ResumableIndex {
     pub(crate) fn of_link(&self, association: AssociationId, link: &str) -> Vec<(&Vec<u8>, &IndexEntry)> {
         let [first, last] = [[0; 16], [u8::MAX; 16]].map(|id| resource_key(association, Id(id)));
         let resources = self.resources.range(first..=last);
+        let has_link = |facts: &ResourceFacts| facts.link.as_deref() == Some(link);
         resources
-            .filter(|(_, known)| known.link.as_deref() == Some(link) && !self.ending.contains(&known.id))
+            .filter(|(_, known)| {
+                known.resource.as_ref().is_some_and(has_link) && !self.ending.contains(&known.id)
+            })
             .collect()
+    }
+
+    /// Returns the upload resources behind a key, with their keys.
+    pub(crate) fn resources_after(
+        &self,
+        key: &[u8],
+    ) -> impl Iterator<Item = (&Vec<u8>, &ResourceFacts)> + use<'_> {
+        let resources = self
+            .resources
+            .range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
+        resources.filter_map(|(key, known)| Some((key, known.resource.as_ref()?)))
     }
 
     fn find(&self, key: &[u8]) -> Option<&IndexEntry> {
@@ -182,9 +230,9 @@ impl ResumableIndex {
 
     /// Returns the keys of the uploads that end with a change, because their files change.
     ///
-    /// `published` ends the upload resource whose file the change publishes.
-    pub(crate) fn ended_by(&self, change: &Change, published: Option<&ResumableChange>) -> Vec<Vec<u8>> {
-        let mut ended: Vec<_> = published.into_iter().map(|end| end.key().into_owned()).collect();
+    /// `published` ends the upload resources whose file the change publishes.
+    pub(crate) fn ended_by(&self, change: &Change, published: &[ResumableChange]) -> Vec<Vec<u8>> {
+        let mut ended: Vec<_> = published.iter().map(|end| end.key().into_owned()).collect();
         if self.is_empty() {
             return ended;
         }
@@ -218,8 +266,8 @@ impl ResumableIndex {
         ended
     }
 
-    /// Notes that a change is queued. `published` ends the upload whose file it publishes.
-    pub(crate) fn note_change(&mut self, change: &Change, published: Option<&ResumableChange>) {
+    /// Notes that a change is queued. `published` ends the uploads whose file it publishes.
+    pub(crate) fn note_change(&mut self, change: &Change, published: &[ResumableChange]) {
         for key in self.ended_by(change, published) {
             self.mark_ending(&key);
         }

@@ -1,5 +1,6 @@
 //! Finds and opens resumable uploads.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use filegrid_base::clock;
@@ -73,6 +74,31 @@ impl Store {
         let oldest_ms = clock::now_ms() - PUBLISHED_UPLOAD_LIFETIME_MS;
         let published = published.filter(|note| note.time_ms > oldest_ms);
         Ok(published.map(UploadState::Published))
+    }
+
+    /// Returns up to `max` unfinished upload resources of an association, behind the ID `after`.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn upload_resources(
+        &self,
+        association: AssociationId,
+        after: Option<Id>,
+        max: usize,
+    ) -> Result<Vec<UploadResource>, StoreError> {
+        let bounds = [after.unwrap_or(Id([0; 16])), Id([u8::MAX; 16])];
+        let [from, to] = bounds.map(|id| [resource_key(association, id), vec![0]].concat());
+        let mut found = Vec::new();
+        self.view().scan(&from, &to, &mut |key, value| {
+            found.extend(UploadResource::decode(key, value));
+            if found.len() < max {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(found)
     }
 
     /// Returns the resumable upload of an account to a path.

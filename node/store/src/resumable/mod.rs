@@ -22,6 +22,7 @@ use std::borrow::Cow;
 
 use filegrid_tree::{AssociationId, BlobId, DirId, Fields, FileContent, FileRow, Id, Protocol, Row};
 
+pub use self::index::ResourceFacts;
 pub use self::lookup::{OpenUpload, UploadState};
 pub use self::upload_lock::{UploadLock, UploadLocks};
 pub use self::upload_resource::{PublishedUpload, UploadInfo, UploadResource};

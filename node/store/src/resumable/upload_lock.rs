@@ -65,13 +65,24 @@ impl UploadLocks {
             holder.next = Some(next);
             return Err(released);
         }
+        Ok(self.hold(&mut holders, id))
+    }
+
+    /// Locks an upload unless a request works on it.
+    #[must_use]
+    pub fn lock_if_idle(&self, id: Id) -> Option<UploadLock> {
+        let mut holders = self.holders();
+        (!holders.contains_key(&id)).then(|| self.hold(&mut holders, id))
+    }
+
+    fn hold(&self, holders: &mut HashMap<Id, Holder>, id: Id) -> UploadLock {
         let (holder, ended) = Holder::new();
         holders.insert(id, holder);
-        Ok(UploadLock {
+        UploadLock {
             locks: self.clone(),
             id,
             ended,
-        })
+        }
     }
 
     fn holders(&self) -> MutexGuard<'_, HashMap<Id, Holder>> {
@@ -92,18 +103,9 @@ impl Drop for UploadLock {
         let next = {
             let mut holders = self.locks.holders();
             let next = holders.remove(&self.id).and_then(|holder| holder.next);
-            next.map(|next| {
-                let (holder, ended) = Holder::new();
-                holders.insert(self.id, holder);
-                (next, ended)
-            })
+            next.map(|next| (next, self.locks.hold(&mut holders, self.id)))
         };
-        if let Some((next, ended)) = next {
-            let lock = Self {
-                locks: self.locks.clone(),
-                id: self.id,
-                ended,
-            };
+        if let Some((next, lock)) = next {
             // If that request has gone, its lock is dropped here, which releases the upload.
             drop(next.send(lock));
         }

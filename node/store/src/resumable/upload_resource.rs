@@ -10,7 +10,7 @@
 //!
 //! Key of a published one: `c`, log, association (16), ID (16). Value: JSON of [`PublishedUpload`].
 
-use filegrid_tree::{AssociationId, BlobId, FileContent, FileRow, Id, Protocol, Row};
+use filegrid_tree::{AssociationId, BlobId, Change, FileContent, FileRow, Id, Op, Protocol, Row, TreePath};
 use serde::{Deserialize, Serialize};
 
 use crate::UploadLink;
@@ -19,7 +19,7 @@ use crate::UploadLink;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UploadInfo {
-    /// Path of the file in the tree of the association.
+    /// Path of the file in the tree of the association; `/` for a [part](UploadInfo::is_part).
     pub path: String,
     /// AccessKey of the API user that has created the upload, or `Username` of the account.
     pub creator: String,
@@ -39,6 +39,14 @@ pub struct UploadInfo {
 }
 
 impl UploadInfo {
+    /// Returns true for a part of a file, which another upload joins with the other parts.
+    ///
+    /// Its path is the root directory. No file can replace that, so no version of the program can publish a part.
+    #[must_use]
+    pub fn is_part(&self) -> bool {
+        self.path == "/"
+    }
+
     /// Returns true if the file gets another name in place of one that is taken.
     #[must_use]
     pub fn takes_free_name(&self) -> bool {
@@ -67,7 +75,7 @@ pub struct UploadResource {
 }
 
 /// Note about an upload resource whose file was published.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PublishedUpload {
     /// Time of the publication in Unix milliseconds.
@@ -76,6 +84,12 @@ pub struct PublishedUpload {
     pub length: u64,
     /// Metadata as the client has sent them.
     pub metadata: String,
+    /// Path and version of the file; `None` in notes of version 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<(String, u64)>,
+    /// Parts that it has joined, as the client has named them; empty for another upload.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub joined: String,
 }
 
 /// Returns the key of an upload resource.
@@ -173,6 +187,22 @@ impl UploadResource {
 }
 
 impl PublishedUpload {
+    /// Takes the name and the version of the file from the change that publishes it.
+    pub(crate) fn name_file(&mut self, change: &Change) {
+        let put = change.ops.iter().rev().find_map(|op| match op {
+            Op::Put {
+                name,
+                row: Row::File(row),
+                ..
+            } => Some((name, row.version)),
+            _ => None,
+        });
+        if let (Some((path, version)), Some((name, published))) = (&mut self.file, put) {
+            let directory = TreePath::from_walk(path).parent().unwrap_or_default();
+            (*path, *version) = (directory.join(&TreePath::from_walk(name)).to_string(), published);
+        }
+    }
+
     /// Encodes the value of the note.
     #[must_use]
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -237,6 +267,8 @@ mod tests {
                 time_ms: 5,
                 length: received,
                 metadata: upload.info.metadata.clone(),
+                file: length.map(|version| (path.clone(), version)),
+                joined: String::new(),
             };
             let published = ResumableChange::Published(upload.key(), note);
             prop_assert_eq!(ResumableChange::decode(&published.encode()), Some(published));

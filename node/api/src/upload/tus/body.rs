@@ -5,9 +5,8 @@ use std::pin::pin;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_files::Source;
+use filegrid_files::{Source, UploadChunk, UploadLock};
 use filegrid_http::exchange::Exchange;
-use filegrid_store::UploadLock;
 use futures::future::{Either, select};
 
 use super::headers::{Checksum, check_content_type};
@@ -43,16 +42,6 @@ impl<'e> TusBody<'e> {
             left,
             checksum,
         })
-    }
-
-    /// Returns true if the client has sent a checksum, without which no byte may be stored.
-    pub(super) fn has_checksum(&self) -> bool {
-        self.checksum.is_some()
-    }
-
-    /// Compares the checksum after the last byte.
-    pub(super) fn verify(self) -> Result<(), Error> {
-        self.checksum.map_or(Ok(()), Checksum::verify)
     }
 
     /// Checks that the body has no further byte.
@@ -92,6 +81,16 @@ impl<'e> TusBody<'e> {
                 "a newer request continues this upload".to_owned(),
             ))
         })
+    }
+}
+
+impl UploadChunk for TusBody<'_> {
+    fn has_checksum(&self) -> bool {
+        self.checksum.is_some()
+    }
+
+    fn verify(self) -> Result<(), Error> {
+        self.checksum.map_or(Ok(()), Checksum::verify)
     }
 }
 

@@ -1,149 +1,127 @@
-//! `POST /api/uploads`.
+//! `POST /api/uploads`, and the same request to a link.
 
-use std::rc::Rc;
-
-use filegrid_auth::Principal;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_files::{ActiveUpload, check_file_length};
+use filegrid_files::{NewUpload, UserFiles};
 use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_http::upload_body::check_space;
 use filegrid_http::urlencoded::pairs;
-use filegrid_store::{ChangeSource, UploadInfo, UploadLink};
-use filegrid_tree::{AssociationId, TreePath};
+use filegrid_tree::{Id, TreePath};
 
 use super::body::TusBody;
-use super::headers::{Metadata, check_version, new_length};
-use super::{CONTEXT, with_progress};
-use crate::{Api, check_length, path_of};
+use super::headers::{Concat, Metadata, check_version, may_hide_tls, new_length};
+use super::{CONTEXT, log_creator, with_progress};
+use crate::response::empty;
+use crate::{Api, parse_path};
+
+/// Beginning of the path in the URL of an upload.
+const URL_PATH: &str = "/api/uploads/";
 
 impl Api {
     /// Creates an upload. The request may have its first bytes, or all of them.
-    pub(crate) async fn create_upload(
-        &self,
-        exchange: &mut Exchange,
-        principal: Rc<Principal>,
-    ) -> Result<(), Error> {
-        check_version(exchange.head())?;
-        let info = upload_info(exchange.head(), &principal)?;
-        let source = exchange.files()?.source();
-        self.begin_upload(exchange, principal.association, source, info)
-            .await
+    pub(crate) async fn create_upload(&self, exchange: &mut Exchange, _: UserFiles) -> Result<(), Error> {
+        let is_new = match exchange.head().header("if-none-match") {
+            None => false,
+            Some(b"*") => true,
+            Some(_) => {
+                let detail = "If-None-Match must be *, which prevents that a file is replaced";
+                return Err(Error::BadRequest(detail.to_owned()));
+            }
+        };
+        self.begin_upload(exchange, is_new, named_path).await
     }
 
-    /// Creates an upload in the directory of the request's link.
-    ///
-    /// `name` is that of the file if the link has one.
+    /// Creates an upload in the directory of a link. `name` is that of the file if the link has one.
     pub(crate) async fn create_linked_upload(
         &self,
         exchange: &mut Exchange,
         name: Option<&str>,
     ) -> Result<(), Error> {
-        check_version(exchange.head())?;
-        let files = exchange.files()?;
-        let link = files.grant().creator().zip(files.grant().link());
-        let (principal, link) = link.ok_or_else(|| Error::Internal("the upload has no link".to_owned()))?;
-        let info = linked_info(exchange.head(), principal, link.clone(), name)?;
-        let source = exchange.files()?.source();
-        self.begin_upload(exchange, principal.association, source, info)
-            .await
+        let path = |_: &RequestHead, metadata: &Metadata| match name {
+            Some(name) => Ok(TreePath::from_walk(name)),
+            None => metadata.file_path(),
+        };
+        self.begin_upload(exchange, true, path).await
     }
 
+    /// Creates an upload to the path that `path` returns, from the root of the request on.
     async fn begin_upload(
         &self,
         exchange: &mut Exchange,
-        association: AssociationId,
-        source: ChangeSource,
-        info: UploadInfo,
+        is_new: bool,
+        path: impl FnOnce(&RequestHead, &Metadata) -> Result<TreePath, Error>,
     ) -> Result<(), Error> {
-        exchange.log().path.clone_from(&info.path);
-        match info.length {
-            Some(length) => exchange.files()?.check_disk(length).await?,
-            None => check_space(exchange).await?,
-        }
-        let (announced, left) = (exchange.body_remaining(), info.max_length());
-        let mut upload = ActiveUpload::create(&self.store, association, source, info)?;
-        let mut body = TusBody::new(exchange, None, left)?;
-        let (content, broken) = upload.receive(&mut body, announced, false).await?;
-        if let Some(error) = broken {
-            // The client does not know the URL, so it cannot continue.
-            return Err(error);
-        }
-        body.verify()?;
-        let mut change = None;
-        if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, &mut upload, content);
-            change = Some(published.await?);
+        let files = exchange.files()?;
+        log_creator(exchange, &files);
+        let head = exchange.head();
+        check_version(head)?;
+        let concat = Concat::parse(head)?;
+        let (length, metadata) = (new_length(head, &concat)?, Metadata::parse(head)?);
+        let path = match concat {
+            Concat::Partial => None,
+            Concat::None | Concat::Final(_) => Some(files.path(&path(head, &metadata)?)?),
+        };
+        exchange.log().path = path.as_ref().unwrap_or(files.root()).to_string();
+        let mut upload = files.create_upload(NewUpload {
+            path,
+            length,
+            is_new,
+            metadata: metadata.text,
+        })?;
+        if let Concat::Final(urls) = concat {
+            TusBody::new(exchange, None, 0)?.expect_end().await?;
+            upload.join(&self.parts_of(&files, &urls)?, urls).await?;
         } else {
-            upload.store(content).await?;
+            match length {
+                Some(length) => files.check_disk(length).await?,
+                None => check_space(exchange).await?,
+            }
+            let announced = exchange.body_remaining();
+            let body = TusBody::new(exchange, None, upload.bytes_left())?;
+            upload.append(body, announced).await?;
         }
-        let id = upload
-            .id()
-            .ok_or_else(|| Error::Internal("cannot create an upload: it has no ID".to_owned()))?;
-        let sealed = self
-            .secrets
-            .seal(CONTEXT, &[*association.as_bytes(), id.0].concat())?;
-        // Behind a TLS proxy, an absolute URL could have the wrong scheme.
-        let url = format!("/api/uploads/{sealed}");
+        let status = upload.status()?;
+        let facts = [*files.association().as_bytes(), status.id.0].concat();
+        let url = format!(
+            "{}{URL_PATH}{}",
+            self.upload_base(exchange),
+            self.secrets.seal(CONTEXT, &facts)?
+        );
         let head = self.head(exchange, 201).field("Location", &url);
-        let head = with_progress(head, &upload, change.as_ref(), clock::now_ms());
-        self.reply_to_upload(exchange, association, head).await
+        if let Some(shard) = files.preferred_shard() {
+            exchange.prefer_shard(shard);
+        }
+        let head = with_progress(exchange, head, &status);
+        exchange.reply(empty(head)).await
+    }
+
+    /// Returns the scheme and the host of an upload's URL; nothing where they would be a guess.
+    fn upload_base(&self, exchange: &Exchange) -> String {
+        let is_known =
+            self.settings.external_url.is_some() || exchange.is_encrypted() || !may_hide_tls(exchange.head());
+        let base = is_known.then(|| self.base_url(exchange).ok());
+        base.flatten().unwrap_or_default()
+    }
+
+    /// Returns the IDs in the URLs of parts, which may be absolute or relative.
+    fn parts_of(&self, files: &UserFiles, urls: &str) -> Result<Vec<Id>, Error> {
+        let id_of = |url: &str| {
+            let (_, sealed) = url.rsplit_once(URL_PATH)?;
+            let (association, id) = self.unseal_url(sealed).ok()?;
+            (association == files.association()).then_some(id)
+        };
+        let ids: Option<Vec<_>> = urls.split_ascii_whitespace().map(id_of).collect();
+        ids.ok_or_else(|| {
+            Error::BadRequest("Upload-Concat has a URL that is not that of an upload".to_owned())
+        })
     }
 }
 
-/// Returns the facts about a new upload.
-fn upload_info(head: &RequestHead, principal: &Principal) -> Result<UploadInfo, Error> {
-    let length = new_length(head)?;
-    let metadata = Metadata::parse(head)?;
+/// Returns the path that the query and the metadata of a request name.
+fn named_path(head: &RequestHead, metadata: &Metadata) -> Result<TreePath, Error> {
     let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
     let directory = match parameters.find(|(name, _)| name == "path") {
-        Some((_, path)) => path.into_owned(),
-        None => metadata.get("path")?.unwrap_or("/").to_owned(),
+        Some((_, path)) => parse_path(&path)?,
+        None => parse_path(metadata.path("path")?.unwrap_or("/"))?,
     };
-    let directory = path_of(principal, &directory)?;
-    let path = check_length(directory.join(&metadata.file_path()?))?;
-    let is_new = match head.header("if-none-match") {
-        // A write-only account replaces no files.
-        None => principal.is_write_only,
-        Some(b"*") => true,
-        Some(_) => {
-            let detail = "If-None-Match must be *, which prevents that a file is replaced";
-            return Err(Error::BadRequest(detail.to_owned()));
-        }
-    };
-    Ok(UploadInfo {
-        path: path.to_string(),
-        creator: principal.access_key.clone(),
-        account: principal.account,
-        root: principal.root.to_string(),
-        length,
-        is_new,
-        metadata: metadata.text,
-        link: None,
-    })
-}
-
-/// Returns the facts about a new upload by a signed link.
-fn linked_info(
-    head: &RequestHead,
-    principal: &Principal,
-    link: UploadLink,
-    name: Option<&str>,
-) -> Result<UploadInfo, Error> {
-    let (length, metadata) = (new_length(head)?, Metadata::parse(head)?);
-    check_file_length(length.unwrap_or(0), link.max_bytes.unwrap_or(u64::MAX))?;
-    let name = match name {
-        Some(name) => TreePath::from_walk(name),
-        None => metadata.file_path()?,
-    };
-    Ok(UploadInfo {
-        path: check_length(principal.root.join(&name))?.to_string(),
-        creator: principal.access_key.clone(),
-        account: principal.account,
-        root: principal.root.to_string(),
-        length,
-        is_new: true,
-        metadata: metadata.text,
-        link: Some(link),
-    })
+    Ok(directory.join(&metadata.file_path()?))
 }

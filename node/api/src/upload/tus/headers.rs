@@ -6,6 +6,7 @@ use base64::engine::{DecodePaddingMode, Engine as _, GeneralPurpose, GeneralPurp
 use filegrid_auth::{LINK_PATH, SHARE_PATH};
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{RequestHead, ResponseHead};
+use filegrid_http::upload_body::has_media_type;
 use filegrid_tree::TreePath;
 
 use crate::limits::UPLOAD_METADATA_MAX_BYTES;
@@ -13,7 +14,7 @@ use crate::limits::UPLOAD_METADATA_MAX_BYTES;
 /// Version of the protocol.
 const VERSION: &str = "1.0.0";
 const EXTENSIONS: &str =
-    "creation,creation-with-upload,creation-defer-length,expiration,checksum,termination";
+    "creation,creation-with-upload,creation-defer-length,expiration,checksum,termination,concatenation";
 /// Algorithms for checksums, in the order of the names.
 const CHECKSUMS: [(&str, &digest::Algorithm); 4] = [
     ("sha1", &digest::SHA1_FOR_LEGACY_USE_ONLY),
@@ -22,23 +23,12 @@ const CHECKSUMS: [(&str, &digest::Algorithm); 4] = [
     ("sha512", &digest::SHA512),
 ];
 /// Content type of bodies with bytes of an upload.
-const CONTENT_TYPE: &[u8] = b"application/offset+octet-stream";
+const CONTENT_TYPE: &str = "application/offset+octet-stream";
 /// Base64 with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-
-/// Returns the method of a request.
-///
-/// Clients that cannot send `PATCH` name it in a field, and send `POST`. Only routes for tus accept that.
-pub(crate) fn method_of(head: &RequestHead) -> &str {
-    let named = head.header("x-http-method-override");
-    let named = named
-        .filter(|_| is_tus(head))
-        .and_then(|name| std::str::from_utf8(name).ok());
-    named.map_or_else(|| head.method(), str::trim)
-}
 
 /// Returns true for the routes that speak tus.
 ///
@@ -61,7 +51,7 @@ pub(crate) fn with_tus_fields(request: &RequestHead, head: ResponseHead) -> Resp
         return head;
     }
     let head = head.field("Tus-Resumable", VERSION).field("Tus-Version", VERSION);
-    if method_of(request) != "OPTIONS" {
+    if request.method() != "OPTIONS" {
         return head;
     }
     let checksums = CHECKSUMS.map(|(name, _)| name).join(",");
@@ -81,9 +71,7 @@ pub(super) fn check_version(head: &RequestHead) -> Result<(), Error> {
 
 /// Refuses a body that does not contain bytes of an upload.
 pub(super) fn check_content_type(head: &RequestHead) -> Result<(), Error> {
-    let kind = head.header("content-type").unwrap_or_default();
-    let media = kind.split(|byte| *byte == b';').next().unwrap_or_default();
-    if media.trim_ascii().eq_ignore_ascii_case(CONTENT_TYPE) {
+    if has_media_type(head, CONTENT_TYPE) {
         return Ok(());
     }
     Err(Error::UnsupportedMedia(
@@ -106,11 +94,59 @@ pub(super) fn number(head: &RequestHead, name: &str) -> Result<Option<u64>, Erro
         .ok_or_else(|| Error::BadRequest(format!("{name} is not a number of bytes")))
 }
 
-/// Returns the length of a new upload; `None` if the client will send it later.
-pub(super) fn new_length(head: &RequestHead) -> Result<Option<u64>, Error> {
+/// Returns true if a plain request may have passed a proxy that the client reaches by HTTPS.
+pub(super) fn may_hide_tls(head: &RequestHead) -> bool {
+    let proxy_fields = [
+        "forwarded",
+        "via",
+        "x-forwarded-for",
+        "x-forwarded-proto",
+        "x-real-ip",
+    ];
+    let has_https_page = head
+        .header("origin")
+        .is_some_and(|origin| origin.starts_with(b"https:"));
+    has_https_page || proxy_fields.iter().any(|name| head.header(name).is_some())
+}
+
+/// Role of a new upload in the concatenation of parts.
+pub(super) enum Concat {
+    /// It is a file of its own.
+    None,
+    /// It is a part.
+    Partial,
+    /// It joins the parts with these URLs, separated by spaces.
+    Final(String),
+}
+
+impl Concat {
+    /// Parses the field `Upload-Concat`.
+    pub(super) fn parse(head: &RequestHead) -> Result<Self, Error> {
+        let Some(field) = head.header("upload-concat") else {
+            return Ok(Self::None);
+        };
+        let text = printable(field).unwrap_or_default();
+        match text.strip_prefix("final;") {
+            Some(urls) if !urls.trim().is_empty() => Ok(Self::Final(urls.to_owned())),
+            None if text == "partial" => Ok(Self::Partial),
+            _ => Err(Error::BadRequest(
+                "Upload-Concat is malformed: send partial, or final; and the URLs of the parts".to_owned(),
+            )),
+        }
+    }
+}
+
+/// Returns the text of a field if a response may repeat it.
+fn printable(field: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(field).ok();
+    text.filter(|text| text.bytes().all(|byte| matches!(byte, b' '..=b'~')))
+}
+
+/// Returns the length of a new upload; `None` if the client will send it later, or its parts tell it.
+pub(super) fn new_length(head: &RequestHead, concat: &Concat) -> Result<Option<u64>, Error> {
     let length = number(head, "Upload-Length")?;
     match (length, head.header("upload-defer-length")) {
-        (Some(_), None) => Ok(length),
+        (_, None) if length.is_some() || matches!(concat, Concat::Final(_)) => Ok(length),
         (None, Some(b"1")) => Ok(None),
         _ => Err(Error::BadRequest(
             "send either Upload-Length, or Upload-Defer-Length: 1".to_owned(),
@@ -136,10 +172,8 @@ impl Metadata {
                 "Upload-Metadata is longer than {UPLOAD_METADATA_MAX_BYTES} bytes"
             )));
         }
-        let text = std::str::from_utf8(field)
-            .ok()
-            .filter(|text| text.bytes().all(|byte| matches!(byte, b' '..=b'~')))
-            .ok_or_else(|| malformed("it has other characters than those of ASCII"))?;
+        let text =
+            printable(field).ok_or_else(|| malformed("it has other characters than those of ASCII"))?;
         let mut metadata = Self {
             text: text.to_owned(),
             values: Vec::new(),
@@ -161,19 +195,25 @@ impl Metadata {
     }
 
     /// Returns a value as text; `None` if it is missing or empty.
-    pub(super) fn get(&self, key: &str) -> Result<Option<&str>, Error> {
+    fn get(&self, key: &str) -> Result<Option<&str>, Error> {
         let value = self.values.iter().find(|(known, _)| known == key);
         let text = value.map(|(_, value)| std::str::from_utf8(value)).transpose();
         let text = text.map_err(|_| Error::BadRequest(format!("{key} in Upload-Metadata is not UTF-8")))?;
         Ok(text.filter(|text| !text.is_empty()))
     }
 
+    /// Returns a value that is a path. Uppy sends a missing one as the text `null` or `undefined`.
+    pub(super) fn path(&self, key: &str) -> Result<Option<&str>, Error> {
+        Ok(self
+            .get(key)?
+            .filter(|path| !matches!(*path, "null" | "undefined")))
+    }
+
     /// Returns the path of the file below the upload directory.
     ///
-    /// Upload widgets send `relativePath` for a file of a folder, and the text `null` for others.
+    /// Upload widgets send `relativePath` for a file of a folder.
     pub(super) fn file_path(&self) -> Result<TreePath, Error> {
-        let relative = self.get("relativePath")?.filter(|path| *path != "null");
-        let name = match relative {
+        let name = match self.path("relativePath")? {
             Some(path) => path,
             None => self.get("filename")?.ok_or_else(|| {
                 Error::BadRequest("the upload has no name: send filename in Upload-Metadata".to_owned())
@@ -253,18 +293,22 @@ mod tests {
 
     #[test]
     fn only_upload_routes_take_the_method_of_a_field() {
-        let method = |line: &str| method_of(&head(line, "X-HTTP-Method-Override: PATCH\r\n")).to_owned();
+        let method = |line: &str| {
+            head(line, "X-HTTP-Method-Override: PATCH\r\n")
+                .method()
+                .to_owned()
+        };
         assert_eq!(method("POST /api/uploads/x"), "PATCH");
         assert_eq!(method("POST /api/uploads"), "PATCH");
         assert_eq!(method("POST /api/uploadsx"), "POST");
         assert_eq!(method("POST /api/delete"), "POST");
         assert_eq!(method("POST /l/x"), "POST");
-        assert_eq!(method_of(&head("HEAD /api/uploads/x", "")), "HEAD");
+        assert_eq!(method("GET /api/uploads/x"), "GET");
     }
 
     #[test]
     fn a_new_upload_has_a_length_or_defers_it() {
-        let length = |fields: &str| new_length(&head("POST /api/uploads", fields)).ok();
+        let length = |fields: &str| new_length(&head("POST /api/uploads", fields), &Concat::None).ok();
         assert_eq!(length("Upload-Length: 12\r\n"), Some(Some(12)));
         assert_eq!(length("Upload-Defer-Length: 1\r\n"), Some(None));
         for wrong in [

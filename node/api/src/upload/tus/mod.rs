@@ -5,6 +5,7 @@
 //! | `body` | bytes of an upload, until a newer request continues it |
 //! | `create` | new uploads |
 //! | `headers` | header fields of the protocol |
+//! | `list` | unfinished uploads as their owners list and cancel them |
 //!
 //! The URL of an upload is enough to continue, query or cancel it. It has the association and the ID in encrypted
 //! form, so nobody can guess it, and every node finds the home node.
@@ -12,20 +13,20 @@
 mod body;
 mod create;
 mod headers;
+mod list;
 
 use std::pin::pin;
+use std::rc::Rc;
 use std::time::Duration;
 
-use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::{clock, metrics, uring};
 use filegrid_common::calendar::http_date;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
-use filegrid_files::{ActiveUpload, StoredFile, check_file_length, end_upload};
+use filegrid_files::{ActiveUpload, FoundUpload, UploadLock, UploadStatus, UserFiles};
 use filegrid_http::exchange::{Caller, Exchange, RequestHead, ResponseHead};
 use filegrid_http::relay;
 use filegrid_http::upload_body::check_space;
-use filegrid_store::{ChangeId, OpenUpload, UploadLock, UploadResource, UploadState};
 use filegrid_tree::{AssociationId, Id};
 use futures::future::{Either, select};
 
@@ -36,7 +37,7 @@ use crate::limits::UPLOAD_WAIT_MAX;
 use crate::response::empty;
 use crate::response::secret_urls::without_token;
 
-pub(crate) use self::headers::{is_tus, method_of, with_tus_fields};
+pub(crate) use self::headers::{is_tus, with_tus_fields};
 
 /// Context of the encrypted part of a URL.
 const CONTEXT: &str = "upload";
@@ -56,58 +57,40 @@ impl Api {
         }
         check_version(exchange.head())?;
         let mut lock = self.lock_upload(id).await?;
-        let state = self.store.upload_state(association, id)?;
-        let mut state = state.ok_or_else(|| {
-            Error::Gone("the upload was cancelled, has expired, or was completed long ago".to_owned())
-        })?;
-        self.limit_upload(exchange, association, &mut state).await?;
-        let method = method_of(exchange.head()).to_owned();
-        let head = match (method.as_str(), state) {
-            ("DELETE", _) => {
-                end_upload(&self.store, association, id).await?;
+        let found = self.gate.find_upload(association, id)?;
+        if let Some((creator, path)) = found.creator_and_path() {
+            path.clone_into(&mut exchange.log().path);
+            exchange.log().caller = Caller::Named {
+                association: Some(association),
+                name: creator.to_owned(),
+            };
+        }
+        if let Err(error) = found.check_network(exchange.client().ip()) {
+            // A stranger must not learn that the URL is valid.
+            exchange.log().fail(&error);
+            return Err(unknown_upload());
+        }
+        let shard = found.preferred_shard();
+        let head = match exchange.head().method() {
+            "DELETE" => {
+                found.cancel().await?;
                 self.head(exchange, 204)
             }
-            ("PATCH", UploadState::Unfinished(upload)) => {
-                self.append_to_upload(exchange, *upload, &mut lock).await?
+            "PATCH" => {
+                let status = self.append_to_upload(exchange, found, &mut lock).await?;
+                with_progress(exchange, self.head(exchange, 204), &status)
             }
-            ("PATCH", UploadState::Published(upload)) => {
-                check_content_type(exchange.head())?;
-                check_offset(exchange.head(), upload.length)?;
-                TusBody::new(exchange, Some(&mut lock), 0)?.expect_end().await?;
-                let head = self.head(exchange, 204);
-                head.field("Upload-Offset", &upload.length.to_string())
-            }
-            (_, UploadState::Unfinished(upload)) => self.query_upload(exchange, *upload).await?,
-            (_, UploadState::Published(upload)) => {
-                let head = self.head(exchange, 200);
-                let head = with_facts(head, Some(upload.length), &upload.metadata);
-                head.field("Upload-Offset", &upload.length.to_string())
+            _ => {
+                let status = self.query_upload(exchange, found).await?;
+                with_progress(exchange, with_facts(self.head(exchange, 200), &status), &status)
             }
         };
         // The client may read the response slowly.
         drop(lock);
-        self.reply_to_upload(exchange, association, head).await
-    }
-
-    /// Applies the limits of an upload's creator to a request.
-    async fn limit_upload(
-        &self,
-        exchange: &mut Exchange,
-        association: AssociationId,
-        state: &mut UploadState,
-    ) -> Result<(), Error> {
-        let UploadState::Unfinished(upload) = state else {
-            return Ok(());
-        };
-        let grant = match self.gate.upload_grant(association, &mut upload.resource.info) {
-            Err(Error::Gone(_)) if method_of(exchange.head()) == "DELETE" => return Ok(()),
-            grant => grant?,
-        };
-        let entered = exchange.enter(&self.gate, grant, upload.resource.row.protocol);
-        entered
-            .await
-            .map(drop)
-            .map_err(|error| without_token(error, unknown_upload))
+        if let Some(shard) = shard {
+            exchange.prefer_shard(shard);
+        }
+        exchange.reply(empty(head)).await
     }
 
     /// Returns the association and the ID in the URL of an upload.
@@ -134,7 +117,7 @@ impl Api {
             let may_repeat = match &relayed {
                 Err(Error::Unavailable { .. }) => true,
                 // The node may have received the request.
-                Err(Error::Gateway(_)) => method_of(exchange.head()) == "HEAD",
+                Err(Error::Gateway(_)) => exchange.head().method() == "HEAD",
                 _ => false,
             };
             let has_time = clock::monotonic().duration_since(started) < UPLOAD_WAIT_MAX;
@@ -147,7 +130,7 @@ impl Api {
 
     /// Locks an upload for a request, after ending an older one that works on it.
     async fn lock_upload(&self, id: Id) -> Result<UploadLock, Error> {
-        let locked = self.store.upload_locks().lock(id);
+        let locked = self.gate.lock_upload(id);
         match select(pin!(locked), pin!(uring::sleep(UPLOAD_WAIT_MAX))).await {
             Either::Left((Some(lock), _)) => Ok(lock),
             _ => Err(Error::Locked(
@@ -156,97 +139,58 @@ impl Api {
         }
     }
 
-    /// Returns the response to `HEAD`. An upload that has all its bytes is published first.
-    async fn query_upload(&self, exchange: &mut Exchange, upload: OpenUpload) -> Result<ResponseHead, Error> {
-        let UploadResource { info, row, .. } = &upload.resource;
-        let last_byte_ms = row.mtime;
-        log_upload(exchange, &upload.resource);
-        let head = with_facts(self.head(exchange, 200), info.length, &info.metadata);
-        let source = exchange.files()?.source();
-        let mut upload = ActiveUpload::resume(&self.store, source, upload);
-        let change = match upload.unpublished() {
-            Some(content) => {
-                let published = self.publish_upload(exchange, &mut upload, content);
-                Some(published.await?)
-            }
-            None => None,
-        };
-        Ok(with_progress(head, &upload, change.as_ref(), last_byte_ms))
+    /// Enters the gate for the creator of an upload, and continues it.
+    async fn resume_upload(
+        &self,
+        exchange: &mut Exchange,
+        mut found: FoundUpload,
+    ) -> Result<ActiveUpload, Error> {
+        let (grant, protocol) = found.grant()?;
+        let entered = exchange.enter(&self.gate, grant, protocol).await;
+        let files = entered.map_err(|error| without_token(error, unknown_upload))?;
+        log_creator(exchange, &files);
+        found.resume(&files)
     }
 
-    /// Appends the body of a `PATCH`, and returns the response.
+    /// Returns the state for `HEAD`. An upload that has all its bytes is published first.
+    async fn query_upload(&self, exchange: &mut Exchange, found: FoundUpload) -> Result<UploadStatus, Error> {
+        if !found.awaits_publication() {
+            return found.status();
+        }
+        let mut upload = self.resume_upload(exchange, found).await?;
+        upload.publish_stored().await?;
+        upload.status()
+    }
+
+    /// Appends the body of a `PATCH`, and returns the new state.
     async fn append_to_upload(
         &self,
         exchange: &mut Exchange,
-        upload: OpenUpload,
+        found: FoundUpload,
         lock: &mut UploadLock,
-    ) -> Result<ResponseHead, Error> {
-        let resource = &upload.resource;
-        let mut last_byte_ms = resource.row.mtime;
-        log_upload(exchange, resource);
+    ) -> Result<UploadStatus, Error> {
+        let status = found.status()?;
+        if !status.joined.is_empty() {
+            return Err(Error::Forbidden(
+                "a final upload takes no bytes: its parts had them".to_owned(),
+            ));
+        }
         check_content_type(exchange.head())?;
-        check_offset(exchange.head(), resource.row.size)?;
+        check_offset(exchange.head(), status.offset)?;
+        if status.last_byte_ms.is_none() {
+            // The response to the last bytes was lost.
+            TusBody::new(exchange, Some(lock), 0)?.expect_end().await?;
+            return Ok(status);
+        }
+        let mut upload = self.resume_upload(exchange, found).await?;
         check_space(exchange).await?;
-        let source = exchange.files()?.source();
-        let mut upload = ActiveUpload::resume(&self.store, source, upload);
-        let has_new_length = set_length(&mut upload, exchange.head())?;
+        if let Some(length) = number(exchange.head(), "Upload-Length")? {
+            upload.set_length(length)?;
+        }
         let announced = exchange.body_remaining();
-        let left = upload.info.max_length().saturating_sub(upload.offset());
-        let mut body = TusBody::new(exchange, Some(lock), left)?;
-        let has_checksum = body.has_checksum();
-        let (content, broken) = upload.receive(&mut body, announced, !has_checksum).await?;
-        let has_changed = has_new_length || content.length() > upload.offset();
-        if let Some(error) = broken {
-            // Without the rest of the request, its checksum cannot be verified.
-            if is_interruption(&error) && !has_checksum && has_changed {
-                upload.store(content).await?;
-            }
-            return Err(error);
-        }
-        body.verify()?;
-        let mut change = None;
-        if upload.is_complete(&content) {
-            let published = self.publish_upload(exchange, &mut upload, content);
-            change = Some(published.await?);
-        } else if has_changed {
-            upload.store(content).await?;
-            last_byte_ms = clock::now_ms();
-        }
-        let head = self.head(exchange, 204);
-        Ok(with_progress(head, &upload, change.as_ref(), last_byte_ms))
-    }
-
-    /// Publishes an upload that has all its bytes, if its creator still has the right.
-    ///
-    /// Otherwise the bytes stay stored, and the next request tries it again.
-    async fn publish_upload(
-        &self,
-        exchange: &mut Exchange,
-        upload: &mut ActiveUpload,
-        content: StoredFile,
-    ) -> Result<ChangeId, Error> {
-        let checked = exchange.files()?.require(Scope::FileCreate);
-        if let Err(error) = checked {
-            if upload.id().is_some() && content.length() > upload.offset() {
-                upload.store(content).await?;
-            }
-            return Err(error);
-        }
-        let change = upload.publish(content).await?;
-        metrics::mine().via(exchange.via()).changes.add(1);
-        Ok(change)
-    }
-
-    async fn reply_to_upload(
-        &self,
-        exchange: &mut Exchange,
-        association: AssociationId,
-        head: ResponseHead,
-    ) -> Result<(), Error> {
-        if let Some(shard) = self.store.shard_of(association) {
-            exchange.prefer_shard(shard);
-        }
-        exchange.reply(empty(head)).await
+        let body = TusBody::new(exchange, Some(lock), upload.bytes_left())?;
+        upload.append(body, announced).await?;
+        upload.status()
     }
 }
 
@@ -269,7 +213,7 @@ pub(crate) fn shown_error(head: &RequestHead, error: Error) -> Error {
         Error::Timeout(_) => Error::Disconnected,
         Error::TooManyRequests { detail, .. } => Error::Locked(detail),
         Error::Unavailable { .. } | Error::Gateway(_) | Error::StorageFull | Error::QuotaExceeded(_)
-            if method_of(head) == "HEAD" =>
+            if head.method() == "HEAD" =>
         {
             Error::Locked(format!("the upload cannot be served at the moment: {error}"))
         }
@@ -277,20 +221,11 @@ pub(crate) fn shown_error(head: &RequestHead, error: Error) -> Error {
     }
 }
 
-/// Returns true if the client can continue after an error.
-fn is_interruption(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Disconnected | Error::Timeout(_) | Error::Conflict(_)
-    )
-}
-
-fn log_upload(exchange: &mut Exchange, upload: &UploadResource) {
-    exchange.log().path.clone_from(&upload.info.path);
-    exchange.log().caller = Caller::Named {
-        association: Some(upload.association),
-        name: upload.info.creator.clone(),
-    };
+/// Names the creator for whom a request acts as its caller, whose root the errors then hide.
+fn log_creator(exchange: &mut Exchange, files: &UserFiles) {
+    if let Some(creator) = files.grant().creator() {
+        exchange.log().caller = Caller::User(Rc::new(creator.clone()));
+    }
 }
 
 /// Refuses a request that does not continue at the end of the stored bytes.
@@ -304,51 +239,35 @@ fn check_offset(head: &RequestHead, stored: u64) -> Result<(), Error> {
     }
 }
 
-/// Sets the length of an upload that was created without one.
-///
-/// Returns true if the request has changed it.
-fn set_length(upload: &mut ActiveUpload, head: &RequestHead) -> Result<bool, Error> {
-    let Some(length) = number(head, "Upload-Length")? else {
-        return Ok(false);
-    };
-    let refused = |why: &str| Err(Error::BadRequest(format!("Upload-Length is refused: {why}")));
-    match upload.info.length {
-        Some(known) if known == length => Ok(false),
-        Some(known) => refused(&format!("the upload has {known} bytes")),
-        None if length < upload.offset() => refused("more bytes are stored already"),
-        None => {
-            check_file_length(length, upload.info.max_length())?;
-            upload.info.length = Some(length);
-            Ok(true)
-        }
-    }
-}
-
-/// Adds the length and the metadata of an upload.
-fn with_facts(head: ResponseHead, length: Option<u64>, metadata: &str) -> ResponseHead {
-    let head = match length {
+/// Adds the length, the metadata and the parts of an upload.
+fn with_facts(head: ResponseHead, status: &UploadStatus) -> ResponseHead {
+    let head = match status.length {
         Some(length) => head.field("Upload-Length", &length.to_string()),
         None => head.field("Upload-Defer-Length", "1"),
     };
-    match metadata {
+    let head = match status.joined.as_str() {
+        "" if status.is_part => head.field("Upload-Concat", "partial"),
+        "" => head,
+        urls => head.field("Upload-Concat", &format!("final;{urls}")),
+    };
+    match status.metadata.as_str() {
         "" => head,
         metadata => head.field("Upload-Metadata", metadata),
     }
 }
 
-/// Adds the number of stored bytes.
+/// Adds the number of stored bytes, and the time at which an unfinished upload expires.
 ///
-/// Adds also the ID of the change that has published them, or the time at which the upload expires.
-fn with_progress(
-    head: ResponseHead,
-    upload: &ActiveUpload,
-    change: Option<&ChangeId>,
-    last_byte_ms: i64,
-) -> ResponseHead {
-    let head = head.field("Upload-Offset", &upload.offset().to_string());
-    if let Some(change) = change {
+/// Adds and counts the change if the request has published the file.
+fn with_progress(exchange: &Exchange, head: ResponseHead, status: &UploadStatus) -> ResponseHead {
+    let head = head.field("Upload-Offset", &status.offset.to_string());
+    if let Some(change) = status.change {
+        metrics::mine().via(exchange.via()).changes.add(1);
         return head.field("Filegrid-Event", &change.to_string());
     }
+    let Some(last_byte_ms) = status.last_byte_ms else {
+        return head;
+    };
     let expires_s = (last_byte_ms + TUS_UPLOAD_LIFETIME_MS) / 1000;
     head.field(
         "Upload-Expires",
