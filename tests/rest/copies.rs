@@ -107,3 +107,15 @@ fn a_large_directory_appears_complete() {
     let tree = server.call("/api/list/tree", json!({"Params": "/e"}));
     assert_eq!(tree.as_array().unwrap().len(), 10_001);
 }
+
+#[test]
+fn one_request_copies_at_most_a_million_entries() {
+    let server = Server::start();
+    fill(&server, "/d", 1);
+    let targets: Vec<_> = (0..200).map(|number| format!("/{number}")).collect();
+    let pairs: Vec<_> = targets.iter().map(|to| ("/d", to.as_str())).collect();
+    let refused = server.json(&server.token, "/api/copy", &copies(&pairs));
+    refused.is_problem(413);
+    assert!(refused.text().contains("1000000 files"), "{}", refused.text());
+    assert_eq!(server.tree().len(), 5002);
+}

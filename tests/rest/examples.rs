@@ -22,6 +22,7 @@ use filegrid_http::limits::{
 };
 use filegrid_http::problem;
 use filegrid_store::limits::UPLOAD_RESOURCES_MAX_COUNT;
+use filegrid_tree::{COPY_MAX_ENTRIES, PATH_MAX_DEPTH};
 
 /// Runs the examples of the overview and of a page, and compares their output.
 fn run(name: &str) {
@@ -173,6 +174,8 @@ fn the_overview_tells_the_limits_of_the_code() {
         META_MAX_BYTES,
         CHANGE_MAX_BYTES,
         PATH_MAX_BYTES,
+        PATH_MAX_DEPTH,
+        usize::try_from(COPY_MAX_ENTRIES).unwrap(),
         NAME_MAX_BYTES,
         PREPARED_FILES_MAX_COUNT,
         PREPARED_ASSOCIATION_MAX_BYTES,

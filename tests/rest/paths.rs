@@ -41,7 +41,7 @@ fn paths_are_folded_and_bad_ones_refused_wherever_they_stand() {
             let refused = server.json(&server.token, target, &body);
             assert_eq!(refused.status, 400, "{target} {body}: {}", refused.text());
         }
-        // Moves can create paths above the limit, so that a cursor may be longer.
+        // Data of earlier versions can have paths above the limit, so that a cursor may be longer.
         let behind = server.json(&server.token, "/api/list/tree", &json!({"Cursor": path}));
         assert_eq!(
             behind.status,
@@ -86,40 +86,63 @@ fn every_path_of_the_tree_can_be_named() {
 }
 
 #[test]
-fn what_moves_have_taken_too_deep_is_listed_and_not_left_out() {
+fn new_paths_have_at_most_256_levels() {
     let server = Server::start();
-    let below = format!("/{}", "d".repeat(254)).repeat(14);
-    server.call("/api/mkdir", json!({"Params": format!("/a{below}")}));
-    server.put(&format!("/b{below}/f"), b"1");
-    let moves = |from: &str, to: &str| {
-        server.call("/api/move", json!({"Movelist": [{"from": from, "to": to}]}));
-    };
-    moves("/b", &format!("/a{below}/b"));
-    let mut expected: Vec<_> = (0..15)
-        .map(|depth| format!("/a{}", &below[..depth * 255]))
-        .collect();
-    let top = expected[14].clone();
-    expected.extend((0..15).map(|depth| format!("{top}/b{}", &below[..depth * 255])));
-    let listed = server.call("/api/list/dirs", json!({}));
-    let listed = listed
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|entry| entry["path"].as_str().unwrap());
-    assert_eq!(listed.collect::<Vec<_>>(), expected);
-    expected.insert(0, "/".to_owned());
-    expected.push(format!("{top}/b{below}/f"));
-    assert_eq!(server.tree(), expected);
-    let prepare = || {
+    let above = "/a".repeat(255);
+    server.put(&format!("{above}/f"), b"1");
+    let meta = json!({"files": [{"field": "f", "path": above}]});
+    for refused in [
+        server.upload(&[("f", "d/f", b"1")], Some(meta)),
         server.json(
             &server.token,
-            "/api/download/prepare",
-            &json!({"Filelist": ["/"]}),
-        )
-    };
-    prepare().is_problem(413);
-    moves(&format!("{top}/b"), "/b");
-    assert_eq!(prepare().status, 200);
+            "/api/mkdir",
+            &json!({"Params": format!("{above}/d/e")}),
+        ),
+    ] {
+        refused.is_problem(400);
+        assert!(refused.text().contains("256 levels"), "{}", refused.text());
+    }
+    assert_eq!(server.tree().len(), 257);
+}
+
+#[test]
+fn moves_and_copies_take_no_contents_beyond_the_limits() {
+    let mut server = Server::start();
+    let long = format!("/{}", "d".repeat(254)).repeat(14);
+    server.call("/api/mkdir", json!({"Params": format!("/target{long}")}));
+    let target = format!("/target{}/moved", &long[..3 * 255]);
+    for (below, limit) in [(long.clone(), "4096 bytes"), ("/a".repeat(252), "256 levels")] {
+        server.put(&format!("/from/in{below}/f"), b"1");
+        server.kill_and_restart();
+        let pair = json!([{"from": "/from", "to": target}]);
+        for (route, body) in [
+            ("/api/move", json!({"Movelist": pair})),
+            ("/api/copy", json!({"Copylist": pair})),
+        ] {
+            let refused = server.json(&server.token, route, &body);
+            refused.is_problem(400);
+            assert!(refused.text().contains(limit), "{}", refused.text());
+        }
+        // The directory fits again without its long path.
+        server.call("/api/delete", json!({"Filelist": ["/from/in"]}));
+        server.call("/api/move", json!({"Movelist": pair}));
+        server.call("/api/delete", json!({"Filelist": [target]}));
+    }
+}
+
+#[test]
+fn a_form_with_too_many_folders_is_refused() {
+    let server = Server::start();
+    let names: Vec<_> = (0..400)
+        .map(|number| format!("{number}/{}x", "a/".repeat(250)))
+        .collect();
+    let files: Vec<_> = names
+        .iter()
+        .map(|name| ("f", name.as_str(), b"".as_slice()))
+        .collect();
+    let meta = json!({"files": [{"field": "f", "path": "/"}]});
+    server.upload(&files, Some(meta)).is_problem(413);
+    assert_eq!(server.tree(), ["/"]);
 }
 
 #[test]

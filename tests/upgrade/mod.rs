@@ -4,6 +4,7 @@ mod changelog;
 mod clients;
 mod cluster;
 mod data;
+mod deep_paths;
 mod facts;
 mod fixture;
 mod promises;

@@ -2,12 +2,15 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use crate::upgrade::changelog::releases;
 
 /// Returns the directory with the programs of the last release. `FILEGRID_LAST_VERSION` can name it.
 pub(crate) fn last() -> PathBuf {
-    build(&releases()[0], "FILEGRID_LAST_VERSION")
+    static LAST: OnceLock<PathBuf> = OnceLock::new();
+    LAST.get_or_init(|| build(&releases()[0], "FILEGRID_LAST_VERSION"))
+        .clone()
 }
 
 /// Builds the programs of a commit and returns their directory, unless a variable names one.

@@ -16,7 +16,7 @@ pub const LOGIN_BODY_MAX_BYTES: usize = 4 << 10;
 pub(crate) const LIST_BODY_MAX_BYTES: usize = 4 << 20;
 /// Most moves, copies or deletes that can fit into a change: each takes at least 160 bytes.
 pub(crate) const LIST_CHANGES_MAX_COUNT: usize = CHANGE_MAX_BYTES / 160;
-/// Memory for the parsed paths of one such change, which can take 30 times their length.
+/// Memory for the parsed paths of one such change, each of which begins with the root of the user.
 pub(crate) const LIST_PATHS_MAX_BYTES: usize = 48 << 20;
 
 /// Maximum number of parts in one upload: one change can hold as many files.

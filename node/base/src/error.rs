@@ -175,7 +175,11 @@ impl From<TreeError> for Error {
             | TreeError::NotEmpty(_)
             | TreeError::IntoItself(_) => Self::Conflict(text),
             TreeError::Stale(_) => Self::PreconditionFailed,
-            TreeError::TooLarge | TreeError::TooManyProperties(_) => Self::TooLarge(text),
+            TreeError::TooLarge
+            | TreeError::TooMuchWork
+            | TreeError::TooManyCopies
+            | TreeError::TooManyProperties(_) => Self::TooLarge(text),
+            TreeError::Path(_) | TreeError::PathOfContents(_) => Self::BadRequest(text),
             TreeError::NoIds => Self::Unavailable {
                 detail: text,
                 retry_after: Duration::from_secs(IDS_RETRY_S),

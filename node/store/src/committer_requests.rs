@@ -1,11 +1,12 @@
 //! Requests to the shard of a log: commands for its committer, and reads and writes for other threads.
 
+use std::pin::pin;
 use std::rc::Rc;
 
 use filegrid_tree::{AssociationId, BlobId, Command, Extent};
 use futures::StreamExt;
 use futures::channel::{mpsc, oneshot};
-use futures::future::LocalBoxFuture;
+use futures::future::{Either, LocalBoxFuture, select};
 
 use super::{
     ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, ResumableCommand, ResumableOp,
@@ -57,9 +58,17 @@ pub type Spawn = Rc<dyn Fn(LocalBoxFuture<'static, ()>)>;
 impl CommitterRequest {
     /// Runs the request, and sends the result.
     ///
-    /// The client may have disconnected. Its change is committed all the same.
+    /// The client may have disconnected. Its change is committed all the same, but the steps of a copy end.
     async fn run(self, committer: Rc<Committer>, store: Store) {
         match self {
+            Self::Commit(submission, staged, mut reply)
+                if matches!(submission.command, Command::Copy { .. }) =>
+            {
+                let commit = pin!(committer.commit(submission, staged));
+                if let Either::Left((done, _)) = select(commit, reply.cancellation()).await {
+                    drop(reply.send(done));
+                }
+            }
             Self::Commit(submission, staged, reply) => {
                 drop(reply.send(committer.commit(submission, staged).await))
             }

@@ -96,6 +96,39 @@ pub enum Op {
 }
 
 impl Op {
+    /// Returns an upper estimate of the encoded size in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        // The archive of an operation has 137 bytes, and the optional fields of its row 8 more.
+        const OP_BYTES: usize = 160;
+        let blobs = |blobs: &Vec<BlobId>| blobs.len() * 16;
+        let row = |row: &Row| {
+            let extents = match row {
+                Row::File(file) => file.extents.len() * 40,
+                Row::Dir(_) => 0,
+            };
+            extents + row.fields().encoded_bytes()
+        };
+        let variable = match self {
+            Self::Put {
+                name,
+                row: put,
+                released,
+                linked,
+                ..
+            } => name.len() + row(put) + blobs(released) + blobs(linked),
+            Self::Remove { name, released, .. } => name.len() + blobs(released),
+            Self::Rename {
+                from_name,
+                to_name,
+                row: moved,
+                ..
+            } => from_name.len() + to_name.len() + row(moved),
+            Self::Detach { name, .. } => name.len(),
+            Self::Purge { entries, .. } => entries.iter().map(PurgedEntry::weight).sum(),
+        };
+        OP_BYTES + variable
+    }
+
     /// Creates a `Put` without references to blobs.
     ///
     /// For directories, and for rows that are copied without the log that holds their blobs.
@@ -332,35 +365,7 @@ impl Change {
     #[must_use]
     pub fn weight(&self) -> usize {
         const CHANGE_BYTES: usize = 256;
-        // The archive of an operation has 137 bytes, and the optional fields of its row 8 more.
-        const OP_BYTES: usize = 160;
-        let blobs = |blobs: &Vec<BlobId>| blobs.len() * 16;
-        let row = |row: &Row| {
-            let extents = match row {
-                Row::File(file) => file.extents.len() * 40,
-                Row::Dir(_) => 0,
-            };
-            extents + row.fields().encoded_bytes()
-        };
-        let op = |op: &Op| match op {
-            Op::Put {
-                name,
-                row: put,
-                released,
-                linked,
-                ..
-            } => name.len() + row(put) + blobs(released) + blobs(linked),
-            Op::Remove { name, released, .. } => name.len() + blobs(released),
-            Op::Rename {
-                from_name,
-                to_name,
-                row: moved,
-                ..
-            } => from_name.len() + to_name.len() + row(moved),
-            Op::Detach { name, .. } => name.len(),
-            Op::Purge { entries, .. } => entries.iter().map(PurgedEntry::weight).sum(),
-        };
-        let ops = self.ops.iter().map(|each| OP_BYTES + op(each));
+        let ops = self.ops.iter().map(Op::weight);
         CHANGE_BYTES + self.fields.encoded_bytes() + ops.sum::<usize>()
     }
 }

@@ -1,6 +1,6 @@
 //! Errors of paths and commands. Clients see their texts.
 
-use crate::ViewError;
+use crate::{CHANGE_MAX_BYTES, COPY_MAX_ENTRIES, PATH_MAX_DEPTH, ViewError};
 
 /// An invalid path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +20,9 @@ pub enum PathError {
     /// The path is longer than [`PATH_MAX_BYTES`](crate::PATH_MAX_BYTES).
     #[error("the path is longer than 4096 bytes")]
     TooLong,
+    /// A new path has more than [`PATH_MAX_DEPTH`] names.
+    #[error("the path is deeper than {PATH_MAX_DEPTH} levels")]
+    TooDeep,
 }
 
 /// A command that the tree rejects.
@@ -54,9 +57,23 @@ pub enum TreeError {
     /// The properties would be longer than [`PROPERTIES_MAX_BYTES`](crate::PROPERTIES_MAX_BYTES).
     #[error("{0} cannot have more properties: together they would be longer than 4096 bytes")]
     TooManyProperties(String),
-    /// The resulting change is longer than [`CHANGE_MAX_BYTES`](crate::CHANGE_MAX_BYTES).
-    #[error("the request is too large; split it into several")]
+    /// The resulting change is longer than [`CHANGE_MAX_BYTES`].
+    #[error(
+        "the request is too large: its change would exceed {CHANGE_MAX_BYTES} bytes; split it into several"
+    )]
     TooLarge,
+    /// The command needs more work than one step of a shard may take.
+    #[error("the request needs too many lookups of files and directories; split it into several")]
+    TooMuchWork,
+    /// The originals have more than [`COPY_MAX_ENTRIES`] entries.
+    #[error("a request may copy at most {COPY_MAX_ENTRIES} files and directories; split it into several")]
+    TooManyCopies,
+    /// A new path exceeds a limit.
+    #[error(transparent)]
+    Path(#[from] PathError),
+    /// The path of an entry in a moved, copied or restored directory would exceed a limit.
+    #[error("an entry of the directory does not fit below the new path: {0}")]
+    PathOfContents(PathError),
     /// All IDs of this start are used, and no further start number is available yet.
     #[error("no IDs are left; retry in a few seconds")]
     NoIds,

@@ -2,12 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::PathError;
-
-/// Maximum length of a file or directory name, in bytes.
-pub const NAME_MAX_BYTES: usize = 255;
-/// Maximum length of a path that a client sends, in bytes.
-pub const PATH_MAX_BYTES: usize = 4096;
+use crate::{NAME_MAX_BYTES, PATH_MAX_BYTES, PathError, PathSize};
 
 /// An absolute path in the tree of an association.
 ///
@@ -39,7 +34,7 @@ impl TreePath {
 
     /// Parses a path that [`walk`](crate::walk()) returned, of any length.
     ///
-    /// Moves can create paths that are longer than [`PATH_MAX_BYTES`].
+    /// Data of earlier versions can have paths that are longer than [`PATH_MAX_BYTES`].
     ///
     /// # Errors
     ///
@@ -102,6 +97,24 @@ impl TreePath {
     #[must_use]
     pub fn text_bytes(&self) -> usize {
         self.as_str().len()
+    }
+
+    pub(crate) fn size(&self) -> PathSize {
+        PathSize {
+            depth: self.depth(),
+            bytes: self.text.len(),
+        }
+    }
+
+    /// Checks that an entry may be created at this path, even before its content arrives.
+    ///
+    /// [`resolve`](crate::resolve()) enforces the limits. Existing entries beyond them can still be replaced.
+    ///
+    /// # Errors
+    ///
+    /// [`PathError::TooLong`] or [`PathError::TooDeep`].
+    pub fn check_limits(&self) -> Result<(), PathError> {
+        self.size().check(PathSize::LIMIT)
     }
 
     /// Returns true for the root.

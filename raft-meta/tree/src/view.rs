@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use crate::{DirId, PathSize};
+
 /// Error of the storage below the tree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot read the tree: {0}")]
@@ -41,5 +43,16 @@ pub trait View {
         })?;
         let _ = rows.iter().rev().try_for_each(|(key, value)| visit(key, value));
         Ok(())
+    }
+
+    /// Returns an upper bound of all paths below a directory, relative to it; `None` if the view has none.
+    ///
+    /// A move or copy reads the contents of a directory only if this bound does not fit below the new path.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the rows cannot be read.
+    fn path_bound(&self, _directory: DirId) -> Result<Option<PathSize>, ViewError> {
+        Ok(None)
     }
 }

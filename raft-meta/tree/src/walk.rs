@@ -170,8 +170,7 @@ struct Walk<'a> {
     path: String,
     /// Directories from the start of the walk down to the present one.
     ///
-    /// A recursion could overflow the stack: moves can create directories deeper than any path that clients
-    /// can send.
+    /// A recursion could overflow the stack: data of earlier versions can have any depth.
     levels: Vec<Level>,
     visit: &'a mut dyn FnMut(&str, RowRef<'_>) -> ControlFlow<()>,
 }

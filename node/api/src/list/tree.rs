@@ -48,7 +48,7 @@ struct Entry<'a> {
 
 /// Parses a cursor, which is the last path of the previous page.
 ///
-/// It may be longer than the paths of other requests, since moves can make paths longer.
+/// It may be longer than the paths of other requests, since data of earlier versions can have longer ones.
 fn parse_cursor(principal: &Principal, text: &str) -> Result<TreePath, Error> {
     let path = TreePath::parse_walked(text).map_err(|error| Error::BadRequest(error.to_string()))?;
     Ok(principal.root.join(&path))

@@ -1,7 +1,7 @@
 //! Lists of paths in requests, which only the length of the body limits.
 //!
-//! A parsed path takes many times the memory of its text, so handlers parse one path at a time, in slices, and keep
-//! only those that their change needs.
+//! Each parsed path contains the root of its user, so handlers parse one path at a time, in slices, and keep only
+//! those that their change needs.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer};
 
 use crate::limits::{LIST_CHANGES_MAX_COUNT, LIST_PATHS_MAX_BYTES};
 
-/// Memory of a short name in a parsed path: its `String`, and the smallest allocation.
-const NAME_BYTES: usize = size_of::<String>() + 32;
+/// Memory of a parsed path beside its text: the value, and the overhead of an allocation.
+const PATH_BYTES: usize = size_of::<TreePath>() + 32;
 
 /// `{"Filelist":["/a"]}`.
 #[derive(Deserialize)]
@@ -85,7 +85,7 @@ impl PathMemory {
     ///
     /// [`Error::TooLarge`] if this request needs too much, [`Error::Unavailable`] if all of the association do.
     pub(crate) fn reserve(&mut self, path: &TreePath) -> Result<(), Error> {
-        let bytes = NAME_BYTES * (path.depth() + 1) + 2 * path.text_bytes();
+        let bytes = PATH_BYTES + 2 * path.text_bytes();
         self.charge(bytes)
     }
 
@@ -97,7 +97,7 @@ impl PathMemory {
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes += bytes;
         if self.bytes > LIST_PATHS_MAX_BYTES {
-            let detail = "the paths of the list have too many names together; send several shorter lists";
+            let detail = "the paths of the list are too long together; send several shorter lists";
             return Err(Error::TooLarge(detail.to_owned()));
         }
         self.memory.charge(bytes)
@@ -106,7 +106,7 @@ impl PathMemory {
 
 /// Refuses a number of moves, copies or deletes that no change can hold.
 ///
-/// The committer would refuse them too, but only after it has resolved all of them in one step.
+/// The committer would refuse them too, but only after it has resolved a whole change in one step.
 pub(crate) fn check_count(changes: usize) -> Result<(), Error> {
     if changes > LIST_CHANGES_MAX_COUNT {
         return Err(TreeError::TooLarge.into());

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use filegrid_tree::{AssociationId, BlobId, Change, DirId, EventKind, Op, RowRef, Sink, View, apply, keys};
+use filegrid_tree::{
+    AssociationId, BlobId, Change, DirId, EventKind, Op, PathSize, RowRef, Sink, View, apply, keys,
+};
 use serde::{Deserialize, Serialize};
 
 use super::events::EventRows;
@@ -12,7 +14,7 @@ use crate::log::{Position, RecordLocation, record_bytes};
 use crate::resumable::{
     self, ResumableChange, ResumableIndex, ResumableUpload, UploadResource, published_key,
 };
-use crate::usage::{Usage, UsageChange, UsageKey};
+use crate::usage::{Usage, UsageChange, UsageKey, write_bound};
 use crate::{StoreError, references};
 
 /// Returns the key of a segment's live bytes: `s`, log, segment (4 bytes, big endian).
@@ -50,6 +52,11 @@ pub(super) struct AppliedState {
     /// Earlier versions remove this field too.
     #[serde(default)]
     pub has_references: bool,
+    /// True if the usage includes the path bounds of directories.
+    ///
+    /// Earlier versions remove this field too.
+    #[serde(default)]
+    pub has_path_bounds: bool,
 }
 
 /// Result of applying the changes of a batch.
@@ -80,6 +87,8 @@ pub(super) struct Applier<'a> {
     blobs: HashMap<BlobId, Option<BlobRow>>,
     /// New totals of directories; `None` removes the row.
     usage: BTreeMap<UsageKey, Option<Usage>>,
+    /// New path bounds of directories.
+    bounds: BTreeMap<UsageKey, PathSize>,
     touched: Vec<u32>,
     dead: Vec<BlobId>,
     released: bool,
@@ -106,6 +115,7 @@ impl<'a> Applier<'a> {
             out: KvBatch::default(),
             blobs: HashMap::new(),
             usage: BTreeMap::new(),
+            bounds: BTreeMap::new(),
             touched: Vec::new(),
             dead: Vec::new(),
             released: false,
@@ -127,6 +137,7 @@ impl<'a> Applier<'a> {
     /// Sets the totals of directories after a change. Only the last ones in a batch are written.
     pub(super) fn usage(&mut self, change: &UsageChange) {
         self.usage.extend(change.rows());
+        self.bounds.extend(change.bounds());
     }
 
     /// Changes the location of a blob that compaction has copied, if a row still refers to it.
@@ -243,6 +254,9 @@ impl<'a> Applier<'a> {
                 Some(usage) => self.out.put(key.encode(), usage.encode()),
                 None => self.out.delete(key.encode()),
             }
+        }
+        for (key, bound) in &self.bounds {
+            write_bound(&mut self.out, key, *bound);
         }
         self.uploads.totals.write_changed(&mut self.out);
         self.touched.sort_unstable();

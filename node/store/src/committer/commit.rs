@@ -17,7 +17,7 @@ use super::{ChangeId, ChangeSource, Committer, InlineBlob, StagedBlob, Submissio
 use crate::log::{NewRecord, RecordKind, RecordLocation, WritePriority};
 use crate::pins::{PinSet, Pinned};
 use crate::resumable::ResumableChange;
-use crate::usage::{FileSizes, UsageChange};
+use crate::usage::{BoundedTree, FileSizes, UsageChange};
 use crate::{StoreError, record_payload};
 
 /// Keeps the blobs of a change until the tree refers to them, even if the client has disconnected.
@@ -247,8 +247,15 @@ impl Committer {
         let overlay = self.overlay.borrow();
         let tree = overlay.over(view.as_ref());
         let files = FileSizes::of_command(&tree);
-        let change = resolve(&files, stamp, &mut self.ids.borrow_mut())?;
-        let usage = self.usage.borrow().after(&change, &files, view.as_ref())?;
+        let table = self.usage.borrow();
+        let bounded = BoundedTree {
+            tree: &files,
+            table: &table,
+            rows: view.as_ref(),
+            association,
+        };
+        let change = resolve(&bounded, stamp, &mut self.ids.borrow_mut())?;
+        let usage = table.after(&change, &files, view.as_ref())?;
         self.version.set(version.max(latest_version(&change)));
         Ok(ResolvedChange { change, usage })
     }

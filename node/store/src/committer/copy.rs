@@ -4,14 +4,17 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use filegrid_tree::{AssociationId, Command, DirId, StagedCopy, TreePath, copy_step};
+use filegrid_base::uring;
+use filegrid_tree::{
+    AssociationId, COPY_MAX_ENTRIES, Command, DirId, StagedCopy, TreeError, TreePath, copy_step,
+};
 use futures::lock::Mutex;
 
 use super::commit::{ChangePins, ReplyReceiver};
 use super::{ChangeSource, Committer};
-use crate::StoreError;
 use crate::limits::COPY_STEP_ENTRIES;
 use crate::log::WritePriority;
+use crate::{StoreError, Usage};
 
 /// Copies that are not published yet.
 #[derive(Default)]
@@ -60,6 +63,8 @@ impl Drop for CopyPin {
 impl Committer {
     /// Copies directories in steps, and appends the change that publishes all copies.
     ///
+    /// Dropping the future ends the copy, and leaves its rows to the purge.
+    ///
     /// # Errors
     ///
     /// As for [`Committer::commit`].
@@ -70,7 +75,10 @@ impl Committer {
         copies: &[(TreePath, TreePath)],
         replace: bool,
     ) -> Result<ReplyReceiver, StoreError> {
-        match self.check_copy_quota(association, source, copies, replace) {
+        let added = self.usage_of_originals(association, copies).await?;
+        // Only a single copy can replace an entry.
+        let replaced = copies.first().filter(|_| replace).map(|(_, to)| to);
+        match self.check_copy_quota(association, source, &added, replaced) {
             // Only the last change purges the bin, because the copy may fail for other reasons until then.
             Err(StoreError::Quota(exceeded)) if self.bin_can_help(association, &exceeded, None)? => {}
             checked => checked?,
@@ -91,6 +99,23 @@ impl Committer {
         };
         let submit = || self.submit(association, source, &command, &[], &mut pins);
         self.when_fits(association, submit).await
+    }
+
+    /// Returns the usage that the copies will have, and refuses too many entries.
+    async fn usage_of_originals(
+        &self,
+        association: AssociationId,
+        copies: &[(TreePath, TreePath)],
+    ) -> Result<Usage, StoreError> {
+        let mut sum = Usage::default();
+        for part in copies.chunks(COPY_STEP_ENTRIES) {
+            uring::yield_now().await;
+            sum = sum.plus(&self.usage_of_paths(association, part.iter().map(|(from, _)| from))?);
+            if sum.entries > COPY_MAX_ENTRIES {
+                return Err(TreeError::TooManyCopies.into());
+            }
+        }
+        Ok(sum)
     }
 
     /// Makes all steps of a copy. Waits for each, so that the log takes up other changes in between.

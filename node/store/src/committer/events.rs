@@ -96,7 +96,7 @@ pub(super) struct EventRows<'a> {
     /// True if the events of the present change's association are stored. For others nothing is collected.
     is_stored: bool,
     source: Option<EventSource>,
-    /// Parents of the directories that this batch has created or moved, which the view does not show yet.
+    /// Parents of the directories that were looked up, or that this batch has created or moved.
     parents: HashMap<DirId, Vec<u8>>,
     /// Paths of directories that were looked up.
     paths: HashMap<DirId, String>,
@@ -220,18 +220,18 @@ impl<'a> EventRows<'a> {
         }
     }
 
-    fn parent(&self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
-        let mut parent = self.parents.get(&directory).cloned();
-        if parent.is_none() {
+    fn parent(&mut self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
+        if !self.parents.contains_key(&directory) {
             view.get(&keys::parent(directory), &mut |value| {
-                parent = Some(value.to_vec())
+                self.parents.insert(directory, value.to_vec());
             })?;
         }
+        let parent = self.parents.get(&directory).map(Vec::as_slice);
         let split = |value: &[u8]| {
             let (above, name) = value.split_first_chunk()?;
             Some((Id(*above), std::str::from_utf8(name).ok()?.to_owned()))
         };
-        parent.as_deref().and_then(split).ok_or_else(|| {
+        parent.and_then(split).ok_or_else(|| {
             StoreError::Damaged(format!(
                 "cannot find the path of directory {directory}: it has no parent"
             ))

@@ -237,6 +237,7 @@ impl Committer {
             shipped: self.shipping.shipped(),
             has_usage: true,
             has_references: true,
+            has_path_bounds: true,
         }
     }
 

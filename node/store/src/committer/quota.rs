@@ -71,19 +71,26 @@ impl Committer {
         &self,
         association: AssociationId,
         source: &ChangeSource,
-        copies: &[(TreePath, TreePath)],
-        replace: bool,
+        added: &Usage,
+        replaced: Option<&TreePath>,
     ) -> Result<(), StoreError> {
         let Some(quota) = &source.quota else { return Ok(()) };
-        let queued = self.queued_usage(association);
-        let (mut added, mut removed) = (Usage::default(), Usage::default());
-        for (from, to) in copies {
-            added = added.plus(&queued.usage_of(from)?);
-            if replace {
-                removed = removed.plus(&queued.usage_of(to)?);
-            }
+        let removed = self.usage_of_paths(association, replaced)?;
+        self.queued_usage(association)
+            .check(quota, &[], &|_, before| before.plus(added).minus(&removed))
+    }
+
+    /// Returns the sum of the usages of some entries after all queued changes.
+    pub(super) fn usage_of_paths<'p>(
+        &self,
+        association: AssociationId,
+        paths: impl IntoIterator<Item = &'p TreePath>,
+    ) -> Result<Usage, StoreError> {
+        let (queued, mut sum) = (self.queued_usage(association), Usage::default());
+        for path in paths {
+            sum = sum.plus(&queued.usage_of(path)?);
         }
-        queued.check(quota, &[], &|_, before| before.plus(&added).minus(&removed))
+        Ok(sum)
     }
 
     fn queued_usage(&self, association: AssociationId) -> QueuedUsage<'_> {

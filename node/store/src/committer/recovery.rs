@@ -245,7 +245,7 @@ impl Replay {
             shipped: start.noted.and_then(|noted| noted.shipped),
             usage: start
                 .noted
-                .filter(|noted| noted.has_usage)
+                .filter(|noted| noted.has_usage && noted.has_path_bounds)
                 .map(|_| ReplayedUsage::default()),
             has_references: start.noted.is_none_or(|noted| noted.has_references),
             dead: Vec::new(),
@@ -332,6 +332,7 @@ impl Replay {
             shipped: self.shipped,
             has_usage: self.usage.is_some(),
             has_references: self.has_references,
+            has_path_bounds: self.usage.is_some(),
         })?;
         self.rows.write(applied.rows)?;
         if let Some(usage) = &mut self.usage {

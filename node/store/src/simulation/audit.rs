@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use filegrid_tree::{AssociationId, BlobId, DirId, Id, ROOTS, Row, keys};
+use filegrid_tree::{AssociationId, BlobId, DirId, Id, PathSize, ROOTS, Row, keys};
 
 use super::life::LOGS;
 use crate::blob_index::{BlobLocation, BlobRow};
@@ -12,7 +12,7 @@ use crate::kv::{Map, MemoryStore};
 use crate::log::{Position, record_bytes};
 use crate::references::entry_of;
 use crate::resumable::ResumableUpload;
-use crate::usage::UsageKey;
+use crate::usage::{UsageKey, bound_key, decode_bound};
 use crate::{UploadResource, Usage, log_of};
 
 /// Checks that the rows agree with each other.
@@ -185,12 +185,56 @@ pub fn audit_usage(map: &Map) {
             .into_iter()
             .map(|(key, bytes)| (key, bytes.to_le_bytes().to_vec())),
     );
-    let stored = with_prefix(map, b'y').map(|(key, value)| (key.to_vec(), value.to_vec()));
+    audit_path_bounds(map);
+    let stored = with_prefix(map, b'y').filter(|(key, _)| !is_path_bound(key));
+    let stored = stored.map(|(key, value)| (key.to_vec(), value.to_vec()));
     assert_eq!(
         without_empty(stored.collect()),
         without_empty(counted),
         "wrong usage"
     );
+}
+
+/// Returns true for the key of a path bound, whose value depends on earlier changes.
+#[must_use]
+pub fn is_path_bound(key: &[u8]) -> bool {
+    key.len() == 34 && key[0] == b'y'
+}
+
+/// Checks that only counted directories have a path bound, and that it covers their subdirectories.
+fn audit_path_bounds(map: &Map) {
+    let mut bounds = BTreeMap::new();
+    for (key, value) in with_prefix(map, b'y').filter(|(key, _)| is_path_bound(key)) {
+        assert!(map.get(&key[..33]).is_some(), "a path bound has no usage");
+        bounds.insert(key.to_vec(), decode_bound(value).unwrap());
+    }
+    let counted = with_prefix(map, b'y').filter(|(key, _)| key.len() == 33);
+    let associations: BTreeMap<_, _> = counted
+        .map(|(key, _)| {
+            (
+                Id(*key.last_chunk().unwrap()),
+                AssociationId::from_slice(&key[1..17]).unwrap(),
+            )
+        })
+        .collect();
+    for (parent, name, row) in tree(map) {
+        if let (Row::Dir(row), Some(&association)) = (row, associations.get(&parent))
+            && parent != ROOTS
+        {
+            let [above, below]: [PathSize; 2] = [parent, row.id].map(|directory| {
+                let key = bound_key(&UsageKey {
+                    association,
+                    directory,
+                });
+                bounds.get(&key).copied().unwrap_or_default()
+            });
+            assert_eq!(
+                above.max(below.with_name(name.len())),
+                above,
+                "a path bound omits {name}"
+            );
+        }
+    }
 }
 
 /// Removes the totals of empty associations and groups of uploads, whose rows may be missing.

@@ -119,3 +119,26 @@ fn an_abandoned_copy_is_purged() {
         assert!(is_published || rows.dump().len() == before, "after {polls} turns");
     }
 }
+
+#[test]
+fn a_copy_ends_when_a_client_on_another_shard_leaves() {
+    let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
+    let mut life = Life::open(&disk, &rows).unwrap();
+    fill(&mut life);
+    let before = rows.dump().len();
+    let (store, command) = (life.stores[1].clone(), copy("/d", "/copy"));
+    life.pool.run_until(async {
+        let committed = store.commit(association(LOG), Protocol::Api, command, Vec::new(), Vec::new());
+        let first_step = async {
+            while detached(&rows) == 0 {
+                turns(1).await;
+            }
+        };
+        pin_mut!(committed, first_step);
+        assert!(matches!(select(committed, first_step).await, Either::Right(_)));
+    });
+    life.pool.run_until_stalled();
+    purge(&mut life);
+    audit(&rows);
+    assert_eq!(rows.dump().len(), before);
+}

@@ -11,7 +11,7 @@ use super::client::{publish, publish_as};
 use super::group::Body;
 use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvBatch, KvStore as _, MemoryStore};
-use crate::simulation::audit::audit;
+use crate::simulation::audit::{audit, is_path_bound};
 use crate::simulation::life::{Life, association};
 use crate::{
     AccountQuota, ChangeSource, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, StoreError, Usage,
@@ -235,6 +235,26 @@ fn the_directories_down_to_the_root_of_an_account_do_not_count() {
 }
 
 #[test]
+fn path_bounds_are_built_for_a_tree_that_has_only_usage() {
+    let (disk, rows, mut life) = start();
+    assert_eq!(upload(&mut life, &Protocol::Api.into(), "/a/bc/def/f", 1), None);
+    drop(life);
+    let mut batch = KvBatch::default();
+    for (key, value) in rows.dump().iter() {
+        if is_path_bound(key) {
+            batch.delete(key.to_vec());
+        } else if key[0] == b'a' {
+            let mut noted: serde_json::Value = serde_json::from_slice(value).unwrap();
+            noted.as_object_mut().unwrap().remove("has_path_bounds").unwrap();
+            batch.put(key.to_vec(), serde_json::to_vec(&noted).unwrap());
+        }
+    }
+    rows.write(batch).unwrap();
+    drop(Life::open(&disk.power_cycle(Faults::default()), &rows).unwrap());
+    audit(&rows);
+}
+
+#[test]
 fn files_from_before_an_upgrade_are_counted_once() {
     for is_downgrade in [false, true] {
         let (disk, rows, mut life) = start();
@@ -357,10 +377,12 @@ fn the_usage_is_exact_after_any_change() {
     });
 }
 
-/// Returns all rows but the applied positions.
+/// Returns all rows but the applied positions, and the path bounds, which a recount may lower.
 fn without_position(rows: &MemoryStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     let map = rows.dump();
-    let others = map.iter().filter(|(key, _)| key[0] != b'a');
+    let others = map
+        .iter()
+        .filter(|(key, _)| key[0] != b'a' && !is_path_bound(key));
     others
         .map(|(key, value)| (key.to_vec(), value.to_vec()))
         .collect()

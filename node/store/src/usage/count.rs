@@ -1,12 +1,12 @@
-//! Counts the files that were stored before directories had totals.
+//! Counts the files that were stored before directories had totals and path bounds.
 
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
-use filegrid_tree::{AssociationId, DirId, Id, ROOTS, View, keys, list_dir};
+use filegrid_tree::{AssociationId, DirId, Id, PathSize, ROOTS, View, keys, list_dir};
 
 use super::rows::{PREFIX, UsageKey, association_of};
-use super::{UploadTotals, Usage};
+use super::{UploadTotals, Usage, write_bound};
 use crate::StoreError;
 use crate::kv::{KvBatch, KvStore};
 
@@ -16,9 +16,12 @@ const BATCH_ROWS: usize = 10_000;
 /// Directory whose subdirectories are being counted.
 struct Level {
     directory: DirId,
+    /// Length of its name.
+    name_bytes: usize,
     usage: Usage,
-    /// Subdirectories that are not counted yet.
-    below: Vec<DirId>,
+    bound: PathSize,
+    /// Subdirectories that are not counted yet, each with the length of its name.
+    below: Vec<(DirId, usize)>,
 }
 
 /// Writes the totals of all directories of the associations that `is_own` accepts.
@@ -136,14 +139,21 @@ impl Count<'_> {
     /// Counts a directory and everything below it. A detached one gets no row of its own.
     fn tree(&mut self, association: AssociationId, top: DirId, has_row: bool) -> Result<Usage, StoreError> {
         // A recursion could overflow the stack.
-        let mut levels = vec![Level::read(self.view, top)?];
+        let mut levels = vec![Level::read(self.view, top, 0)?];
         loop {
             let below = levels.last_mut().and_then(|level| level.below.pop());
-            if let Some(below) = below {
-                levels.push(Level::read(self.view, below)?);
+            if let Some((below, name_bytes)) = below {
+                levels.push(Level::read(self.view, below, name_bytes)?);
                 continue;
             }
-            let Some(Level { directory, usage, .. }) = levels.pop() else {
+            let Some(Level {
+                directory,
+                name_bytes,
+                usage,
+                bound,
+                ..
+            }) = levels.pop()
+            else {
                 return Ok(Usage::default());
             };
             self.directories += 1;
@@ -153,10 +163,16 @@ impl Count<'_> {
                     association,
                     directory,
                 };
+                if bound != PathSize::default() {
+                    write_bound(&mut self.batch, &key, bound);
+                }
                 self.put(key, &usage)?;
             }
             match above {
-                Some(above) => above.usage = above.usage.plus(&usage),
+                Some(above) => {
+                    above.usage = above.usage.plus(&usage);
+                    above.bound = above.bound.max(bound.with_name(name_bytes));
+                }
                 None => return Ok(usage),
             }
         }
@@ -173,12 +189,12 @@ impl Count<'_> {
 
 impl Level {
     /// Reads the entries of a directory.
-    fn read(view: &dyn View, directory: DirId) -> Result<Self, StoreError> {
+    fn read(view: &dyn View, directory: DirId, name_bytes: usize) -> Result<Self, StoreError> {
         let (mut usage, mut below) = (Usage::default(), Vec::new());
-        list_dir(view, directory, None, &mut |_, row| {
+        list_dir(view, directory, None, &mut |name, row| {
             let entry = match row.directory() {
                 Some(directory) => {
-                    below.push(directory);
+                    below.push((directory, name.len()));
                     Usage::ENTRY
                 }
                 None => Usage::of_file(row.size(), row.is_remote()),
@@ -188,7 +204,9 @@ impl Level {
         })?;
         Ok(Self {
             directory,
+            name_bytes,
             usage,
+            bound: PathSize::default(),
             below,
         })
     }

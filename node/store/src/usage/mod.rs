@@ -11,11 +11,13 @@
 //! | key | value, little endian |
 //! |---|---|
 //! | `y`, association (16), directory (16) | totals of a directory: bytes, archived bytes, entries (8 each) |
+//! | `y`, association (16), directory (16), `p` | path bound of a directory: depth, bytes (8 each) |
 //! | `y`, association (16), zeros (16) | totals of an association: its root, and its bin |
 //! | `y`, association (16) | bytes of its unfinished uploads (8) |
 //! | `y`, association (16), account (8, big endian) | bytes of the unfinished uploads of an account (8) |
 
 mod count;
+mod path_bounds;
 mod quota;
 mod rows;
 mod sizes;
@@ -27,6 +29,9 @@ use filegrid_tree::{AssociationId, FileRow, TreePath};
 pub use self::quota::{AccountQuota, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner};
 
 pub(super) use self::count::count_existing;
+pub(super) use self::path_bounds::{BoundedTree, write_bound};
+#[cfg(any(test, feature = "simulation"))]
+pub(super) use self::path_bounds::{bound_key, decode_bound};
 pub(super) use self::quota::StoredAmount;
 pub(super) use self::rows::UsageKey;
 pub(super) use self::sizes::FileSizes;

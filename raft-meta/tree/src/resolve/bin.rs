@@ -8,10 +8,11 @@
 //! [`Command::EmptyBin`]: crate::Command::EmptyBin
 
 use super::Resolver;
+use super::path_limits::limit_of_move;
 use crate::bin::{entry_id, position_of};
 use crate::{
-    Bin, Deletion, DirId, EventKind, Extent, FileRow, Op, ROOTS, Row, TreeError, TreePath, bin_name,
-    root_name,
+    Bin, Deletion, DirId, EventKind, Extent, FileRow, Op, PathSize, ROOTS, Row, TreeError, TreePath,
+    bin_name, root_name,
 };
 
 impl Resolver<'_> {
@@ -138,10 +139,19 @@ impl Resolver<'_> {
         let mut row = self.row(bin.id, id)?.ok_or_else(missing)?;
         let deletion = row.deletion().unwrap_or_default();
         row.set_deletion(None);
-        let path = to.cloned().unwrap_or_else(|| TreePath::from_walk(&deletion.path));
+        let old_path = TreePath::from_walk(&deletion.path);
+        let path = to.unwrap_or(&old_path);
+        let limit = limit_of_move(&old_path, path);
+        if limit != PathSize::UNLIMITED {
+            self.check_fits(&row, path, limit)?;
+        }
+        if *path == old_path {
+            // The directories above it have existed before.
+            self.path_limit = PathSize::UNLIMITED;
+        }
         self.root()?;
         let root = root_name(self.association);
-        let (directory, name) = self.parent(&path, true)?.unwrap_or((ROOTS, &root));
+        let (directory, name) = self.parent(path, true)?.unwrap_or((ROOTS, &root));
         match self.row(directory, name)? {
             None => {}
             // An empty directory is still in the place of one that was emptied.

@@ -8,14 +8,16 @@ use std::sync::Arc;
 
 use super::{Resolver, Stamp};
 use crate::{
-    AssociationId, CHANGE_MAX_BYTES, Change, DirId, DirRow, EventKind, FileRow, IdGenerator, Op, ROOTS, Row,
-    TreeError, TreePath, View, list_dir, lookup, root_name,
+    AssociationId, CHANGE_MAX_BYTES, COPY_MAX_ENTRIES, Change, DirId, DirRow, EventKind, FileRow,
+    IdGenerator, Op, PathSize, ROOTS, Row, TreeError, TreePath, View, keys, list_dir, root_name,
 };
 
 /// Maximum number of entries that the command itself copies from directories.
 const DIRECT_MAX_ENTRIES: usize = 250;
 /// Entries that reading a directory counts as: that examines all queued changes.
 const DIRECTORY_ENTRIES: usize = 8;
+/// Names in the path of an original that count as one entry.
+const ENTRY_NAMES: usize = 8;
 /// Estimated size in bytes at which a step ends. Leaves room for a last file with many extents.
 const STEP_TARGET_BYTES: usize = CHANGE_MAX_BYTES / 4;
 
@@ -24,6 +26,8 @@ const STEP_TARGET_BYTES: usize = CHANGE_MAX_BYTES / 4;
 struct OpenDirectory {
     original: DirId,
     copy: DirId,
+    /// Size of the path that the copy will have.
+    size: PathSize,
     /// Last copied entry.
     after: Option<String>,
 }
@@ -63,6 +67,8 @@ pub struct StagedCopy {
     copies: Arc<[(TreePath, TreePath)]>,
     /// Number of paths in `copies` that were begun.
     begun: usize,
+    /// Number of files and directories that were copied.
+    entries: u64,
     /// The last one is copied next. Its parents come before it, so that their number depends on the depth.
     open: Vec<OpenDirectory>,
 }
@@ -79,6 +85,7 @@ impl StagedCopy {
             is_begun: false,
             copies: copies.into(),
             begun: 0,
+            entries: 0,
             open: Vec::new(),
         })
     }
@@ -102,7 +109,7 @@ impl StagedCopy {
 ///
 /// # Errors
 ///
-/// [`TreeError::NotFound`] if an original no longer exists, or if rows cannot be read.
+/// If an original no longer exists, the originals have grown beyond a limit, or rows cannot be read.
 pub fn copy_step(
     view: &dyn View,
     association: AssociationId,
@@ -119,15 +126,21 @@ pub fn copy_step(
         let id = directory;
         work.push(Op::Detach { directory, name, id }, None);
     }
-    let mut limit = StepLimit::new(max_entries);
+    let (mut limit, ops_before) = (StepLimit::new(max_entries), work.ops.len());
     while !limit.is_reached() && !copy.is_complete() {
         if copy.open.is_empty() {
             let index = copy.begun;
             copy.begun += 1;
-            let from = copy.copies.get(index).map(|(from, _)| from);
-            copy.open.extend(work.stage(directory, index, from)?);
+            if let Some((from, to)) = copy.copies.get(index) {
+                limit.count(1 + from.depth() / ENTRY_NAMES, 0);
+                copy.open.extend(work.stage(directory, index, from, to)?);
+            }
         }
         work.copy_entries(&mut copy.open, &mut limit)?;
+    }
+    copy.entries += (work.ops.len() - ops_before) as u64;
+    if copy.entries > COPY_MAX_ENTRIES {
+        return Err(TreeError::TooManyCopies);
     }
     work.finish()
 }
@@ -141,14 +154,17 @@ impl Resolver<'_> {
         staging: Option<DirId>,
     ) -> Result<(), TreeError> {
         // Before the first operation, so that no copy gets into another one.
-        let parents = copies.iter().map(|(_, to)| match to.split_last() {
-            Some((above, name)) => Ok((self.directory(above, false)?, name)),
-            None => Err(TreeError::Exists(to.to_string())),
+        let parents = copies.iter().map(|(_, to)| {
+            let parent = self.parent(to, false)?;
+            parent.ok_or_else(|| TreeError::Exists(to.to_string()))
         });
         let parents = parents.collect::<Result<Vec<_>, _>>()?;
+        let originals = copies.iter().map(|(from, _)| self.directory_of_original(from));
+        let originals = originals.collect::<Result<Vec<_>, _>>()?;
         let mut open = Vec::new();
-        for (index, ((from, to), (directory, name))) in copies.iter().zip(parents).enumerate() {
-            let original = self.original(from)?;
+        let places = parents.into_iter().zip(originals);
+        for (index, ((from, to), ((directory, name), original))) in copies.iter().zip(places).enumerate() {
+            let original = self.original(original, from)?;
             if is_deep && to.starts_with(from) {
                 return Err(TreeError::IntoItself(from.to_string()));
             }
@@ -159,6 +175,11 @@ impl Resolver<'_> {
                     return Err(TreeError::Exists(to.to_string()));
                 }
                 replaces_file = self.remove_target((directory, name), there, &original, to)?;
+            }
+            if is_deep && staging.is_none() {
+                self.check_fits(&original, to, PathSize::LIMIT)?;
+            } else {
+                to.check_limits()?;
             }
             match (original, staging) {
                 (Row::File(row), _) => {
@@ -176,6 +197,7 @@ impl Resolver<'_> {
                         open.push(OpenDirectory {
                             original,
                             copy: copy.id,
+                            size: to.size(),
                             after: None,
                         });
                         EventKind::DirectoryCopied
@@ -228,13 +250,23 @@ impl Resolver<'_> {
         Ok(false)
     }
 
-    /// Returns the row of a path as it was before the command.
-    fn original(&self, path: &TreePath) -> Result<Row, TreeError> {
-        let mut found = lookup(self.view, self.association, path)?;
-        if found.is_none() && path.is_root() {
-            // This command creates the root if it is the first one.
-            found = self.row(ROOTS, &root_name(self.association))?;
+    /// Returns the directory that contains an original; `None` if that does not exist.
+    fn directory_of_original(&mut self, path: &TreePath) -> Result<Option<DirId>, TreeError> {
+        match self.parent(path, false) {
+            Ok(parent) => Ok(Some(parent.map_or(ROOTS, |(directory, _)| directory))),
+            Err(TreeError::NotFound(_) | TreeError::NotDirectory(_)) => Ok(None),
+            Err(error) => Err(error),
         }
+    }
+
+    /// Returns the row of an original as it was before the command.
+    fn original(&self, directory: Option<DirId>, path: &TreePath) -> Result<Row, TreeError> {
+        let found = match (directory, path.name()) {
+            (Some(directory), Some(name)) => self.read(&keys::row(directory, name), Row::decode)?,
+            // This command creates the root if it is the first one.
+            (Some(roots), None) => self.row(roots, &root_name(self.association))?,
+            (None, _) => None,
+        };
         found.ok_or_else(|| TreeError::NotFound(path.to_string()))
     }
 
@@ -243,15 +275,18 @@ impl Resolver<'_> {
         &mut self,
         directory: DirId,
         index: usize,
-        from: Option<&TreePath>,
+        from: &TreePath,
+        to: &TreePath,
     ) -> Result<Option<OpenDirectory>, TreeError> {
-        let Some(Row::Dir(row)) = from.map(|from| self.original(from)).transpose()? else {
+        let parent = self.directory_of_original(from)?;
+        let Row::Dir(row) = self.original(parent, from)? else {
             return Ok(None);
         };
         let (original, copy) = (row.id, self.copy_of_directory(row)?);
         let open = OpenDirectory {
             original,
             copy: copy.id,
+            size: to.size(),
             after: None,
         };
         self.push(
@@ -305,6 +340,9 @@ impl Resolver<'_> {
             });
         }
         for (name, row) in entries {
+            // Entries may have been added since the command was checked.
+            let size = directory.size.with_name(name.len());
+            size.check(PathSize::LIMIT).map_err(TreeError::PathOfContents)?;
             let copy = match row {
                 Row::File(row) => self.copy_of_file(row),
                 Row::Dir(row) => {
@@ -312,6 +350,7 @@ impl Resolver<'_> {
                     open.push(OpenDirectory {
                         original,
                         copy: copy.id,
+                        size,
                         after: None,
                     });
                     Row::Dir(copy)

@@ -23,6 +23,7 @@ impl Resolver<'_> {
             Some(Row::Dir(_)) => Err(TreeError::Exists(path.to_string())),
             Some(Row::File(_)) => Err(TreeError::NotDirectory(path.to_string())),
             None => {
+                path.check_limits()?;
                 let id = self.ids.next_id()?;
                 self.new_dir(directory, name, id);
                 Ok(())

@@ -1,27 +1,30 @@
 //! Resolves commands to changes.
 //!
 //! A command is validated in order, against the tree and its own previous operations. The result is all of its
-//! row operations or an error.
+//! row operations or an error. Its work is counted while it is resolved, and so are the bytes of its change.
 
 mod bin;
 mod copy;
 mod delete;
+mod lookup;
 mod make_dir;
 mod moves;
 mod numbered;
+mod path_limits;
 mod publish;
 mod remote;
 mod remove;
 mod set_attributes;
 
+use std::cell::Cell;
 use std::collections::HashMap;
 
 pub use self::copy::{StagedCopy, copy_step};
-use crate::path::names_of;
-use crate::walk::read_row;
+use self::lookup::Found;
+use crate::limits::COMMAND_MAX_STEPS;
 use crate::{
     AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind,
-    Fields, Id, IdGenerator, Op, Origin, Protocol, ROOTS, Row, TreeError, TreePath, View, root_name,
+    Fields, IdGenerator, Op, Origin, PathSize, Protocol, ROOTS, Row, TreeError, View, keys,
 };
 
 /// Values that the committer sets once for a change.
@@ -76,8 +79,18 @@ struct Resolver<'a> {
     ops: Vec<Op>,
     /// Number of the [`EventKind`] of each operation, or 0.
     events: Vec<u8>,
-    /// Rows that this command has set or removed so far.
-    rows: HashMap<(DirId, String), Option<Row>>,
+    /// Estimated size of `ops` in bytes.
+    ops_bytes: usize,
+    /// Work that the command may still cause.
+    steps_left: Cell<usize>,
+    /// Limits of the directories that the command creates above its paths.
+    path_limit: PathSize,
+    /// Rows that this command has set or removed so far, by key.
+    rows: HashMap<Vec<u8>, Option<Row>>,
+    /// Entries of the view that were read, by key; `None` during the first path, as most commands have one.
+    found: Option<HashMap<Vec<u8>, Found>>,
+    /// Upper bound of the paths that this command has moved below each directory, relative to it.
+    moved_in: HashMap<DirId, PathSize>,
     /// Directory of the bin, and the position for its next entry; `None` until the command needs it.
     bin: Option<(DirId, u128)>,
 }
@@ -96,7 +109,12 @@ impl<'a> Resolver<'a> {
             ids,
             ops: Vec::new(),
             events: Vec::new(),
+            ops_bytes: 0,
+            steps_left: Cell::new(COMMAND_MAX_STEPS),
+            path_limit: PathSize::LIMIT,
             rows: HashMap::new(),
+            found: None,
+            moved_in: HashMap::new(),
             bin: None,
         }
     }
@@ -180,25 +198,16 @@ impl<'a> Resolver<'a> {
         Ok(change)
     }
 
-    fn row(&self, directory: DirId, name: &str) -> Result<Option<Row>, TreeError> {
-        if !self.rows.is_empty()
-            && let Some(row) = self.rows.get(&(directory, name.to_owned()))
-        {
-            return Ok(row.clone());
-        }
-        read_row(self.view, directory, name)
-    }
-
     /// Adds an operation, with the event that clients see.
     fn push(&mut self, op: Op, event: Option<EventKind>) {
         match &op {
             Op::Put {
                 directory, name, row, ..
             } => {
-                self.rows.insert((*directory, name.clone()), Some(row.clone()));
+                self.rows.insert(keys::row(*directory, name), Some(row.clone()));
             }
             Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
-                self.rows.insert((*directory, name.clone()), None);
+                self.rows.insert(keys::row(*directory, name), None);
             }
             Op::Rename {
                 from_directory,
@@ -207,24 +216,15 @@ impl<'a> Resolver<'a> {
                 to_name,
                 row,
             } => {
-                self.rows.insert((*from_directory, from_name.clone()), None);
+                self.rows.insert(keys::row(*from_directory, from_name), None);
                 self.rows
-                    .insert((*to_directory, to_name.clone()), Some(row.clone()));
+                    .insert(keys::row(*to_directory, to_name), Some(row.clone()));
             }
             Op::Purge { .. } => {}
         }
+        self.ops_bytes += op.weight();
         self.ops.push(op);
         self.events.push(event.map_or(0, |event| event as u8));
-    }
-
-    /// Returns the ID of the association's root directory, and creates it if it is missing.
-    fn root(&mut self) -> Result<DirId, TreeError> {
-        let name = root_name(self.association);
-        match self.row(ROOTS, &name)? {
-            Some(Row::Dir(row)) => Ok(row.id),
-            Some(Row::File(_)) => Err(TreeError::Damaged("the root is a file".to_owned())),
-            None => Ok(self.new_dir(ROOTS, &name, Id(*self.association.as_bytes()))),
-        }
     }
 
     fn new_dir(&mut self, directory: DirId, name: &str, id: DirId) -> DirId {
@@ -242,36 +242,4 @@ impl<'a> Resolver<'a> {
         self.push(Op::put(directory, name, row), event);
         id
     }
-
-    /// Returns the ID of a directory. `make` creates missing directories.
-    fn directory(&mut self, path: &str, make: bool) -> Result<DirId, TreeError> {
-        let mut at = self.root()?;
-        for (depth, name) in names_of(path).enumerate() {
-            at = match self.row(at, name)? {
-                Some(Row::Dir(row)) => row.id,
-                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(path, depth))),
-                None if make => {
-                    let id = self.ids.next_id()?;
-                    self.new_dir(at, name, id)
-                }
-                None => return Err(TreeError::NotFound(shown(path, depth))),
-            };
-        }
-        Ok(at)
-    }
-
-    /// Returns the parent directory of a path and the last name; `None` for the root.
-    fn parent<'p>(&mut self, path: &'p TreePath, make: bool) -> Result<Option<(DirId, &'p str)>, TreeError> {
-        match path.split_last() {
-            Some((above, name)) => Ok(Some((self.directory(above, make)?, name))),
-            None => Ok(None),
-        }
-    }
-}
-
-/// Formats the path up to and including the name at `depth`.
-fn shown(path: &str, depth: usize) -> String {
-    names_of(path)
-        .take(depth + 1)
-        .fold(String::new(), |path, name| path + "/" + name)
 }

@@ -1,14 +1,15 @@
 //! Resolves [`Command::Move`](crate::Command::Move) and similar commands.
 
-use super::{Resolver, shown};
-use crate::path::names_of;
-use crate::{DirId, EventKind, Op, Row, TreeError, TreePath};
+use super::Resolver;
+use super::path_limits::limit_of_move;
+use crate::{EventKind, Op, PathSize, Row, TreeError, TreePath};
 
 impl Resolver<'_> {
     pub(super) fn moves(&mut self, moves: &[(TreePath, TreePath)], replace: bool) -> Result<(), TreeError> {
-        moves
-            .iter()
-            .try_for_each(|(from, to)| self.move_one(from, to, replace))
+        for (index, (from, to)) in moves.iter().enumerate() {
+            self.move_one(from, to, replace, index + 1 < moves.len())?;
+        }
+        Ok(())
     }
 
     pub(super) fn move_over(&mut self, from: &TreePath, to: &TreePath) -> Result<(), TreeError> {
@@ -21,7 +22,7 @@ impl Resolver<'_> {
         if !replaces_file && let Some((directory, name)) = self.parent(to, false)? {
             self.delete_one(directory, name, to)?;
         }
-        self.move_one(from, to, replaces_file)
+        self.move_one(from, to, replaces_file, false)
     }
 
     pub(super) fn move_version(
@@ -32,7 +33,7 @@ impl Resolver<'_> {
     ) -> Result<(), TreeError> {
         self.check_version(from, version)?;
         self.parent(to, true)?;
-        self.move_one(from, to, false)
+        self.move_one(from, to, false, false)
     }
 
     /// Checks that a path is a file of this version.
@@ -43,16 +44,14 @@ impl Resolver<'_> {
         }
     }
 
-    /// Returns the row of a path; `None` if it does not exist.
-    fn entry(&mut self, path: &TreePath) -> Result<Option<Row>, TreeError> {
-        match self.parent(path, false) {
-            Ok(Some((directory, name))) => self.row(directory, name),
-            Ok(None) | Err(TreeError::NotFound(_) | TreeError::NotDirectory(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn move_one(&mut self, from: &TreePath, to: &TreePath, replace: bool) -> Result<(), TreeError> {
+    /// Moves an entry. `has_next` is true if a later move may take it along with a directory above it.
+    fn move_one(
+        &mut self,
+        from: &TreePath,
+        to: &TreePath,
+        replace: bool,
+        has_next: bool,
+    ) -> Result<(), TreeError> {
         let above = match self.parent(from, false) {
             // A path below a file does not exist.
             Err(TreeError::NotDirectory(_)) => return Err(TreeError::NotFound(from.to_string())),
@@ -64,15 +63,17 @@ impl Resolver<'_> {
         let mut row = self
             .row(from_directory, from_name)?
             .ok_or_else(|| TreeError::NotFound(from.to_string()))?;
-        let moved = if let Row::Dir(row) = &row {
-            Some(row.id)
-        } else {
-            None
-        };
+        let is_directory = matches!(row, Row::Dir(_));
         let Some((above, name)) = to.split_last() else {
             return Err(TreeError::Exists(to.to_string()));
         };
-        let to_directory = self.directory_outside(above, moved, from)?;
+        if is_directory && to != from && to.starts_with(from) {
+            return Err(TreeError::IntoItself(from.to_string()));
+        }
+        let mut parents = Vec::new();
+        let to_directory = self.descend(above, false, |id, size| {
+            parents.extend(has_next.then_some((id, size)))
+        })?;
         let mut event = match &row {
             Row::Dir(_) => EventKind::DirectoryMoved,
             Row::File(file) if file.is_placeholder() => EventKind::PlaceholderMoved,
@@ -82,13 +83,21 @@ impl Resolver<'_> {
             let same = to_directory == from_directory && name == from_name;
             match there {
                 Row::File(_) if replace && same => return Ok(()),
-                Row::File(replaced) if replace && moved.is_none() => {
+                Row::File(replaced) if replace && !is_directory => {
                     if !replaced.is_placeholder() {
                         event = event_of_replacement(&mut row);
                     }
                     self.discard_replaced((to_directory, name), replaced, to)?;
                 }
                 _ => return Err(TreeError::Exists(to.to_string())),
+            }
+        }
+        let limit = limit_of_move(from, to);
+        if has_next || limit != PathSize::UNLIMITED {
+            let bound = self.check_fits(&row, to, limit)?;
+            for (parent, size) in parents {
+                let moved_in = self.moved_in.entry(parent).or_default();
+                *moved_in = moved_in.max(bound.minus(size));
             }
         }
         let rename = Op::Rename {
@@ -100,27 +109,6 @@ impl Resolver<'_> {
         };
         self.push(rename, Some(event));
         Ok(())
-    }
-
-    /// Returns the ID of an existing directory, which must not be `moved` or inside it.
-    fn directory_outside(
-        &mut self,
-        path: &str,
-        moved: Option<DirId>,
-        from: &TreePath,
-    ) -> Result<DirId, TreeError> {
-        let mut at = self.root()?;
-        for (depth, name) in names_of(path).enumerate() {
-            at = match self.row(at, name)? {
-                Some(Row::Dir(row)) if Some(row.id) == moved => {
-                    return Err(TreeError::IntoItself(from.to_string()));
-                }
-                Some(Row::Dir(row)) => row.id,
-                Some(Row::File(_)) => return Err(TreeError::NotDirectory(shown(path, depth))),
-                None => return Err(TreeError::NotFound(shown(path, depth))),
-            };
-        }
-        Ok(at)
     }
 }
 

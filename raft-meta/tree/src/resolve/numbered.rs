@@ -1,7 +1,8 @@
 //! Finds free names for new files whose own names are taken, such as `report (1).pdf`.
 
 use super::Resolver;
-use crate::{DirId, NAME_MAX_BYTES, Row, TreeError, TreePath};
+use super::lookup::Found;
+use crate::{DirId, NAME_MAX_BYTES, TreeError, TreePath};
 
 /// Longest extension, with its full stop, that stays at the end of a name.
 const EXTENSION_MAX_BYTES: usize = 16;
@@ -24,51 +25,52 @@ impl Resolver<'_> {
         // A directory that does not exist yet has no names that are taken.
         let mut directory = Some(self.directory(&free, make)?);
         for wanted in directories {
-            let name = self.free_name(directory, wanted, |row| matches!(row, Row::Dir(_)))?;
-            directory = match directory.map(|directory| self.row(directory, &name)) {
-                Some(row) => match row? {
-                    Some(Row::Dir(row)) => Some(row.id),
-                    _ => None,
-                },
-                None => None,
+            let (name, found) = self.free_name(directory, wanted, true)?;
+            directory = match found {
+                Found::Directory(id) => Some(id),
+                Found::File | Found::Nothing => None,
             };
             free.extend(["/", name.as_str()]);
         }
-        free.extend(["/", self.free_name(directory, file, |_| false)?.as_str()]);
+        free.extend(["/", self.free_name(directory, file, false)?.0.as_str()]);
         Ok(TreePath::from_walk(&free))
     }
 
-    /// Returns a name in a directory that is free, or that belongs to an entry that `accepts` accepts.
+    /// Returns a name in a directory that is free, or that a directory has if `accepts_directory`.
     fn free_name(
-        &self,
+        &mut self,
         directory: Option<DirId>,
         wanted: &str,
-        accepts: impl Fn(&Row) -> bool,
-    ) -> Result<String, TreeError> {
+        accepts_directory: bool,
+    ) -> Result<(String, Found), TreeError> {
         let Some(directory) = directory else {
-            return Ok(wanted.to_owned());
+            return Ok((wanted.to_owned(), Found::Nothing));
         };
-        let is_taken = |name: &str| -> Result<bool, TreeError> {
-            let row = self.row(directory, name)?;
-            Ok(row.is_some_and(|row| !accepts(&row)))
+        let is_taken = |found: Found| match found {
+            Found::Directory(_) => !accepts_directory,
+            Found::File => true,
+            Found::Nothing => false,
         };
-        if !is_taken(wanted)? {
-            return Ok(wanted.to_owned());
+        let found = self.find(directory, wanted)?;
+        if !is_taken(found) {
+            return Ok((wanted.to_owned(), found));
         }
         // Phones send thousands of files with one name, so the search takes steps that double, then halve.
         let (mut taken, mut free) = (0_u64, 1_u64);
-        while is_taken(&numbered(wanted, free))? {
+        while is_taken(self.find(directory, &numbered(wanted, free))?) {
             (taken, free) = (free, free * 2);
         }
         while free - taken > 1 {
             let middle = taken + (free - taken) / 2;
-            if is_taken(&numbered(wanted, middle))? {
+            if is_taken(self.find(directory, &numbered(wanted, middle))?) {
                 taken = middle;
             } else {
                 free = middle;
             }
         }
-        Ok(numbered(wanted, free))
+        let name = numbered(wanted, free);
+        let found = self.find(directory, &name)?;
+        Ok((name, found))
     }
 }
 

@@ -49,7 +49,7 @@ impl Resolver<'_> {
         let old = match self.row(directory, name)? {
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string())),
             Some(Row::File(old)) => Some(old),
-            None => None,
+            None => path.check_limits().map(|()| None)?,
         };
         match (file.base, &old) {
             (Precondition::Any, _) | (Precondition::Absent | Precondition::Numbered { .. }, None) => {}
@@ -94,7 +94,7 @@ impl Resolver<'_> {
             return Err(TreeError::IsDirectory(path.to_string()));
         };
         match self.row(directory, name)? {
-            None => {}
+            None => path.check_limits()?,
             Some(Row::File(row)) if row.is_placeholder() => return Ok(()),
             Some(Row::File(_)) => return Err(TreeError::Exists(path.to_string())),
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string())),

@@ -9,7 +9,7 @@
 use super::Resolver;
 use super::publish::EMPTY_SHA256;
 use crate::{
-    DirId, DirRow, EventKind, FileContent, FileRow, OffloadedFile, Op, ROOTS, RecoveredDirectory,
+    DirId, DirRow, EventKind, FileContent, FileRow, OffloadedFile, Op, PathSize, ROOTS, RecoveredDirectory,
     RecoveredFile, Row, TreeError, keys, root_name,
 };
 
@@ -64,6 +64,9 @@ impl Resolver<'_> {
         files: &[RecoveredFile],
         directories: &[RecoveredDirectory],
     ) -> Result<(), TreeError> {
+        // These entries were stored already, and the node itself selects how many.
+        self.path_limit = PathSize::UNLIMITED;
+        self.steps_left.set(usize::MAX);
         let new_version = self.stamp.version;
         for directory in directories {
             self.recover_directory(directory)?;

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use super::Resolver;
 use super::delete::deletion_event;
+use super::lookup::LIST_STEPS;
 use crate::{DirId, EventKind, Op, RemoveKind, Row, TreeError, TreePath, list_dir};
 
 impl Resolver<'_> {
@@ -41,6 +42,7 @@ impl Resolver<'_> {
 
     /// Returns true if a directory had no entries before the command.
     pub(super) fn is_empty(&self, directory: DirId) -> Result<bool, TreeError> {
+        self.spend(LIST_STEPS)?;
         let mut is_empty = true;
         list_dir(self.view, directory, None, &mut |_, _| {
             is_empty = false;

@@ -1,4 +1,4 @@
-//! Directories at the maximum path length, and deeper ones that moves can create.
+//! Directories at the maximum path length, and deeper ones that earlier versions have stored.
 
 use std::ops::ControlFlow;
 
@@ -6,7 +6,7 @@ use filegrid_tree::{
     Change, Command, Fields, IdGenerator, PATH_MAX_BYTES, Protocol, PurgeCursor, TreePath, apply, walk,
 };
 
-use crate::rows::{ASSOCIATION, Rows, run};
+use crate::rows::{ASSOCIATION, Rows, run, store_beyond_limits};
 
 /// Default stack size of a Rust thread.
 const STACK_BYTES: usize = 2 << 20;
@@ -20,34 +20,7 @@ fn chain(names: usize) -> TreePath {
 /// Creates a chain of directories that is `times` as long as the longest path.
 fn deep(times: usize) -> Rows {
     let (mut rows, mut ids) = (Rows::default(), IdGenerator::new(1, 1, 1));
-    let make = Command::MakeDir {
-        path: chain(NAMES - 1),
-        parents: true,
-        existing_ok: false,
-    };
-    let top = |name: &str| TreePath::parse(name).unwrap();
-    run(&mut rows, &mut ids, &make);
-    for _ in 1..times {
-        let aside = vec![(top("/a"), top("/b"))];
-        run(
-            &mut rows,
-            &mut ids,
-            &Command::Move {
-                moves: aside,
-                replace: false,
-            },
-        );
-        run(&mut rows, &mut ids, &make);
-        let below = vec![(top("/b"), chain(NAMES))];
-        run(
-            &mut rows,
-            &mut ids,
-            &Command::Move {
-                moves: below,
-                replace: false,
-            },
-        );
-    }
+    store_beyond_limits(&mut rows, &mut ids, &"/a".repeat(times * (NAMES - 1)));
     rows
 }
 

@@ -7,6 +7,7 @@ mod bin;
 mod copy;
 mod deep;
 mod encoding;
+mod limits;
 mod model;
 mod numbered;
 mod plan;

@@ -7,7 +7,7 @@ use filegrid_tree::{
     Protocol, PurgeCursor, TreePath, View, ViewError, Visit, apply, keys,
 };
 
-use crate::rows::{ASSOCIATION, Rows, run};
+use crate::rows::{ASSOCIATION, Rows, run, store_beyond_limits};
 
 /// Maximum number of entries in a step.
 const ENTRIES: usize = 1000;
@@ -22,6 +22,9 @@ fn deleted_at(paths: impl Iterator<Item = String>, extents: usize) -> Rows {
     let (mut rows, mut ids) = (Rows::default(), IdGenerator::new(1, 1, 1));
     let mut blobs = IdGenerator::new(1, 1, 2);
     for path in paths {
+        if TreePath::from_walk(&path).check_limits().is_err() {
+            store_beyond_limits(&mut rows, &mut ids, &path);
+        }
         let extents: Vec<_> = (0..extents)
             .map(|_| Extent {
                 blob: blobs.next_id().unwrap(),

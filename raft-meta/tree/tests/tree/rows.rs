@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use filegrid_tree::{
-    AssociationId, BinPolicy, BlobId, Command, DirId, Id, IdGenerator, Origin, Protocol, ROOTS, Row, Sink,
-    Stamp, View, ViewError, Visit, apply, keys, resolve,
+    AssociationId, BinPolicy, BlobId, Command, DirId, Fields, Id, IdGenerator, NAME_MAX_BYTES, Origin,
+    PathSize, Protocol, ROOTS, RecoveredFile, Row, RowRef, Sink, Stamp, TreeError, TreePath, View, ViewError,
+    Visit, apply, keys, resolve,
 };
 
 /// Rows, and the references from rows to blobs.
@@ -27,6 +28,14 @@ impl View for Rows {
             }
         }
         Ok(())
+    }
+
+    /// Knows a bound only for directories without subdirectories.
+    fn path_bound(&self, directory: DirId) -> Result<Option<PathSize>, ViewError> {
+        let (from, to) = keys::rows_after(directory, None);
+        let mut rows = self.keys.range(from..to);
+        let is_flat = rows.all(|(_, row)| !RowRef::new(row).unwrap().is_dir());
+        Ok(is_flat.then(|| PathSize::default().with_name(NAME_MAX_BYTES)))
     }
 }
 
@@ -127,14 +136,44 @@ pub(crate) const ASSOCIATION: AssociationId = AssociationId::from_bytes([1; 16])
 
 /// Resolves and applies a command for [`ASSOCIATION`].
 pub(crate) fn run(rows: &mut Rows, ids: &mut IdGenerator, command: &Command) {
+    try_run(rows, ids, command, BinPolicy::default()).unwrap();
+}
+
+/// Works like [`run`], but returns a refusal.
+pub(crate) fn try_run(
+    rows: &mut Rows,
+    ids: &mut IdGenerator,
+    command: &Command,
+    bin: BinPolicy,
+) -> Result<(), TreeError> {
     let stamp = Stamp {
         now_ms: 1,
         version: 1,
         protocol: Protocol::Api,
         origin: Origin::system(),
         first_event: 0,
-        bin: BinPolicy::default(),
+        bin,
     };
-    let change = resolve(rows, ASSOCIATION, stamp, ids, command).unwrap();
-    apply(&change, rows).unwrap();
+    let change = resolve(rows, ASSOCIATION, stamp, ids, command)?;
+    apply(&change, rows)
+}
+
+/// Stores an empty file at a path of any size, as earlier versions could.
+pub(crate) fn store_beyond_limits(rows: &mut Rows, ids: &mut IdGenerator, path: &str) {
+    let file = RecoveredFile {
+        path: TreePath::from_walk(path),
+        version: None,
+        size: 0,
+        crc32: None,
+        sha256: None,
+        created_at: 1,
+        updated_at: None,
+        mtime: 1,
+        protocol: Protocol::Api,
+        fields: Fields::default(),
+        remote: None,
+        replaces_below: 0,
+    };
+    let (files, directories) = (vec![file], Vec::new());
+    run(rows, ids, &Command::Recover { files, directories });
 }

@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use filegrid_tree::AssociationId;
+use filegrid_tree::{AssociationId, PATH_MAX_BYTES, PATH_MAX_DEPTH, PathSize, TreePath};
 use parking_lot::Mutex;
 
 use self::form::{FormFile, HAS_CHANGED, LargeForm, SmallForm};
@@ -32,8 +32,6 @@ use crate::output::CommandOutput;
 const CONNECTIONS_COUNT: usize = 16;
 /// Size from which a file is sent alone, while it is read.
 const LARGE_MIN_BYTES: u64 = 256 << 10;
-/// Longest path that filegrid accepts.
-const PATH_MAX_BYTES: usize = 4096;
 /// Interval of the progress line.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the API user of the import is extended.
@@ -81,8 +79,11 @@ impl AdminClient {
         directory: &Path,
         options: &FileImportOptions,
     ) -> Result<CommandOutput, String> {
-        let path_max_bytes = PATH_MAX_BYTES.saturating_sub(options.to.len());
-        let source = SourceWalk::new(directory, path_max_bytes)?;
+        let limit = PathSize {
+            depth: PATH_MAX_DEPTH.saturating_sub(TreePath::from_walk(&options.to).depth()),
+            bytes: PATH_MAX_BYTES.saturating_sub(options.to.len()),
+        };
+        let source = SourceWalk::new(directory, limit)?;
         if options.deletes && source.is_at_end() {
             return Err(format!(
                 "{} is empty, so --delete would delete all files in {}; check that its disk is mounted",
@@ -97,7 +98,7 @@ impl AdminClient {
             "file.create file.list"
         };
         let server = Server::open(self, association, &options.server, &options.to, scopes)?;
-        let counted = SourceWalk::new(directory, path_max_bytes);
+        let counted = SourceWalk::new(directory, limit);
         let result = counted.and_then(|counted| run(&server, source, counted, options));
         server.close();
         result

@@ -14,6 +14,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::vec;
 
+use filegrid_tree::PathSize;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
 
 /// Names of a directory that are in memory at a time: some 20 MB.
@@ -77,8 +78,8 @@ pub(super) enum SourceEntry {
 /// their names.
 pub(super) struct SourceWalk {
     root: PathBuf,
-    /// Longest path in the import, in bytes.
-    path_max_bytes: usize,
+    /// Greatest depth and length of a path in the import.
+    limit: PathSize,
     /// Directories from the root down to the present one.
     levels: Vec<Level>,
 }
@@ -160,18 +161,18 @@ impl FileState {
 }
 
 impl SourceWalk {
-    /// Starts a walk, in which paths can have `path_max_bytes`.
+    /// Starts a walk, in which paths can be as deep and long as `limit`.
     ///
     /// # Errors
     ///
     /// Message with the cause, if the directory cannot be read.
-    pub(super) fn new(directory: &Path, path_max_bytes: usize) -> Result<Self, String> {
+    pub(super) fn new(directory: &Path, limit: PathSize) -> Result<Self, String> {
         let failed = |error: io::Error| format!("cannot read the directory {}: {error}", directory.display());
         let root = directory.canonicalize().map_err(failed)?;
         let fd = File::open(&root).map_err(failed)?.into();
         let mut walk = Self {
             root,
-            path_max_bytes,
+            limit,
             levels: Vec::new(),
         };
         walk.enter(SourceDir {
@@ -216,8 +217,11 @@ impl SourceWalk {
                 reason: "its name is not UTF-8".to_owned(),
             };
         }
-        if name_bytes > NAME_MAX_BYTES || path.len() > self.path_max_bytes {
+        if name_bytes > NAME_MAX_BYTES || path.len() > self.limit.bytes {
             return left_out(path, "its name or path is too long");
+        }
+        if path.matches('/').count() > self.limit.depth {
+            return left_out(path, "its path is too deep");
         }
         let visited = match entry.kind {
             EntryKind::Unknown => kind_of(&parent.fd, &entry.name),
@@ -402,7 +406,14 @@ mod tests {
             symlink(target, root.join(link)).unwrap();
         }
         let _socket = UnixListener::bind(root.join("socket")).unwrap();
-        let walk = SourceWalk::new(root, 4096).unwrap();
+        let walk = SourceWalk::new(
+            root,
+            PathSize {
+                depth: 256,
+                bytes: 4096,
+            },
+        )
+        .unwrap();
         let expected = [
             "/a/ true",
             "/a/loop: it is a symbolic link to a directory that contains it",
@@ -425,8 +436,12 @@ mod tests {
     fn paths_have_a_maximum_length() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("12345"), "").unwrap();
-        for (path_max_bytes, expected) in [(6, "/12345 0"), (5, "/12345: its name or path is too long")] {
-            let walk = SourceWalk::new(directory.path(), path_max_bytes).unwrap();
+        for (depth, bytes, expected) in [
+            (1, 6, "/12345 0"),
+            (1, 5, "/12345: its name or path is too long"),
+            (0, 6, "/12345: its path is too deep"),
+        ] {
+            let walk = SourceWalk::new(directory.path(), PathSize { depth, bytes }).unwrap();
             assert_eq!(walk.map(shown).collect::<Vec<_>>(), [expected]);
         }
     }
