@@ -84,9 +84,8 @@ impl DavRequest<'_> {
             }
             conditions.push(Condition::unchanged(to.clone(), None));
         }
-        // RFC 4918 §9.8.4 lets a copy replace a directory, and litmus tests that with such a URL.
-        let is_meant =
-            exchange.head().method() == "COPY" && overwrite == Some(true) && matches!(old, Some(Row::Dir(_)));
+        // RFC 4918 §10.6 lets a file replace a directory, and litmus tests that with such a URL.
+        let is_meant = overwrite == Some(true) && matches!(old, Some(Row::Dir(_)));
         let is_file = matches!(row, Row::File(_));
         if is_file && names_directory && !is_meant {
             let detail = "the Destination of a file must not end with a slash: add the name of the file";
