@@ -122,3 +122,8 @@ pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
 pub const SHARE_VISIT_MS: i64 = 24 * 3_600_000;
 /// Interrupted downloads by share links that a node remembers, some 100 bytes each.
 pub(crate) const SHARE_VISITS_MAX_COUNT: usize = 10_000;
+
+/// Length of a list of path patterns, with which the time of a match grows. Those of a webhook fit.
+pub(crate) const PATTERNS_MAX_BYTES: usize = 64 << 10;
+/// Wildcards in such a list. Nodes of version 0.2.0 cannot use a stored list with more.
+pub(crate) const WILDCARDS_MAX_COUNT: usize = 256;

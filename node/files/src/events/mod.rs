@@ -7,6 +7,7 @@ mod client_event;
 mod cursor;
 mod feed;
 mod filter;
+mod glob;
 mod path_patterns;
 mod server_event;
 mod streams;

@@ -3,19 +3,9 @@
 //! A pattern without `/` matches a name at any depth, and one with `/` a path from the root. Paths are given without
 //! their first `/`, so the root is empty.
 
-use globset::GlobBuilder;
-use regex_automata::meta::Regex;
-use regex_automata::util::syntax;
-use regex_automata::{Input, MatchKind, PatternSet};
+use super::glob::{Glob, GlobMatcher};
+use crate::limits::{PATTERNS_MAX_BYTES, WILDCARDS_MAX_COUNT};
 
-/// Memory of a compiled list: some 10,000 characters of patterns, as many as fit into a URL.
-const COMPILED_MAX_BYTES: usize = 1 << 20;
-/// Memory of a thread to match a list faster. `globset` itself would use up to 10 MiB for each list.
-const CACHE_MAX_BYTES: usize = 64 << 10;
-/// Wildcards in a list.
-///
-/// A path can match at many of them at a time, and each one costs time for every byte.
-const WILDCARDS_MAX_COUNT: usize = 256;
 /// Directories of a pattern that are distinguished. All paths below the last one may match.
 const DEPTH_MAX: usize = 50;
 
@@ -59,9 +49,7 @@ impl PatternMatch {
 /// A compiled list of patterns.
 #[derive(Debug)]
 pub(super) struct PathPatterns {
-    regex: Regex,
-    /// Effect of each expression in `regex`.
-    effects: Vec<PatternMatch>,
+    rules: Vec<Rule>,
     has_names: bool,
 }
 
@@ -75,6 +63,11 @@ impl PathPatterns {
     /// Names the first invalid pattern and what is wrong with it.
     pub(super) fn new(patterns: &[impl AsRef<str>], with_contents: bool) -> Result<Self, String> {
         let bytes = patterns.iter().flat_map(|pattern| pattern.as_ref().bytes());
+        if bytes.clone().count() > PATTERNS_MAX_BYTES {
+            return Err(format!(
+                "the patterns are too long: use fewer, with at most {PATTERNS_MAX_BYTES} bytes together"
+            ));
+        }
         if bytes.filter(|byte| b"*{,".contains(byte)).count() > WILDCARDS_MAX_COUNT {
             return Err(format!(
                 "the patterns have more than {WILDCARDS_MAX_COUNT} wildcards: use fewer"
@@ -90,12 +83,7 @@ impl PathPatterns {
             };
             added.map_err(|error| format!("the pattern {pattern:?} is invalid: {error}"))?;
         }
-        let (regexes, effects): (Vec<String>, Vec<PatternMatch>) = rules.into_iter().unzip();
-        Ok(Self {
-            regex: compile(&regexes)?,
-            effects,
-            has_names,
-        })
+        Ok(Self { rules, has_names })
     }
 
     /// Returns true if some patterns match names at any depth.
@@ -105,33 +93,45 @@ impl PathPatterns {
 
     /// Returns the bytes that the list occupies.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.regex.memory_usage()
+        let rules = self.rules.iter();
+        rules
+            .map(|(glob, _)| size_of::<Rule>() + glob.memory_bytes())
+            .sum()
     }
 
-    /// Matches a path.
+    /// Returns true if a path itself matches.
+    pub(super) fn contains(&self, path: &str) -> bool {
+        let mut matcher = GlobMatcher::new(path);
+        let mut rules = self.rules.iter();
+        rules.any(|(glob, effect)| effect.path && matcher.matches(glob))
+    }
+
+    /// Returns all effects on a path.
     pub(super) fn matches(&self, path: &str) -> PatternMatch {
-        let mut found = PatternSet::new(self.regex.pattern_len());
-        self.regex
-            .which_overlapping_matches(&Input::new(path), &mut found);
-        let effects = found.iter().filter_map(|rule| self.effects.get(rule.as_usize()));
-        effects.fold(PatternMatch::default(), |all, effect| all.or(*effect))
+        let (mut matcher, mut found) = (GlobMatcher::new(path), PatternMatch::default());
+        for (glob, effect) in &self.rules {
+            if found.or(*effect) != found && matcher.matches(glob) {
+                found = found.or(*effect);
+            }
+        }
+        found
     }
 }
 
-/// Regular expression, with its effect on paths that match it.
-type Rule = (String, PatternMatch);
+/// Glob, with its effect on paths that match it.
+type Rule = (Glob, PatternMatch);
 
 fn add_name(rules: &mut Vec<Rule>, pattern: &str, with_contents: bool) -> Result<(), String> {
     if pattern.is_empty() {
         return Err("it is empty".to_owned());
     }
     // Checks the pattern alone, so that an error does not describe the longer one below.
-    regex_of(pattern)?;
+    Glob::parse(pattern)?;
     if with_contents {
         let effect = PatternMatch::PATH.or(PatternMatch::ALL_BELOW);
-        rules.push((regex_of(&format!("**/{pattern}{{,/**}}"))?, effect));
+        rules.push((Glob::parse(&format!("**/{pattern}{{,/**}}"))?, effect));
     } else {
-        rules.push((regex_of(&format!("**/{pattern}"))?, PatternMatch::PATH));
+        rules.push((Glob::parse(&format!("**/{pattern}"))?, PatternMatch::PATH));
     }
     Ok(())
 }
@@ -144,24 +144,24 @@ fn add_path(rules: &mut Vec<Rule>, pattern: &str, with_contents: bool) -> Result
     } else {
         path.to_owned()
     };
-    let regex = regex_of(&path)?;
+    let glob = Glob::parse(&path)?;
     if path == "**" {
-        rules.push((regex, PatternMatch::PATH.or(PatternMatch::ALL_BELOW)));
+        rules.push((glob, PatternMatch::PATH.or(PatternMatch::ALL_BELOW)));
         return Ok(());
     }
     if let Some(directory) = path.strip_suffix("/**") {
-        rules.push((regex, PatternMatch::PATH));
+        rules.push((glob, PatternMatch::PATH));
         rules.push((
-            regex_of(&format!("{directory}{{,/**}}"))?,
+            Glob::parse(&format!("{directory}{{,/**}}"))?,
             PatternMatch::ALL_BELOW,
         ));
     } else if with_contents {
         let effect = PatternMatch::PATH.or(PatternMatch::ALL_BELOW);
-        rules.push((regex_of(&format!("{path}{{,/**}}"))?, effect));
+        rules.push((Glob::parse(&format!("{path}{{,/**}}"))?, effect));
     } else {
-        rules.push((regex, PatternMatch::PATH));
+        rules.push((glob, PatternMatch::PATH));
     }
-    rules.push((regex_of(&directories_of(&path))?, PatternMatch::SOME_BELOW));
+    rules.push((Glob::parse(&directories_of(&path))?, PatternMatch::SOME_BELOW));
     Ok(())
 }
 
@@ -187,37 +187,12 @@ fn directories_of(pattern: &str) -> String {
     directories + &"}".repeat(depth)
 }
 
-/// Returns the regular expression of a pattern, in which `*` and `?` match no `/`.
-fn regex_of(pattern: &str) -> Result<String, String> {
-    let glob = GlobBuilder::new(pattern)
-        .literal_separator(true)
-        .backslash_escape(true)
-        .empty_alternates(true)
-        .build();
-    glob.map(|glob| glob.regex().to_owned())
-        .map_err(|error| error.kind().to_string())
-}
-
-fn compile(regexes: &[String]) -> Result<Regex, String> {
-    let syntax = syntax::Config::new().utf8(false).dot_matches_new_line(true);
-    let config = Regex::config()
-        .match_kind(MatchKind::All)
-        .utf8_empty(false)
-        .nfa_size_limit(Some(COMPILED_MAX_BYTES))
-        .hybrid_cache_capacity(CACHE_MAX_BYTES);
-    Regex::builder()
-        .syntax(syntax)
-        .configure(config)
-        .build_many(regexes)
-        .map_err(|_| "the patterns are too long: use fewer, or more wildcards".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn matches(pattern: &str, path: &str) -> bool {
-        PathPatterns::new(&[pattern], false).unwrap().matches(path).path
+        PathPatterns::new(&[pattern], false).unwrap().contains(path)
     }
 
     #[test]
