@@ -1,5 +1,6 @@
 //! Tests of webhooks: test messages, the list of deliveries, retries, replays, and changed settings.
 
+use filegrid_base::clock;
 use filegrid_files::events::EventCursor;
 use filegrid_harness::poll;
 use filegrid_harness::receiver::{Receiver, Reply};
@@ -69,6 +70,36 @@ fn a_replay_delivers_events_again() {
     for wrong in [json!({}), json!({"cursor": "x"}), json!({"from": 1})] {
         hook.request(&server, "POST", "/replay", &wrong).is_problem(400);
     }
+}
+
+#[test]
+fn a_new_user_gets_no_events_of_an_earlier_directory_at_its_root() {
+    let (server, receiver) = (server(), Receiver::start());
+    let scopes = "event.read webhook.manage file.list";
+    let feed = |token: &str, query: &str| {
+        let target = format!("/events?types=file.created&types=directory.deleted&{query}");
+        server.request(token, "GET", &target, &[], b"").json()
+    };
+    let former = server.user(scopes, "/customers/7");
+    let begin = feed(&former, "cursor=now")["cursor"].as_str().unwrap().to_owned();
+    server.put("/customers/7/former", b"");
+    server.call("/api/delete", json!({"Filelist": ["/customers/7"]}));
+    let deleted_ms = clock::now_ms();
+    poll(|| clock::now_ms() > deleted_ms);
+    server.put("/customers/7/present", b"");
+    let (token, present) = (server.user(scopes, "/customers/7"), ("file.created", "/present"));
+    for query in [String::new(), format!("cursor={begin}")] {
+        assert_eq!(
+            summary(feed(&token, &query)["items"].as_array().unwrap()),
+            [present]
+        );
+        let all = [("file.created", "/former"), ("directory.deleted", "/"), present];
+        assert_eq!(summary(feed(&former, &query)["items"].as_array().unwrap()), all);
+    }
+    let wanted = json!({"ordered": true, "types": ["file.created"]});
+    let hook = Hook::create_as(&server, &token, &receiver.url(), wanted);
+    hook.call(&server, "POST", "/replay", &json!({"cursor": begin}));
+    assert_eq!(summary(&receiver.accepted(1)), [present]);
 }
 
 #[test]

@@ -50,9 +50,15 @@ impl ReceiverSettings {
                 Err(error) => return Err(error),
             }
         }
+        // A user who takes the webhook over must not replay more than its own change feed shows.
+        let registry = shared.registrar.current();
+        let creator = registry.user(webhook.association, &webhook.created_by);
+        let created_ms = creator
+            .and_then(|user| user.created_at)
+            .max(Some(webhook.created_at));
         Ok(Self {
             webhook: Arc::clone(webhook),
-            filter: EventFilter::new(&root, &webhook.types, &webhook.paths, exclude)?,
+            filter: EventFilter::new(&root, &webhook.types, &webhook.paths, exclude)?.created_at(created_ms),
             receiver: shared.receivers.lock().link(webhook.association, &webhook.url),
             secrets: unsealed,
         })

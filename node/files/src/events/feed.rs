@@ -115,6 +115,7 @@ pub(super) fn read(
         association,
         filter,
         max: max.max(1),
+        since_ms: filter.visible_since(view, association, &page.events)?,
         files_left: EVENTS_STEP_MAX_COUNT,
         path_bytes: 0,
         end: clock::monotonic() + EVENTS_STEP_TIMEOUT,
@@ -142,6 +143,8 @@ struct BatchBuilder<'a> {
     association: AssociationId,
     filter: &'a EventFilter,
     max: usize,
+    /// Time before which the consumer sees no events.
+    since_ms: i64,
     /// Number of entries in moved directories that may still be read.
     files_left: usize,
     /// Length of the paths in `events`.
@@ -169,6 +172,9 @@ impl BatchBuilder<'_> {
     /// `inside` is the position in a moved directory whose first files the consumer has already.
     fn add(&mut self, event: &StoredEvent, inside: Option<String>) -> Result<EventCursor, Error> {
         let after = EventCursor::after(event.sequence);
+        if event.time_ms < self.since_ms {
+            return Ok(after);
+        }
         match self.filter.effect(event) {
             VisibleEffect::Nothing => {}
             VisibleEffect::One(visible) => {

@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_store::{Notice, StoredEvent};
-use filegrid_tree::{EventKind, TreePath};
+use filegrid_tree::{AssociationId, EventKind, Row, TreePath, View, lookup};
 
 use super::path_patterns::PathPatterns;
 
@@ -138,6 +139,8 @@ pub struct EventFilter {
     exclude: Option<Arc<PathPatterns>>,
     /// True if the consumer sees empty files whose clients send the content later.
     shows_placeholders: bool,
+    /// Creation time of the consumer in Unix milliseconds; `None` if it may see all earlier events.
+    created_ms: Option<i64>,
 }
 
 impl EventFilter {
@@ -180,7 +183,42 @@ impl EventFilter {
                 None => Some(TEMPORARY.clone().map_err(Error::Internal)?),
             },
             shows_placeholders: exclude.is_some_and(<[String]>::is_empty),
+            created_ms: None,
         })
+    }
+
+    /// Hides the events from before both the consumer and its root directory were created.
+    ///
+    /// Another customer may have had an earlier directory with that path. A consumer that is older than its root
+    /// directory still sees how the earlier one was filled and deleted. `created_ms` is `None` for a consumer of an
+    /// earlier version, which has stored no time.
+    #[must_use]
+    pub fn created_at(self, created_ms: Option<i64>) -> Self {
+        Self {
+            created_ms: created_ms.filter(|_| !self.root.is_empty()),
+            ..self
+        }
+    }
+
+    /// Returns the time before which the consumer sees none of some events.
+    pub(super) fn visible_since(
+        &self,
+        view: &dyn View,
+        association: AssociationId,
+        events: &[StoredEvent],
+    ) -> Result<i64, Error> {
+        let has_earlier = |created_ms: &i64| events.iter().any(|event| event.time_ms < *created_ms);
+        let Some(created_ms) = self.created_ms.filter(has_earlier) else {
+            return Ok(i64::MIN);
+        };
+        Ok(
+            match lookup(view, association, &TreePath::from_walk(&self.root))? {
+                // The clock was set back, so new events seem older than the directory.
+                Some(Row::Dir(root)) if root.created_at > clock::now_ms() => i64::MIN,
+                Some(Row::Dir(root)) => root.created_at.min(created_ms),
+                Some(Row::File(_)) | None => created_ms,
+            },
+        )
     }
 
     /// Returns the bytes that the consumer's own patterns occupy.
@@ -364,7 +402,7 @@ impl EventFilter {
     /// Returns true if the patterns show a path, which begins at the root.
     fn sees(&self, path: &str) -> bool {
         let path = path.strip_prefix('/').unwrap_or(path);
-        let is_in = |patterns: &Arc<PathPatterns>| patterns.matches(path).path;
+        let is_in = |patterns: &Arc<PathPatterns>| patterns.contains(path);
         self.paths.as_ref().is_none_or(is_in) && !self.exclude.as_ref().is_some_and(is_in)
     }
 
@@ -401,8 +439,6 @@ fn shown(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use filegrid_tree::AssociationId;
-
     use super::*;
 
     fn filter(root: &str, types: &[&str], paths: &[&str], exclude: Option<&[&str]>) -> EventFilter {

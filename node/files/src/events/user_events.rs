@@ -16,6 +16,8 @@ pub struct UserEvents {
     log: EventLog,
     /// Position after the last event without a sequence.
     notice_position: u64,
+    /// See [`EventFilter::created_at`].
+    created_ms: Option<i64>,
 }
 
 impl UserFiles {
@@ -36,7 +38,18 @@ impl UserFiles {
     pub fn events(&self) -> Result<UserEvents, Error> {
         self.require(Scope::EventRead)?;
         let log = self.store().event_log();
+        let (association, registry) = (self.association(), self.gate().registry().current());
+        let created_ms = match self.account() {
+            Some(id) => registry
+                .account(association, id)
+                .map(|account| account.created_at),
+            None => registry
+                .user(association, self.grant().actor().name())
+                .map(|user| user.created_at),
+        };
         Ok(UserEvents {
+            // The user may have been deleted since the request began.
+            created_ms: created_ms.unwrap_or(Some(i64::MAX)),
             files: self.clone(),
             notice_position: log.notice_position(),
             log,
@@ -67,7 +80,8 @@ impl UserEvents {
     ) -> Result<EventBatch, Error> {
         let association = self.files.association();
         Slice::begin(Party::Association(association)).await;
-        next_events(&self.log, association, filter, cursor, max)
+        let filter = filter.clone().created_at(self.created_ms);
+        next_events(&self.log, association, &filter, cursor, max)
     }
 
     /// Returns the new events without a sequence, at most `max`. Nobody gets the others later.

@@ -2,7 +2,7 @@
 
 use filegrid_store::{EventPage, StoredEvent};
 
-use super::{ASSOCIATION, World, default_filter};
+use super::{ASSOCIATION, World, default_filter, filter};
 use crate::events::EventCursor;
 use crate::events::feed::read;
 
@@ -37,6 +37,39 @@ fn a_file_that_is_uploaded_into_a_moved_directory_is_created_once() {
         "file.created /batch/c",
     ];
     assert_eq!(world.seen(&default_filter()), seen);
+}
+
+#[test]
+fn a_consumer_sees_an_earlier_directory_at_its_root_only_if_it_existed_then() {
+    let mut world = World::new();
+    let start_ms = world.now_ms;
+    let created = |after_ms: i64| filter("/a/7", &[], None).created_at(Some(start_ms + after_ms));
+    world.put("/a/7/old");
+    world.now_ms += 10;
+    world.delete("/a");
+    let earlier = ["directory.created /", "file.created /old", "directory.deleted /"];
+    assert_eq!(world.seen(&created(0)), earlier);
+    assert_eq!(world.seen(&created(5)), ["directory.deleted /"]);
+    assert!(world.seen(&created(15)).is_empty());
+    world.now_ms += 10;
+    world.put("/a/7/new");
+    let present = ["directory.created /", "file.created /new"];
+    assert_eq!(world.seen(&created(0)), [&earlier[..], &present[..]].concat());
+    assert_eq!(world.seen(&created(15)), present);
+    assert_eq!(world.seen(&created(25)), present);
+    let whole = default_filter().created_at(Some(start_ms + 25));
+    assert_eq!(world.seen(&whole), world.seen(&default_filter()));
+}
+
+#[test]
+fn a_clock_that_was_ahead_hides_no_events() {
+    let mut world = World::new();
+    let right_ms = std::mem::replace(&mut world.now_ms, i64::MAX);
+    world.mkdir("/a");
+    world.now_ms = right_ms;
+    world.put("/a/x");
+    let seen = world.seen(&filter("/a", &[], None).created_at(Some(i64::MAX)));
+    assert_eq!(seen, ["directory.created /", "file.created /x"]);
 }
 
 #[test]
