@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `supervisor` | starts, restarts and stops the jobs of a kind; passes events and requests to them |
 //! | `job` | one job: the right to run, its signals and its status |
-//! | `turns` | limits that associations share |
+//! | `turns`, `time_slice` | limits that associations share; their turns on the thread |
 //! | `rows`, `row_buffer` | stored state of jobs; changed rows that are written together |
 //! | `thread` | thread on which supervisors run |
 
@@ -20,6 +20,7 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod time_slice;
 mod turns;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub use self::row_buffer::RowBuffer;
 pub use self::rows::JobKey;
 pub use self::supervisor::Supervisor;
 pub use self::thread::JobThread;
+pub use self::time_slice::TimeSlice;
 pub use self::turns::{Limit, Turn, Turns};
 
 /// Kind of job, with the state that all its jobs share.

@@ -16,13 +16,13 @@ use futures::channel::oneshot;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::task::{JoinSet, yield_now};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use uuid::Uuid;
 
 use crate::job::needs_report;
 use crate::rows::{remove_rows, stored_keys};
-use crate::{Job, JobKey, JobKind, Limit, Signal, Turns};
+use crate::{Job, JobKey, JobKind, Limit, Signal, TimeSlice, Turns};
 
 /// Interval at which idle jobs notice changes of the registry.
 ///
@@ -142,12 +142,9 @@ impl<K: JobKind> Supervisor<K> {
         })
     }
 
-    /// Yields the thread until the next turn of an association.
-    ///
-    /// Each association has one turn in a round of the scheduler, however many of its jobs are busy.
-    pub async fn yield_turn(&self, association: AssociationId) {
-        let _turn = self.thread_turns.take(association, 0).await;
-        yield_now().await;
+    /// Begins a slice of the thread's time for a job of an association.
+    pub fn time_slice(&self, association: AssociationId) -> TimeSlice {
+        TimeSlice::new(&self.thread_turns, association)
     }
 
     /// Runs the jobs until the signal, and then lets them store their state.
@@ -210,7 +207,7 @@ impl<K: JobKind> Supervisor<K> {
     async fn supervise(self: Arc<Self>, job: Arc<Job<K>>) {
         let (association, mut backoff) = (job.key.association, RESTART_BACKOFF);
         while job.wait_for_right().await {
-            self.yield_turn(association).await;
+            self.time_slice(association).yield_turn().await;
             let begun = Instant::now();
             let run = async |settings| K::run(&self, &job, settings).await;
             let result = job.run_guarded(run).await;

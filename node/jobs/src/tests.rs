@@ -71,7 +71,7 @@ impl JobKind for Recorder {
         let recorder = &supervisor.kind;
         if name == "busy" {
             for _ in 0..20 {
-                supervisor.yield_turn(job.key.association).await;
+                supervisor.time_slice(job.key.association).yield_turn().await;
                 recorder.note(job.key.association.as_bytes()[15].to_string());
             }
             return pending().await;

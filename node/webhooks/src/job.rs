@@ -116,8 +116,9 @@ impl<'a> WebhookJob<'a> {
     pub(super) async fn run(mut self) -> Result<(), Error> {
         let mut wall_clock = ClockWatch::new(clock::now_ms(), clock::monotonic());
         let (mut finished, mut share) = (None, UnwrittenShare::new(&self.shared.unwritten_bytes));
+        let slice = self.supervisor.time_slice(self.key.association);
         loop {
-            self.supervisor.yield_turn(self.key.association).await;
+            slice.yield_turn().await;
             // New settings come first, because they decide what a result means.
             let is_stopping = self.follow_signals()?;
             while let Some(next) = finished
@@ -152,13 +153,17 @@ impl<'a> WebhookJob<'a> {
         }
     }
 
-    /// Handles all signals. Returns true if the job must stop.
+    /// Handles the signals up to the first request. Returns true if the job must stop.
     fn follow_signals(&mut self) -> Result<bool, Error> {
         while let Some(signal) = self.job.take_signal() {
             match signal {
                 Signal::Stop => return Ok(true),
                 Signal::NewSettings(wanted) => self.apply(wanted)?,
-                Signal::Request(request) => self.serve(request),
+                Signal::Request(request) => {
+                    // A request may search the events, so the next one waits for another turn.
+                    self.serve(request);
+                    break;
+                }
                 Signal::Notice(notice) => {
                     let added = self.add_notice(&notice);
                     self.report(added);

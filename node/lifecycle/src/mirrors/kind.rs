@@ -75,7 +75,8 @@ impl JobKind for MirrorKind {
         job: &Arc<Job<Self>>,
         started: StartedWith,
     ) -> Result<(), Error> {
-        Mirror::open(&supervisor.kind, job, started).await?.run().await
+        let mirror = Mirror::open(&supervisor.kind, job, started).await?;
+        mirror.run(&supervisor.time_slice(job.key.association)).await
     }
 
     fn measure(supervisor: &Supervisor<Self>) {

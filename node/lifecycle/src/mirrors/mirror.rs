@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Registry;
+use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_jobs::rows::{encode, remove_rows};
-use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, Turns};
+use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, TimeSlice, Turns};
 use filegrid_store::{Consumer, log_of};
 use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
@@ -55,8 +56,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Result of a transfer.
 pub(super) type Finished = (Transfer, Result<Outcome, TransferError>);
-/// Result of a listing.
-pub(super) type Listed = Vec<object_store::Result<ObjectMeta>>;
+/// Item of a listing.
+pub(super) type Listed = object_store::Result<ObjectMeta>;
 
 /// State of a running mirror.
 pub(super) struct Mirror {
@@ -185,11 +186,12 @@ impl Mirror {
     }
 
     /// Copies files until the job must stop, or has new settings.
-    pub(super) async fn run(mut self) -> Result<(), Error> {
+    pub(super) async fn run(mut self, slice: &TimeSlice) -> Result<(), Error> {
         let mut freed = self.requests.freed();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            slice.renew().await;
             let (has_more, wake) = self.advance()?;
             let can_list = self.has_room();
             tokio::select! {
@@ -248,9 +250,12 @@ impl Mirror {
     }
 
     fn note_finished(&mut self, finished: Finished) -> Result<(), Error> {
-        let mut next = Some(finished);
+        let (mut next, end) = (Some(finished), clock::monotonic() + EVENTS_STEP_TIMEOUT);
         while let Some((transfer, result)) = next {
             self.finish_step(transfer, result)?;
+            if clock::monotonic() >= end {
+                break;
+            }
             next = self.transfers.next().now_or_never().flatten();
         }
         Ok(())
@@ -404,7 +409,7 @@ impl Mirror {
     }
 }
 
-/// Returns the next objects of a listing; `None` at its end. Never ends without a listing.
+/// Returns the next object of a listing; `None` at its end. Never ends without a listing.
 async fn next_listed(listing: Option<&mut BoxStream<'static, Listed>>) -> Option<Listed> {
     match listing {
         Some(listing) => listing.next().await,

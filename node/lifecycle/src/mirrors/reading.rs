@@ -9,7 +9,7 @@ use filegrid_files::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_TIMEOUT};
 use filegrid_store::{StoreError, StoredEvent};
 use filegrid_targets::TargetError;
 use filegrid_tree::{FileRow, Row, TreePath, View, lookup, walk};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use object_store::ObjectMeta;
 use uuid::Uuid;
 
@@ -60,11 +60,15 @@ impl Mirror {
             self.progress.compare_again();
             self.progress.cursor = (cursor + page.expired).min(page.last);
         }
+        let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
         for event in &page.events {
             if self.progress.directories.len() >= DIRECTORIES_MAX_COUNT || self.rows.is_full() {
                 return Ok(true);
             }
             self.note_event(event)?;
+            if clock::monotonic() >= end {
+                break;
+            }
         }
         self.has_unread = self.progress.cursor < page.last;
         Ok(self.has_unread)
@@ -280,7 +284,7 @@ impl Mirror {
         match (listing, prefix) {
             (Ok(target), Ok(prefix)) => {
                 let prefix = Some(&prefix).filter(|prefix| !prefix.is_root());
-                self.listing = Some(target.store.list(prefix).ready_chunks(LISTED_MAX_COUNT).boxed());
+                self.listing = Some(target.store.list(prefix).fuse().boxed());
             }
             (Err(error), _) => self.note_failure(&error),
             // The settings were checked.
@@ -288,7 +292,7 @@ impl Mirror {
         }
     }
 
-    /// Notes some objects that the target has, or the end of the listing.
+    /// Notes an object of the target and some that have arrived with it, or the end of the listing.
     pub(super) fn note_listed(&mut self, listed: Option<Listed>) -> Result<(), Error> {
         let target = match self.context.targets.open(self.key.association, self.files.target) {
             Ok(target) => target,
@@ -298,14 +302,15 @@ impl Mirror {
                 return Ok(());
             }
         };
-        let Some(listed) = listed else {
+        let Some(mut object) = listed else {
             self.listing = None;
             self.note_success();
             self.progress
                 .finish_listing(target.has_metadata(), self.context.work.started);
             return Ok(());
         };
-        for object in listed {
+        let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
+        for count in 1.. {
             match object {
                 Ok(object) => self.note_object(&object, target.has_metadata())?,
                 Err(error) => {
@@ -314,6 +319,13 @@ impl Mirror {
                     self.note_failure(&TargetError::from(error));
                     return Ok(());
                 }
+            }
+            let has_time = count < LISTED_MAX_COUNT && clock::monotonic() < end;
+            let listing = self.listing.as_mut().filter(|_| has_time);
+            // The listing is fused, so the next call finds its end again.
+            match listing.and_then(|listing| listing.next().now_or_never().flatten()) {
+                Some(next) => object = next,
+                None => break,
             }
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, MirrorOutcome};
+use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_store::StoreError;
 use filegrid_targets::{OpenTarget, TargetError};
 use filegrid_tree::{FileRow, TreePath, View};
@@ -49,6 +50,7 @@ impl Mirror {
     /// Returns true if more can follow at once.
     pub(super) fn begin_steps(&mut self, now: Instant) -> Result<bool, Error> {
         self.needs_turn = false;
+        let end = clock::monotonic() + EVENTS_STEP_TIMEOUT;
         for _ in 0..STEPS_MAX_COUNT {
             if self.transfers.len() >= self.pace.active_max_count(now) || self.rows.is_full() {
                 return Ok(false);
@@ -73,6 +75,9 @@ impl Mirror {
                 self.missing.put_back(&path);
                 self.needs_turn = true;
                 return Ok(false);
+            }
+            if clock::monotonic() >= end {
+                break;
             }
         }
         Ok(self.missing.queued_count() > 0)
