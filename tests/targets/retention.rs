@@ -304,6 +304,43 @@ fn a_preview_continues_at_the_path_of_its_cursor() {
 }
 
 #[test]
+fn long_patterns_select_among_long_paths_and_pages_end_by_bytes() {
+    let server = server();
+    let directory = format!("/{}", "ab".repeat(125)).repeat(15);
+    let kept = format!("{directory}/{}kept", "a".repeat(200));
+    server.put(&kept, b"");
+    let copies: Vec<_> = (0..300)
+        .map(|number| json!({"from": kept, "to": format!("{directory}/{number}")}))
+        .collect();
+    for copies in copies.chunks(50) {
+        server.call("/api/copy", json!({"Copylist": copies}));
+    }
+    let pattern = format!("{}{}kept", "*a".repeat(100), "?".repeat(100));
+    create(
+        &server,
+        "/retention",
+        &json!({"path": "/", "action": "keep", "match": pattern}),
+    );
+    let rule = create(
+        &server,
+        "/retention",
+        &json!({"path": "/", "action": "delete", "olderThanDays": 0}),
+    );
+    let first = preview(&server, &rule, "");
+    let second = preview(
+        &server,
+        &rule,
+        &format!("?cursor={}", first["cursor"].as_str().unwrap()),
+    );
+    assert_eq!((&first["files"], &second["cursor"]), (&json!(300), &Value::Null));
+    assert_eq!(paths(&first).len() + paths(&second).len(), 300);
+    let run = run_rule(&server, &rule);
+    let listed = format!("/retention/{rule}/runs/{}", run["id"].as_str().unwrap());
+    assert_eq!(all_items(&server, &listed, "GET").len(), 300);
+    assert_eq!(server.get(&kept).status, 200);
+}
+
+#[test]
 fn moved_files_replace_nothing() {
     let server = server();
     for path in ["/in/a/1", "/in/2", "/old/2"] {

@@ -68,7 +68,9 @@ async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -
         &api.engines.lifecycle.retention,
         PageRequest::parse(exchange.head())?,
     );
-    let mut preview = engine.preview(&rule, request.cursor()).await?;
+    let mut memory = exchange.files()?.memory();
+    let charge = move |bytes| memory.charge(bytes);
+    let mut preview = engine.preview(&rule, request.cursor(), charge).await?;
     strip_roots(&principal, preview.items.iter_mut().map(|item| &mut item.path));
     api.send_list(exchange, &preview).await
 }

@@ -11,7 +11,7 @@ use filegrid_base::error::Error;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_jobs::rows::{encode, read};
-use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
+use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, TimeSlice, Turns};
 use filegrid_store::Consumer;
 use futures::StreamExt as _;
 use futures::channel::oneshot;
@@ -162,7 +162,7 @@ impl JobKind for RetentionKind {
                 turn = kind.archives.take(association, 0), if archive.is_some() => (turn, archive),
                 () = sleep_until(wake) => continue,
             };
-            if let Some(run) = queue.begin(next).await {
+            if let Some(run) = queue.begin(next, supervisor.time_slice(association)).await {
                 active.push(async move {
                     let _turn = turn;
                     run.finish().await
@@ -226,7 +226,7 @@ impl<'c> RunQueue<'c> {
     }
 
     /// Begins the waiting run at a position.
-    async fn begin(&mut self, position: Option<usize>) -> Option<RuleRun<'c>> {
+    async fn begin(&mut self, position: Option<usize>, slice: TimeSlice) -> Option<RuleRun<'c>> {
         let (key, created) = self.waiting.remove(position?)?;
         let run = match created {
             Some(run) => Ok(run),
@@ -236,7 +236,7 @@ impl<'c> RunQueue<'c> {
             self.job.status().due.remove(&key);
         }
         match run {
-            Ok(run) => return Some(RuleRun::new(self.context, key, run)),
+            Ok(run) => return Some(RuleRun::new(self.context, key, run, slice)),
             // The rule was stopped while it was waiting.
             Err(Error::Conflict(_)) => {}
             Err(error) => {

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::engine::RetentionEngine;
 use super::requests::{PAGE_COUNT, invalid_cursor, next_run};
 use super::rules::RuleScope;
-use super::walk::{RetentionEntry, RetentionWalk, WalkPosition};
+use super::walk::{FOUND_MAX_BYTES, RetentionEntry, RetentionWalk, WalkPosition, memory_bytes};
 
 /// Files and directories on which the next run would act. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]
@@ -119,17 +119,24 @@ struct PreviewWalk<'a> {
     walk: RetentionWalk,
     view: &'a dyn View,
     party: Party,
-    is_more: bool,
     counted: PreviewTotals,
+    /// Takes bytes from the memory of the association.
+    charge: &'a mut dyn FnMut(usize) -> Result<(), Error>,
+    /// Bytes that are charged for entries and hold none at present.
+    spare_bytes: usize,
 }
 
 impl PreviewWalk<'_> {
-    /// Returns the next `max` entries, fewer at the end.
+    /// Returns the next `max` entries, fewer at the end or if their paths are long.
     async fn read(&mut self, max: usize) -> Result<Vec<RetentionEntry>, Error> {
-        let mut found = Vec::new();
-        while self.is_more && found.len() < max {
-            Slice::begin(self.party).await;
-            self.is_more = self.walk.preview_step(self.view, &mut found, max)?;
+        let (party, mut found, mut bytes) = (self.party, Vec::new(), 0);
+        while !self.walk.is_at_end() && found.len() < max && bytes < FOUND_MAX_BYTES {
+            let mut slice = Slice::begin(party).await;
+            let renew = &mut async || slice.renew(party).await;
+            self.walk.step(self.view, &mut found, max, renew).await?;
+            bytes = memory_bytes(&found);
+            (self.charge)(bytes.saturating_sub(self.spare_bytes))?;
+            self.spare_bytes = self.spare_bytes.max(bytes);
         }
         self.counted.count(&found);
         Ok(found)
@@ -138,7 +145,7 @@ impl PreviewWalk<'_> {
     /// Passes at most `max` entries, and returns their number.
     async fn skip(&mut self, max: u64) -> Result<u64, Error> {
         let mut skipped = 0;
-        while self.is_more && skipped < max {
+        while !self.walk.is_at_end() && skipped < max {
             let count = usize::try_from(max - skipped).map_or(PAGE_COUNT, |count| count.min(PAGE_COUNT));
             skipped += self.read(count).await?.len() as u64;
         }
@@ -150,14 +157,16 @@ impl RetentionEngine {
     /// Returns a page of the files on which the next run would act, or which the rule keeps.
     ///
     /// `cursor` is that of the page before. Must run on a shard, whose other work has its turns meanwhile.
+    /// `charge` gets the bytes by which the patterns and the page grow.
     ///
     /// # Errors
     ///
-    /// If the cursor is invalid or the tree cannot be read.
+    /// Those of `charge`, and if the cursor is invalid or the tree cannot be read.
     pub async fn preview(
         &self,
         resource: &Arc<Resource>,
         cursor: Option<&str>,
+        mut charge: impl FnMut(usize) -> Result<(), Error>,
     ) -> Result<RetentionPreview, Error> {
         let cursor = cursor.map(|text| PreviewCursor::parse(text).ok_or_else(|| invalid_cursor(text)));
         let PreviewCursor { skipped, known } = cursor.transpose()?.unwrap_or_default();
@@ -166,12 +175,25 @@ impl RetentionEngine {
             None => next_run(resource)?.unwrap_or_else(clock::now_ms),
         };
         let view = self.context.client.view();
-        let scope = RuleScope::new(&self.context.registrar.current(), view.as_ref(), resource)?;
+        let (party, mut slice) = (Party::Association(resource.association), Slice::first());
+        let compiled = async |bytes: usize| {
+            charge(bytes)?;
+            slice.renew(party).await;
+            Ok(())
+        };
+        let scope = RuleScope::new(
+            &self.context.registrar.current(),
+            view.as_ref(),
+            resource,
+            compiled,
+        )
+        .await?;
         let mut walk = PreviewWalk {
-            walk: RetentionWalk::new(scope, run_at),
+            walk: RetentionWalk::for_preview(scope, run_at),
             view: view.as_ref(),
-            party: Party::Association(resource.association),
-            is_more: true,
+            party,
+            charge: &mut charge,
+            spare_bytes: 0,
             counted: PreviewTotals {
                 run_at,
                 ..PreviewTotals::default()
@@ -182,6 +204,7 @@ impl RetentionEngine {
             None => drop(walk.skip(skipped).await?),
         }
         let items = walk.read(PAGE_COUNT).await?;
+        walk.spare_bytes -= memory_bytes(&items);
         let position = walk.walk.position();
         // With the totals, one entry is enough to see that another page follows.
         let following = walk.skip(if known.is_some() { 1 } else { u64::MAX }).await?;

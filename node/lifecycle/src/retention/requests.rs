@@ -14,7 +14,7 @@ use super::records::{
 };
 use super::run::stopped_rule;
 use super::settings::RetentionSettings;
-use super::walk::RetentionEntry;
+use super::walk::{FOUND_MAX_BYTES, RetentionEntry, memory_bytes};
 
 /// Entries on a page of a preview or a run.
 pub(super) const PAGE_COUNT: usize = 1000;
@@ -120,7 +120,7 @@ impl RetentionEngine {
         let stored = stored.ok_or_else(|| Error::NotFound(format!("the run {id} does not exist")))?;
         let first = parse_cursor(cursor)?.and_then(|first| u32::try_from(first).ok());
         let (mut items, mut next) = (Vec::new(), first.unwrap_or(0));
-        while next < stored.lists && items.len() < PAGE_COUNT {
+        while next < stored.lists && items.len() < PAGE_COUNT && memory_bytes(&items) < FOUND_MAX_BYTES {
             let list = read::<EntryList>(view.as_ref(), &list_row(key, stored.number, next))?;
             match list {
                 // The rule is acting on these entries now.

@@ -64,6 +64,14 @@ impl Rule {
         is_kept_file || (is_below(path, &self.prefix) && self.filter.as_ref().is_none_or(matches))
     }
 
+    /// Works like [`Rule::applies`], and calls `renew` before a pattern takes time.
+    async fn applies_in_turn(&self, path: &str, renew: &mut impl AsyncFnMut()) -> bool {
+        if self.filter.is_some() {
+            renew().await;
+        }
+        self.applies(path)
+    }
+
     /// Returns true if files to which this rule applies are exempt from another one.
     fn exempts_from(&self, other: &Self) -> bool {
         let is_longer = is_below(&self.prefix, &other.prefix);
@@ -99,15 +107,31 @@ impl RuleScope {
     /// Finds the files of a rule.
     ///
     /// A rule whose creator has lost its rights still exempts files: nothing may be deleted because a user was.
+    /// `compiled` gets the bytes of each pattern, and may yield the thread.
     ///
     /// # Errors
     ///
-    /// If the settings of a rule are unreadable. Without it, too many files could be deleted.
-    pub(super) fn new(registry: &Registry, view: &dyn View, resource: &Arc<Resource>) -> Result<Self, Error> {
-        let others = registry.resources_of(resource.association, ResourceKind::Retention);
-        let others = others.filter(|other| other.enabled && other.id != resource.id);
-        let others = others.map(Rule::new).collect::<Result<_, _>>()?;
-        let mut scope = Self::from_rules(Rule::new(resource)?, others);
+    /// Those of `compiled`, and if the settings of a rule are unreadable. Without it, too many files could be deleted.
+    pub(super) async fn new(
+        registry: &Registry,
+        view: &dyn View,
+        resource: &Arc<Resource>,
+        mut compiled: impl AsyncFnMut(usize) -> Result<(), Error>,
+    ) -> Result<Self, Error> {
+        let mut compile = async |resource: &Arc<Resource>| {
+            let rule = Rule::new(resource)?;
+            if let Some(filter) = &rule.filter {
+                compiled(filter.memory_bytes()).await?;
+            }
+            Ok::<_, Error>(rule)
+        };
+        let mut others = Vec::new();
+        for other in registry.resources_of(resource.association, ResourceKind::Retention) {
+            if other.enabled && other.id != resource.id {
+                others.push(compile(other).await?);
+            }
+        }
+        let mut scope = Self::from_rules(compile(resource).await?, others);
         if scope.rule.settings.removes() {
             scope.spared = spared_roots(registry, view, resource.association, &scope.rule.directory)?;
         }
@@ -124,10 +148,18 @@ impl RuleScope {
     }
 
     /// Returns true if the rule acts on a file once that is old enough.
-    pub(super) fn contains(&self, path: &str) -> bool {
-        self.rule.applies(path)
-            && !self.is_spared(path)
-            && !self.exempting.iter().any(|other| other.applies(path))
+    ///
+    /// Calls `renew` between the patterns of the rules, so that it can yield the thread.
+    pub(super) async fn contains(&self, path: &str, renew: &mut impl AsyncFnMut()) -> bool {
+        if self.is_spared(path) || !self.rule.applies_in_turn(path, renew).await {
+            return false;
+        }
+        for other in &self.exempting {
+            if other.applies_in_turn(path, renew).await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns true if the rule may remove a directory once that is empty.
@@ -147,11 +179,11 @@ impl RuleScope {
     }
 
     /// Returns true if the rule may still act on an entry that a walk has found.
-    pub(super) fn contains_entry(&self, entry: &RetentionEntry) -> bool {
+    pub(super) async fn contains_entry(&self, entry: &RetentionEntry, renew: &mut impl AsyncFnMut()) -> bool {
         if entry.version == 0 {
             self.contains_directory(&entry.path)
         } else {
-            self.contains(&entry.path)
+            self.contains(&entry.path, renew).await
         }
     }
 }
@@ -159,6 +191,7 @@ impl RuleScope {
 #[cfg(test)]
 pub(super) mod tests {
     use filegrid_tree::AssociationId;
+    use futures::executor::block_on;
     use proptest::prelude::*;
     use serde_json::{Value, json};
     use uuid::Uuid;
@@ -189,6 +222,10 @@ pub(super) mod tests {
     pub(in crate::retention) fn scope(rules: Vec<Rule>) -> RuleScope {
         let mut rules = rules.into_iter();
         RuleScope::from_rules(rules.next().unwrap(), rules.collect())
+    }
+
+    fn contains(scope: &RuleScope, path: &str) -> bool {
+        block_on(scope.contains(path, &mut async || {}))
     }
 
     fn delete(path: &str) -> Value {
@@ -223,7 +260,7 @@ pub(super) mod tests {
             ("/camera2/a.mp4", false),
             ("/a.mp4", false),
         ] {
-            assert_eq!(camera.contains(path), expected, "{path}");
+            assert_eq!(contains(&camera, path), expected, "{path}");
         }
         for (path, expected) in [
             ("/camera", false),
@@ -236,7 +273,16 @@ pub(super) mod tests {
         }
         let mut rules = rules();
         rules.swap(0, 1);
-        assert!(scope(rules).contains("/camera/door/a.mp4"));
+        assert!(contains(&scope(rules), "/camera/door/a.mp4"));
+    }
+
+    #[test]
+    fn the_thread_can_be_yielded_before_each_pattern() {
+        let mut rules = vec![rule(1, "/", &delete("/"))];
+        rules.extend((2..12).map(|id| rule(id, "/", &keep("/", Some("*.pdf")))));
+        let mut count = 0;
+        assert!(block_on(scope(rules).contains("/a", &mut async || count += 1)));
+        assert_eq!(count, 10);
     }
 
     #[test]
@@ -281,7 +327,7 @@ pub(super) mod tests {
                 // A rule that keeps files never runs.
                 if acting.settings.action != RetentionAction::Keep {
                     let expected = acts(&acting, &create(), &path);
-                    prop_assert_eq!(RuleScope::from_rules(acting, others).contains(&path), expected);
+                    prop_assert_eq!(contains(&RuleScope::from_rules(acting, others), &path), expected);
                 }
             }
         }

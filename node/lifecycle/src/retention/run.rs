@@ -11,13 +11,12 @@ use filegrid_auth::stopped_reason;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
-use filegrid_jobs::JobKey;
 use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, encode, keys_between, read};
+use filegrid_jobs::{JobKey, TimeSlice};
 use filegrid_store::{ChangeSource, StoreError};
 use filegrid_tree::{Actor, Command, Origin, Protocol, RemoveKind, Row, TreeError, TreePath, View, lookup};
 use futures::{StreamExt as _, stream};
-use parking_lot::Mutex;
-use tokio::task::yield_now;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::archive::{Archive, find_version};
@@ -25,7 +24,7 @@ use super::kept::missing_kept_path;
 use super::records::{EntryList, RetentionRun, StoredRun, list_row, read_runs, run_row};
 use super::rules::{Rule, RuleScope};
 use super::settings::{RetentionAction, RetentionSettings};
-use super::walk::{RetentionEntry, RetentionWalk};
+use super::walk::{FOUND_MAX_BYTES, RetentionEntry, RetentionWalk, memory_bytes};
 use crate::context::LifecycleContext;
 use crate::mirrors::older_data_reason;
 
@@ -52,7 +51,10 @@ pub(super) struct RuleRun<'c> {
     key: JobKey,
     stored: StoredRun,
     source: ChangeSource,
+    slice: TimeSlice,
     /// A version of the registry with the files of the rule in it; `None` if the rule must not go on.
+    ///
+    /// Its lock lets one change in flight at a time use the slice.
     present_scope: Mutex<Option<(u64, Option<RuleScope>)>>,
     /// True once a failure of this node is logged. Most are the same for all files.
     has_logged: AtomicBool,
@@ -202,7 +204,12 @@ impl StoredRun {
 }
 
 impl<'c> RuleRun<'c> {
-    pub(super) fn new(context: &'c LifecycleContext, key: JobKey, stored: StoredRun) -> Self {
+    pub(super) fn new(
+        context: &'c LifecycleContext,
+        key: JobKey,
+        stored: StoredRun,
+        slice: TimeSlice,
+    ) -> Self {
         let origin = Origin {
             actor: Actor::Retention(key.id.to_string()),
             ..Origin::default()
@@ -215,6 +222,7 @@ impl<'c> RuleRun<'c> {
                 origin: Some(Arc::new(origin)),
                 ..Protocol::Api.into()
             },
+            slice,
             present_scope: Mutex::new(None),
             has_logged: AtomicBool::new(false),
         }
@@ -258,20 +266,27 @@ impl<'c> RuleRun<'c> {
     }
 
     async fn act_on_all(&mut self) -> Result<(), Error> {
-        let scope = self.read_rules()?;
+        let scope = self.read_rules().await?;
         let mut archive = None;
         if scope.rule.settings.action == RetentionAction::Archive {
             archive = Some(Archive::open(self.context, &scope.rule)?);
         }
         let mut walk = RetentionWalk::new(scope, self.stored.run.started_at);
-        let (mut found, mut is_more) = (Vec::new(), true);
-        while is_more || !found.is_empty() {
-            while is_more && found.len() < LIST_MAX_COUNT {
-                is_more = walk.step(self.context.client.view().as_ref(), &mut found)?;
-                yield_now().await;
+        let mut found = Vec::new();
+        while !walk.is_at_end() || !found.is_empty() {
+            let renew = &mut async || self.slice.renew().await;
+            while !walk.is_at_end() && found.len() < LIST_MAX_COUNT && memory_bytes(&found) < FOUND_MAX_BYTES
+            {
+                let view = self.context.client.view();
+                walk.step(view.as_ref(), &mut found, usize::MAX, renew).await?;
+                self.slice.yield_turn().await;
             }
-            walk.scope = self.read_rules()?;
-            found.retain(|entry| walk.scope.contains_entry(entry));
+            walk.scope = self.read_rules().await?;
+            for entry in std::mem::take(&mut found) {
+                if walk.scope.contains_entry(&entry, renew).await {
+                    found.push(entry);
+                }
+            }
             let next = found.split_off(list_length(&found, archive.is_some()));
             let entries = std::mem::replace(&mut found, next);
             if !entries.is_empty() {
@@ -280,22 +295,28 @@ impl<'c> RuleRun<'c> {
             }
         }
         // The record has the reason why the last entries were left out.
-        self.read_rules().map(drop)
+        self.read_rules().await.map(drop)
     }
 
     /// Returns true if the rules, as they are now, still ask for the action on an entry.
-    fn is_wanted(&self, entry: &RetentionEntry) -> bool {
+    async fn is_wanted(&self, entry: &RetentionEntry) -> bool {
+        let mut present = self.present_scope.lock().await;
         let version = self.context.registrar.registry().version();
-        let mut present = self.present_scope.lock();
-        present.take_if(|(read_at, _)| *read_at != version);
-        let (_, scope) = present.get_or_insert_with(|| (version, self.read_rules().ok()));
-        scope.as_ref().is_some_and(|scope| scope.contains_entry(entry))
+        if present.as_ref().is_none_or(|(read_at, _)| *read_at != version) {
+            *present = Some((version, self.read_rules().await.ok()));
+        }
+        let Some((_, Some(scope))) = &*present else {
+            return false;
+        };
+        scope
+            .contains_entry(entry, &mut async || self.slice.renew().await)
+            .await
     }
 
     /// Reads the rules from the registry.
     ///
     /// Fails if the rule must not run any more, or has other settings than at the beginning.
-    fn read_rules(&self) -> Result<RuleScope, Error> {
+    async fn read_rules(&self) -> Result<RuleScope, Error> {
         let registry = self.context.registrar.current();
         let resource = registry
             .resource(self.key.association, self.key.id)
@@ -303,7 +324,12 @@ impl<'c> RuleRun<'c> {
         if let Some(reason) = stopped_rule(self.context, resource) {
             return Err(Error::Conflict(reason));
         }
-        let scope = RuleScope::new(&registry, self.context.client.view().as_ref(), resource)?;
+        let compiled = async |_: usize| {
+            self.slice.renew().await;
+            Ok(())
+        };
+        let scope =
+            RuleScope::new(&registry, self.context.client.view().as_ref(), resource, compiled).await?;
         if scope.rule.settings != self.stored.run.rule {
             return Err(Error::Conflict("the rule was changed".to_owned()));
         }
@@ -363,7 +389,7 @@ impl<'c> RuleRun<'c> {
         // Keeps the target as it is, until the tree refers to the object.
         let mut _guard = None;
         let command = match (archive, rule.new_path(&entry.path)) {
-            (Some(_), _) if !self.is_wanted(&entry) => return None,
+            (Some(_), _) if !self.is_wanted(&entry).await => return None,
             (Some(archive), _) => match archive.copy(&path, version).await {
                 Ok(Some((file, guard))) => {
                     _guard = Some(guard);
@@ -420,7 +446,7 @@ impl<'c> RuleRun<'c> {
     /// Returns `None` if the rules have changed meanwhile, and leave the entry out.
     async fn commit(&self, entry: &RetentionEntry, command: Command) -> Option<Result<(), StoreError>> {
         let association = self.key.association;
-        while self.is_wanted(entry) {
+        while self.is_wanted(entry).await {
             let (client, source) = (&self.context.client, self.source.clone());
             match client.commit(association, source, command.clone()).await {
                 Err(StoreError::Behind) => sleep(RETRY_PAUSE).await,

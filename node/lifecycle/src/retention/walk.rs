@@ -1,5 +1,6 @@
 //! Finds the files on which a rule acts. Previews and runs use the same code.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
@@ -8,13 +9,13 @@ use filegrid_tree::{Row, RowRef, TreeError, TreePath, View, keys, lookup, walk};
 use serde::Serialize;
 
 use super::recent_reads::was_read_lately;
-use super::rules::{RuleScope, is_below};
+use super::rules::RuleScope;
 use super::settings::{AgeBasis, RetentionAction};
 
-/// Entries of the tree that a step visits: some hundred microseconds.
+/// Entries of the tree that are read at a time: some hundred microseconds.
 const STEP_MAX_COUNT: usize = 300;
-/// Length of the paths that a step may find. Moves can create very long ones.
-const STEP_MAX_BYTES: usize = 256 << 10;
+/// Memory of found entries at which a page or a list ends. Stored trees may have paths of any length.
+pub(super) const FOUND_MAX_BYTES: usize = 1 << 20;
 
 /// A file or an empty directory on which a rule acts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -50,10 +51,30 @@ impl RetentionEntry {
     }
 }
 
+/// Returns the bytes that entries occupy.
+pub(super) fn memory_bytes(entries: &[RetentionEntry]) -> usize {
+    size_of_val(entries) + entries.iter().map(|entry| entry.path.len()).sum::<usize>()
+}
+
+/// An entry of the tree that the walk has read and not visited.
+#[derive(Debug)]
+struct TreeEntry {
+    /// Length of the path of its directory, with which the path of the entry before it begins too.
+    parent_bytes: usize,
+    /// Rest of its path.
+    name: String,
+    /// Version of a file; `None` for a directory.
+    version: Option<u64>,
+    size: u64,
+    time: i64,
+    is_remote: bool,
+}
+
 /// A directory that the walk has entered and not left.
 #[derive(Debug)]
 struct OpenDirectory {
-    path: String,
+    /// Length of its path, with which that of the walk begins.
+    path_bytes: usize,
     time: i64,
     /// True if something in it stays, or if it is too young itself.
     is_kept: bool,
@@ -71,115 +92,162 @@ pub(super) struct WalkPosition {
 }
 
 /// Walk through the files of a rule, in bounded steps. The tree may change between them.
+///
+/// It keeps one path, so its memory grows only with the depth of the tree.
 #[derive(Debug)]
 pub(super) struct RetentionWalk {
     pub(super) scope: RuleScope,
     /// Time in Unix milliseconds up to which entries are old enough.
     until_ms: i64,
-    /// Last visited entry.
-    after: Option<TreePath>,
+    /// Path of the last visited entry; empty before the first one.
+    path: String,
     open: Vec<OpenDirectory>,
+    unvisited: VecDeque<TreeEntry>,
+    /// True if no entries follow those of `unvisited`.
+    has_read_all: bool,
 }
 
 impl RetentionWalk {
     /// Begins before the first file. `now_ms` is the time from which ages are measured.
+    ///
+    /// The walk of a rule that keeps files finds none.
     pub(super) fn new(scope: RuleScope, now_ms: i64) -> Self {
+        Self {
+            has_read_all: scope.rule.keeps(),
+            ..Self::for_preview(scope, now_ms)
+        }
+    }
+
+    /// Works like [`RetentionWalk::new`], but also finds the files that a rule keeps.
+    pub(super) fn for_preview(scope: RuleScope, now_ms: i64) -> Self {
         let days = scope.rule.settings.older_than_days.unwrap_or(0);
         Self {
             until_ms: now_ms.saturating_sub(i64::from(days) * DAY_MS),
             scope,
-            after: None,
+            path: String::new(),
             open: Vec::new(),
+            unvisited: VecDeque::new(),
+            has_read_all: false,
         }
     }
 
-    /// Returns the position after a step that has not ended the walk.
+    /// Returns true if the walk can find no further entry.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.has_read_all && self.unvisited.is_empty() && self.open.is_empty()
+    }
+
+    /// Returns the position after the last step; `None` at the end.
     pub(super) fn position(&self) -> Option<WalkPosition> {
         let directory = &self.scope.rule.directory;
         let depth = |open: Option<&OpenDirectory>| {
-            let names = open.map_or(0, |open| open.path.matches('/').count());
+            let names = open.map_or(0, |open| self.path_of(open).matches('/').count());
             names.saturating_sub(directory.depth())
         };
+        let after = TreePath::from_walk(&self.path).strip_prefix(directory);
         Some(WalkPosition {
-            after: self.after.as_ref()?.strip_prefix(directory)?,
+            after: after.filter(|_| !self.is_at_end())?,
             open_depth: depth(self.open.last()),
             kept_depth: depth(self.open.iter().rfind(|open| open.is_kept)),
         })
     }
 
+    fn path_of(&self, open: &OpenDirectory) -> &str {
+        self.path.get(..open.path_bytes).unwrap_or_default()
+    }
+
     /// Continues at the position of an earlier walk.
     pub(super) fn resume(&mut self, view: &dyn View, position: &WalkPosition) -> Result<(), Error> {
         let directory = self.scope.rule.directory.clone();
-        self.after = Some(directory.join(&position.after));
         let association = self.scope.rule.resource.association;
-        let Some(Row::Dir(top)) = lookup(view, association, &directory)? else {
-            return Ok(());
-        };
-        let (mut at, mut path) = (top.id, directory.to_string().trim_end_matches('/').to_owned());
-        for (depth, name) in position.after.names().enumerate().take(position.open_depth) {
-            let mut found = Ok(None);
-            view.get(&keys::row(at, name), &mut |bytes| {
-                found = RowRef::new(bytes).map(|row| row.directory().map(|id| (id, self.time_of(&row))));
-            })
-            .map_err(TreeError::from)?;
-            let Some((id, time)) = found? else { break };
-            (at, path) = (id, format!("{path}/{name}"));
-            self.enter(&path, time);
-            if depth < position.kept_depth {
-                self.keep_directory();
+        if let Some(Row::Dir(top)) = lookup(view, association, &directory)? {
+            let mut at = top.id;
+            self.path = directory.to_string().trim_end_matches('/').to_owned();
+            for (depth, name) in position.after.names().enumerate().take(position.open_depth) {
+                let mut found = Ok(None);
+                view.get(&keys::row(at, name), &mut |bytes| {
+                    found = RowRef::new(bytes).map(|row| row.directory().map(|id| (id, self.time_of(&row))));
+                })
+                .map_err(TreeError::from)?;
+                let Some((id, time)) = found? else { break };
+                at = id;
+                self.path.extend(["/", name]);
+                self.enter(time);
+                if depth < position.kept_depth {
+                    self.keep_directory();
+                }
             }
         }
+        self.path = directory.join(&position.after).to_string();
         Ok(())
     }
 
-    /// Visits some entries, and adds those on which the rule acts to `found`. Returns false at the end.
+    /// Visits some entries, and adds those on which the rule acts to `found`.
     ///
-    /// An empty directory comes after everything that was in it.
-    pub(super) fn step(&mut self, view: &dyn View, found: &mut Vec<RetentionEntry>) -> Result<bool, Error> {
-        Ok(!self.scope.rule.keeps() && self.preview_step(view, found, usize::MAX)?)
-    }
-
-    /// Works like [`RetentionWalk::step`], but also finds the files that a rule keeps.
-    ///
-    /// Ends when `found` has `max` entries, which must be more than it has now.
-    pub(super) fn preview_step(
+    /// An empty directory comes after everything that was in it. The step ends when `found` has `max` entries or
+    /// [`FOUND_MAX_BYTES`]. It calls `renew` wherever that may yield the thread.
+    pub(super) async fn step(
         &mut self,
         view: &dyn View,
         found: &mut Vec<RetentionEntry>,
         max: usize,
-    ) -> Result<bool, Error> {
-        let association = self.scope.rule.resource.association;
-        let (directory, after) = (self.scope.rule.directory.clone(), self.after.take());
-        let mut last = after.as_ref().map(TreePath::to_string).unwrap_or_default();
-        let (mut count, mut bytes, mut failed, mut is_more) = (0, 0, Ok(()), false);
-        walk(view, association, &directory, after.as_ref(), &mut |path, row| {
-            let before = found.len();
-            self.close_all_but(path, found, max);
-            if found.len() < max {
-                failed = self.visit(view, path, &row, found);
-                path.clone_into(&mut last);
-            }
-            count += 1;
-            bytes += found
-                .iter()
-                .skip(before)
-                .map(|entry| entry.path.len())
-                .sum::<usize>();
-            is_more =
-                failed.is_err() || found.len() >= max || count >= STEP_MAX_COUNT || bytes >= STEP_MAX_BYTES;
-            if is_more {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        })?;
-        failed?;
-        if !is_more {
-            self.close_all_but("", found, max);
-            is_more = !self.open.is_empty();
+        renew: &mut impl AsyncFnMut(),
+    ) -> Result<(), Error> {
+        if self.unvisited.is_empty() && !self.has_read_all {
+            self.read(view)?;
         }
-        self.after = is_more.then(|| TreePath::from_walk(&last));
-        Ok(is_more)
+        let mut bytes = memory_bytes(found);
+        while found.len() < max && bytes < FOUND_MAX_BYTES {
+            renew().await;
+            let parent_bytes = match self.unvisited.front() {
+                Some(next) => next.parent_bytes,
+                None if self.has_read_all => 0,
+                None => break,
+            };
+            let entry = if let Some(open) = self.open.pop_if(|open| open.path_bytes > parent_bytes) {
+                self.leave(&open)
+            } else if let Some(next) = self.unvisited.pop_front() {
+                self.visit(view, &next, renew).await?
+            } else {
+                break;
+            };
+            bytes += memory_bytes(entry.as_slice());
+            found.extend(entry);
+        }
+        Ok(())
+    }
+
+    /// Reads the entries after the last visited one.
+    fn read(&mut self, view: &dyn View) -> Result<(), Error> {
+        let rule = &self.scope.rule;
+        let after = (!self.path.is_empty()).then(|| TreePath::from_walk(&self.path));
+        let mut entries = VecDeque::new();
+        let visit = &mut |path: &str, row: RowRef<'_>| {
+            let is_first = after.is_none() && entries.is_empty();
+            let parent_bytes = path.rfind('/').filter(|_| !is_first).unwrap_or(0);
+            entries.push_back(TreeEntry {
+                parent_bytes,
+                name: path.get(parent_bytes..).unwrap_or_default().to_owned(),
+                version: row.version(),
+                size: row.size(),
+                time: self.time_of(&row),
+                is_remote: row.is_remote(),
+            });
+            if entries.len() < STEP_MAX_COUNT {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        };
+        walk(
+            view,
+            rule.resource.association,
+            &rule.directory,
+            after.as_ref(),
+            visit,
+        )?;
+        self.has_read_all = entries.len() < STEP_MAX_COUNT;
+        self.unvisited = entries;
+        Ok(())
     }
 
     /// Returns the time from which the age of an entry counts.
@@ -190,45 +258,46 @@ impl RetentionWalk {
         }
     }
 
-    fn visit(
+    /// Moves to an entry. Returns it if it is a file of the rule.
+    async fn visit(
         &mut self,
         view: &dyn View,
-        path: &str,
-        row: &RowRef<'_>,
-        found: &mut Vec<RetentionEntry>,
-    ) -> Result<(), Error> {
-        let time = self.time_of(row);
-        let is_old = time <= self.until_ms || self.scope.rule.keeps();
-        match row.version() {
-            None => self.enter(path, time),
-            Some(version)
-                if is_old && self.scope.contains(path) && self.has_content(view, row, version)? =>
-            {
-                found.push(RetentionEntry::new(path.to_owned(), version, row.size(), time));
-            }
-            Some(_) => self.keep_directory(),
+        entry: &TreeEntry,
+        renew: &mut impl AsyncFnMut(),
+    ) -> Result<Option<RetentionEntry>, Error> {
+        self.path.truncate(entry.parent_bytes);
+        self.path.push_str(&entry.name);
+        let Some(version) = entry.version else {
+            self.enter(entry.time);
+            return Ok(None);
+        };
+        let is_old = entry.time <= self.until_ms || self.scope.rule.keeps();
+        if is_old && self.scope.contains(&self.path, renew).await && self.has_content(view, entry, version)? {
+            let path = self.path.clone();
+            return Ok(Some(RetentionEntry::new(path, version, entry.size, entry.time)));
         }
-        Ok(())
+        self.keep_directory();
+        Ok(None)
     }
 
-    /// Notes a directory, if the rule removes empty ones.
-    fn enter(&mut self, path: &str, time: i64) {
-        if self.scope.rule.settings.remove_empty_directories && path != "/" {
+    /// Notes the directory at the path of the walk, if the rule removes empty ones.
+    fn enter(&mut self, time: i64) {
+        if self.scope.rule.settings.remove_empty_directories && self.path != "/" {
             self.open.push(OpenDirectory {
-                path: path.to_owned(),
+                path_bytes: self.path.len(),
                 time,
-                is_kept: time > self.until_ms || !self.scope.contains_directory(path),
+                is_kept: time > self.until_ms || !self.scope.contains_directory(&self.path),
             });
         }
     }
 
     /// Returns true unless a file has nothing to archive.
-    fn has_content(&self, view: &dyn View, row: &RowRef<'_>, version: u64) -> Result<bool, Error> {
+    fn has_content(&self, view: &dyn View, entry: &TreeEntry, version: u64) -> Result<bool, Error> {
         if self.scope.rule.settings.action != RetentionAction::Archive {
             return Ok(true);
         }
         let association = self.scope.rule.resource.association;
-        Ok(row.size() > 0 && !row.is_remote() && !was_read_lately(view, association, version)?)
+        Ok(entry.size > 0 && !entry.is_remote && !was_read_lately(view, association, version)?)
     }
 
     /// Notes that an entry of the innermost directory stays.
@@ -238,19 +307,18 @@ impl RetentionWalk {
         }
     }
 
-    /// Leaves the directories that do not contain a path, until `found` has `max` entries.
-    ///
-    /// The path is empty at the end of the walk.
-    fn close_all_but(&mut self, path: &str, found: &mut Vec<RetentionEntry>, max: usize) {
-        while found.len() < max
-            && let Some(open) = self.open.pop_if(|open| !is_below(path, &open.path))
-        {
-            if open.is_kept {
-                self.keep_directory();
-            } else {
-                found.push(RetentionEntry::new(open.path, 0, 0, open.time));
-            }
+    /// Returns a directory that the walk has left, unless something in it stays.
+    fn leave(&mut self, open: &OpenDirectory) -> Option<RetentionEntry> {
+        if open.is_kept {
+            self.keep_directory();
+            return None;
         }
+        Some(RetentionEntry::new(
+            self.path_of(open).to_owned(),
+            0,
+            0,
+            open.time,
+        ))
     }
 }
 
@@ -258,9 +326,10 @@ impl RetentionWalk {
 mod tests {
     use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
     use filegrid_tree::{
-        AssociationId, BinPolicy, BlobId, Command, DirId, FileContent, IdGenerator, NewFile, Origin,
+        AssociationId, BinPolicy, BlobId, Command, DirId, FileContent, Id, IdGenerator, NewFile, Origin,
         Precondition, Protocol, Sink, Stamp, apply, resolve,
     };
+    use futures::executor::block_on;
     use proptest::prelude::*;
     use serde_json::{Value, json};
 
@@ -344,8 +413,16 @@ mod tests {
             let scope = scope(vec![rule(1, "/", settings)]);
             let mut walk = RetentionWalk::new(scope, day * DAY_MS);
             let mut found = Vec::new();
-            while walk.step(self.store.snapshot().as_ref(), &mut found).unwrap() {}
+            while !walk.is_at_end() {
+                found.extend(self.step(&mut walk, usize::MAX));
+            }
             found.into_iter().map(|entry| entry.path).collect()
+        }
+
+        fn step(&self, walk: &mut RetentionWalk, max: usize) -> Vec<RetentionEntry> {
+            let (view, mut found) = (self.store.snapshot(), Vec::new());
+            block_on(walk.step(view.as_ref(), &mut found, max, &mut async || {})).unwrap();
+            found
         }
     }
 
@@ -406,8 +483,7 @@ mod tests {
                 if let Some(position) = &position {
                     walk.resume(view.as_ref(), position).unwrap();
                 }
-                let mut found = Vec::new();
-                walk.preview_step(view.as_ref(), &mut found, max).unwrap();
+                let found = world.step(&mut walk, max);
                 prop_assert!(found.len() <= max);
                 all.extend(found.into_iter().map(|entry| entry.path));
                 position = walk.position();
@@ -432,8 +508,37 @@ mod tests {
         assert_eq!(due.len(), 5000 + 7 + 1);
         assert_eq!(due.last().map(String::as_str), Some("/a"));
         let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), 10 * DAY_MS);
-        let mut found = Vec::new();
-        assert!(walk.step(world.store.snapshot().as_ref(), &mut found).unwrap());
-        assert!(found.len() <= STEP_MAX_COUNT);
+        assert!(world.step(&mut walk, usize::MAX).len() <= STEP_MAX_COUNT);
+        assert!(!walk.is_at_end());
+    }
+
+    #[test]
+    fn enormous_paths_end_a_step_early() {
+        const DEPTH: usize = 400;
+        let (mut world, name) = (World::new(), "n".repeat(255));
+        world.put(10, &["/x"]);
+        // Commands create no such paths, so the rows are written as an earlier version has left them.
+        let root = lookup(world.store.snapshot().as_ref(), ASSOCIATION, &TreePath::root());
+        let Ok(Some(Row::Dir(mut row))) = root else {
+            panic!("the root is missing")
+        };
+        let mut rows = KvBatch::default();
+        for level in 0..DEPTH {
+            let key = keys::row(row.id, &name);
+            row.id = Id((u128::MAX - 1000 - level as u128).to_be_bytes());
+            rows.put(key, Row::Dir(row.clone()).encode());
+        }
+        world.store.write(rows).unwrap();
+        let settings =
+            json!({"path": "/", "action": "delete", "olderThanDays": 0, "removeEmptyDirectories": true});
+        let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), 10 * DAY_MS);
+        let mut lengths = Vec::new();
+        while !walk.is_at_end() {
+            let found = world.step(&mut walk, usize::MAX);
+            assert!(memory_bytes(&found) < FOUND_MAX_BYTES + 300 * DEPTH);
+            lengths.extend(found.iter().map(|entry| entry.path.len()));
+        }
+        let expected: Vec<_> = (1..=DEPTH).rev().map(|depth| 256 * depth).chain([2]).collect();
+        assert_eq!(lengths, expected);
     }
 }
