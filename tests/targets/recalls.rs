@@ -1,5 +1,6 @@
 //! Archived files come back to the disk only within the quotas.
 
+use filegrid_harness::ftp::account;
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::{blobs, poll, random_bytes, until};
 use serde_json::json;
@@ -50,6 +51,30 @@ fn files_beyond_the_quota_of_an_account_stay_archived() {
         &json!({"maxBytes": 2 * SIZE + 1000}),
     );
     read_copies(&site);
+}
+
+#[test]
+fn files_of_several_accounts_fit_the_quota_of_an_account_above_them_together() {
+    let site = Site::start();
+    let server = &site.server;
+    for name in ["a", "b", "c", "d"] {
+        let id = account(server, name, &format!("/in/{name}"), "RW");
+        set_limits(server, Some(id), &json!({"maxBytes": SIZE + 10}));
+        server.put(&format!("/in/{name}/x"), &random_bytes(SIZE, 1));
+        site.archive(&format!("/in/{name}"));
+    }
+    server.put("/last/x", b"1");
+    site.archive("/last");
+    set_limits(server, Some(site.account), &json!({"maxBytes": SIZE + 1000}));
+    std::thread::scope(|scope| {
+        for name in ["a", "b", "c", "d"] {
+            scope.spawn(move || assert_eq!(server.get(&format!("/in/{name}/x")).status, 200));
+        }
+    });
+    poll(|| site.usage()["bytes"].as_u64().unwrap() > 0);
+    assert_eq!(server.get("/last/x").text(), "1");
+    poll(|| site.usage()["bytes"].as_u64().unwrap() % 10 == 1);
+    assert_eq!(site.usage()["archivedBytes"], 3 * SIZE);
 }
 
 #[test]

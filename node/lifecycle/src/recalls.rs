@@ -64,6 +64,11 @@ pub(crate) struct Recalls {
 /// Files that wait for a later attempt, by its time.
 type LaterFiles = BTreeMap<(Instant, u64), (RecalledFile, Turn)>;
 
+/// Lets one file of an association at a time compare itself with the quotas of accounts and commit.
+///
+/// The committer checks one account, so concurrent files could together exceed the quota of another one.
+type AccountQuotas = tokio::sync::Mutex<()>;
+
 /// Requests the content of a file. `is_background` is true unless a client has read it.
 pub(crate) fn request(recalls: &Supervisor<Recalls>, file: RemoteFile, is_background: bool) {
     let job = recalls.job(JobKey::whole(file.association));
@@ -103,6 +108,7 @@ impl JobKind for Recalls {
     async fn run(supervisor: &Supervisor<Self>, job: &Arc<Job<Self>>, (): ()) -> Result<(), Error> {
         let (recalls, association) = (&supervisor.kind, job.key.association);
         let (mut queue, mut later) = (RecallQueue::default(), LaterFiles::new());
+        let accounts = AccountQuotas::default();
         let mut active = FuturesUnordered::new();
         loop {
             let [small, large] = [false, true].map(|is_large| queue.next_size(is_large));
@@ -134,7 +140,7 @@ impl JobKind for Recalls {
             let Some(file) = queue.pop(is_large) else { continue };
             let active_bytes = recalls.small.used_bytes() + recalls.large.used_bytes();
             if recalls.context.health.has_spare_space(active_bytes as u64) {
-                active.push(recalls.fetch(file, turn));
+                active.push(recalls.fetch(file, &accounts, turn));
             } else {
                 // Uploads need the room more. The file is still readable at its target.
                 queue.end(&file);
@@ -177,20 +183,25 @@ impl Recalls {
     }
 
     /// Brings a file back, and returns it with the result.
-    async fn fetch(&self, file: RecalledFile, _turn: Turn) -> (RecalledFile, Result<(), StoreError>) {
-        let result = self.recall(&file).await;
+    async fn fetch(
+        &self,
+        file: RecalledFile,
+        accounts: &AccountQuotas,
+        _turn: Turn,
+    ) -> (RecalledFile, Result<(), StoreError>) {
+        let result = self.recall(&file, accounts).await;
         (file, result)
     }
 
     /// Fetches the content of a file. Does nothing if the file has changed meanwhile.
-    async fn recall(&self, file: &RecalledFile) -> Result<(), StoreError> {
+    async fn recall(&self, file: &RecalledFile, accounts: &AccountQuotas) -> Result<(), StoreError> {
         let RemoteFile { association, row, .. } = &file.file;
         let client = &self.context.client;
         if !file.file.is_unchanged(client.view().as_ref())? {
             return Ok(());
         }
         // The committer decides, but a file that cannot fit must not be transferred at each access.
-        let Room::Enough(_) = find_room(&self.context, &file.file)? else {
+        let Room::Enough(quota) = find_room(&self.context, &file.file)? else {
             return Ok(());
         };
         let Some(bytes) = client.read_remote(&file.file).await? else {
@@ -209,6 +220,12 @@ impl Recalls {
             name: file.file.name.clone(),
             version: row.version,
             content: staged.content.clone(),
+        };
+        let has_account = quota.is_some_and(|quota| quota.account.is_some());
+        let _alone = if has_account {
+            Some(accounts.lock().await)
+        } else {
+            None
         };
         let Room::Enough(quota) = find_room(&self.context, &file.file)? else {
             return Ok(());
