@@ -2,7 +2,7 @@
 
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
-use filegrid_store::ChecksumCursor;
+use filegrid_store::ChecksumJob;
 
 use super::{Background, SHORT_PAUSE};
 
@@ -17,7 +17,7 @@ const POSTPONED_MAX_COUNT: u32 = 120;
 
 /// Computes missing checksums of files whose committers run on this shard.
 pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
-    let (mut cursor, mut load) = (ChecksumCursor::default(), Load::default());
+    let (mut job, mut load) = (ChecksumJob::default(), Load::default());
     // Number of runs in a row that have yielded to clients.
     let mut postponed = 0;
     let step = async || {
@@ -26,7 +26,7 @@ pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
             return Ok(());
         }
         postponed = 0;
-        while shard.store.hash_some_files(&mut cursor).await? > 0 {
+        while shard.store.hash_some_files(&mut job).await? {
             uring::yield_now().await;
             if load.is_high() {
                 break;

@@ -4,8 +4,11 @@
 //! tree, which this job works off in small slices. Many results make one change, which applies only to the
 //! versions that were read. Large blobs are read with direct I/O, so that they do not push files in use out of
 //! the page cache.
+//!
+//! Associations take turns of equal bytes, also in the middle of a file. Copies share their extents, so they get
+//! the checksum of the first one without a read.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 
 use aws_lc_rs::digest;
@@ -13,11 +16,16 @@ use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{AssociationId, Command, DirId, FileChecksum, FileRow, Protocol, Row, keys};
 
-use super::{FileChunk, Store, StoreError};
+use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
-    CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUMS_PER_CHANGE_MAX_BYTES,
-    CHECKSUMS_PER_CHANGE_MAX_COUNT,
+    CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES,
+    CHECKSUMS_PER_CHANGE_MAX_COUNT, KNOWN_CONTENTS_MAX_COUNT,
 };
+
+/// Bytes as which a file counts at least, so that the checksums of a turn fit into one change.
+const FILE_MIN_BYTES: u64 = CHECKSUM_TURN_BYTES / CHECKSUMS_PER_CHANGE_MAX_COUNT as u64;
+/// Turns after which new files are searched. A search is slow, as it passes removed rows too.
+const SEARCH_INTERVAL_TURNS: usize = 16;
 
 /// Returns the SHA-256 of bytes.
 #[must_use]
@@ -27,83 +35,120 @@ pub(crate) fn sha256_of(bytes: &[u8]) -> [u8; 32] {
     sum
 }
 
-/// Position of the job in the index of files without a checksum.
-///
-/// The job walks the index in rounds, so it finds skipped entries and those added behind it in the next one.
-#[derive(Debug, Default)]
-pub struct ChecksumCursor {
+/// State of the job on a shard.
+#[derive(Default)]
+pub struct ChecksumJob {
+    /// Key after which the search continues; `None` between two of its rounds through the index.
     after: Option<Vec<u8>>,
-    /// Number of files added to the index before this round began.
-    began_at: u64,
-    /// True if this round has found a file.
-    met: bool,
-    /// Number of files added before a round that found none. Until it rises, there is nothing to do.
-    done_at: Option<u64>,
+    /// Number of files added to the index before the last round began; `None` if that may have left files.
+    searched_at: Option<u64>,
+    queues: BTreeMap<AssociationId, AssociationQueue>,
+    /// Computed checksums, by [`content_key`].
+    known: HashMap<[u8; 32], [u8; 32]>,
 }
 
-/// A file without a checksum.
-struct UnhashedFile {
-    directory: DirId,
-    name: String,
+/// Some files of an association that have no checksum.
+#[derive(Default)]
+struct AssociationQueue {
+    /// Directories and names, by the versions of the files.
+    files: BTreeMap<u64, (DirId, String)>,
+    /// File in which the last turn has ended.
+    unfinished: Option<PartialSum>,
+    /// Number of files that the present call of [`Store::hash_some_files`] still has to finish.
+    due: usize,
+}
+
+/// Checksums of the beginning of a file.
+struct PartialSum {
     version: u64,
-    association: AssociationId,
+    /// Number of bytes that were read.
+    at: u64,
+    sha256: digest::Context,
+    crc32: crc32fast::Hasher,
+}
+
+/// Result of the work on a file in one turn.
+enum FileProgress {
+    Unfinished,
+    Hashed([u8; 32]),
+    /// The file has changed or is damaged.
+    Skipped,
+}
+
+/// Returns a key that files have in common if they consist of the same extents.
+fn content_key(row: &FileRow) -> [u8; 32] {
+    let mut bytes = Vec::new();
+    for extent in &row.extents {
+        bytes.extend(extent.blob.0);
+        bytes.extend(extent.offset.to_le_bytes());
+        bytes.extend(extent.length.to_le_bytes());
+    }
+    sha256_of(&bytes)
 }
 
 impl Store {
-    /// Hashes some files whose committers run on this shard, and returns how many it found.
+    /// Hashes some hundred files whose committers run on this shard. Returns false if it has found none.
     ///
-    /// Returns 0 at the end of the index.
+    /// Each association that has files at the beginning finishes its part of them. Others join in meanwhile.
     ///
     /// # Errors
     ///
     /// If the tree cannot be read, or a log is fenced. Damaged files are reported and skipped.
-    pub async fn hash_some_files(&self, cursor: &mut ChecksumCursor) -> Result<usize, StoreError> {
-        let waiting = self.find_unhashed(cursor)?;
-        let found = waiting.len();
-        let mut sums: HashMap<AssociationId, Vec<FileChecksum>> = HashMap::new();
-        let mut summed_bytes = 0;
-        for file in waiting {
-            let association = file.association;
-            if let Some((sum, bytes)) = self.hash_file(file).await? {
-                sums.entry(association).or_default().push(sum);
-                summed_bytes += bytes;
+    pub async fn hash_some_files(&self, job: &mut ChecksumJob) -> Result<bool, StoreError> {
+        self.find_unhashed(job)?;
+        if job.queues.is_empty() {
+            job.known = HashMap::new();
+            return Ok(false);
+        }
+        let part = CHECKSUMS_PER_CHANGE_MAX_COUNT.div_ceil(job.queues.len());
+        for queue in job.queues.values_mut() {
+            queue.due = queue.files.len().min(part);
+        }
+        let mut turns = 0;
+        loop {
+            let mut failed = Ok(());
+            for (association, queue) in &mut job.queues {
+                turns += 1;
+                failed = failed.and(self.take_turn(*association, queue, &mut job.known).await);
             }
-            if summed_bytes >= CHECKSUMS_PER_CHANGE_MAX_BYTES {
-                summed_bytes = 0;
-                self.note_sums(std::mem::take(&mut sums)).await?;
+            let count = job.queues.len();
+            job.queues.retain(|_, queue| !queue.files.is_empty());
+            if job.queues.len() < count {
+                // The index has the files for which a queue had no room, and those whose turn has failed.
+                job.searched_at = None;
+            }
+            failed?;
+            if job.queues.values().all(|queue| queue.due == 0) {
+                return Ok(true);
+            }
+            if job.after.is_some() || turns >= SEARCH_INTERVAL_TURNS {
+                turns = 0;
+                self.find_unhashed(job)?;
             }
         }
-        self.note_sums(sums).await?;
-        Ok(found)
     }
 
-    async fn note_sums(&self, sums: HashMap<AssociationId, Vec<FileChecksum>>) -> Result<(), StoreError> {
-        for (association, sums) in sums {
-            let command = Command::SetSha256 { sums };
-            self.commit(association, Protocol::Api, command, Vec::new(), Vec::new())
-                .await?;
-        }
-        Ok(())
-    }
-
-    fn find_unhashed(&self, cursor: &mut ChecksumCursor) -> Result<Vec<UnhashedFile>, StoreError> {
-        let committers = self.0.committers.borrow();
-        let added = committers
-            .values()
-            .map(|committer| committer.unhashed_count())
-            .sum();
-        drop(committers);
-        if cursor.done_at == Some(added) {
-            return Ok(Vec::new());
-        }
+    /// Adds the files of the next part of the index to the queues, unless the last round has found all.
+    fn find_unhashed(&self, job: &mut ChecksumJob) -> Result<(), StoreError> {
         let (mut from, to) = keys::all(b'x');
-        if let Some(after) = cursor.after.take() {
+        // After a failure the search begins again.
+        let mut searched_at = job.searched_at.take();
+        if let Some(after) = job.after.take() {
             from = after;
             from.push(0);
         } else {
-            (cursor.began_at, cursor.met) = (added, false);
+            let committers = self.0.committers.borrow();
+            let added = Some(
+                committers
+                    .values()
+                    .map(|committer| committer.unhashed_count())
+                    .sum(),
+            );
+            if std::mem::replace(&mut searched_at, added) == added {
+                job.searched_at = searched_at;
+                return Ok(());
+            }
         }
-        let mut found = Vec::new();
         let mut looked_at = 0;
         self.view().scan(&from, &to, &mut |key, value| {
             if let (Some((directory, name)), Some((version, association))) =
@@ -112,51 +157,119 @@ impl Store {
                 && self.owns(association)
                 && !self.is_unreadable(u64::from_le_bytes(*version))
             {
-                let version = u64::from_le_bytes(*version);
-                found.push(UnhashedFile {
-                    directory,
-                    name: name.to_owned(),
-                    version,
-                    association,
-                });
+                let (version, room) = (
+                    u64::from_le_bytes(*version),
+                    CHECKSUM_QUEUED_MAX_COUNT / job.queues.len().max(1),
+                );
+                let files = &mut job.queues.entry(association).or_default().files;
+                // A file that is in the queue may have been moved.
+                if files.len() <= room || files.contains_key(&version) {
+                    files.insert(version, (directory, name.to_owned()));
+                }
             }
-            // Limits the time of a scan in which most entries belong to other shards.
             looked_at += 1;
-            if found.len() < CHECKSUMS_PER_CHANGE_MAX_COUNT && looked_at < CHECKSUM_SEARCH_MAX_COUNT {
+            if looked_at < CHECKSUM_SEARCH_MAX_COUNT {
                 ControlFlow::Continue(())
             } else {
-                cursor.after = Some(key.to_owned());
+                job.after = Some(key.to_owned());
                 ControlFlow::Break(())
             }
         })?;
-        cursor.met |= !found.is_empty();
-        if cursor.after.is_none() && !cursor.met {
-            cursor.done_at = Some(cursor.began_at);
-        }
-        Ok(found)
+        job.searched_at = searched_at;
+        Ok(())
     }
 
-    /// Hashes a file; returns its checksum and length, or `None` if there is nothing to store.
-    async fn hash_file(&self, file: UnhashedFile) -> Result<Option<(FileChecksum, u64)>, StoreError> {
-        let UnhashedFile {
-            directory,
-            name,
-            version,
-            association,
-        } = file;
+    /// Hashes the next bytes of an association, and commits the checksums that are complete.
+    async fn take_turn(
+        &self,
+        association: AssociationId,
+        queue: &mut AssociationQueue,
+        known: &mut HashMap<[u8; 32], [u8; 32]>,
+    ) -> Result<(), StoreError> {
+        let (mut sums, mut left, mut failed) = (Vec::new(), CHECKSUM_TURN_BYTES, Ok(()));
+        while left > 0 && failed.is_ok() {
+            let next = match &queue.unfinished {
+                Some(sum) => queue.files.remove_entry(&sum.version),
+                None => queue.files.pop_first(),
+            };
+            let Some((version, (directory, name))) = next else {
+                break;
+            };
+            let mut sum = queue.unfinished.take().unwrap_or_else(|| PartialSum {
+                version,
+                at: 0,
+                sha256: digest::Context::new(&digest::SHA256),
+                crc32: crc32fast::Hasher::new(),
+            });
+            let before = sum.at;
+            let progress = self
+                .hash_file(association, (directory, &name), &mut sum, left, known)
+                .await;
+            left = left.saturating_sub((sum.at - before).max(FILE_MIN_BYTES));
+            match progress {
+                Ok(FileProgress::Unfinished) => {
+                    queue.files.insert(version, (directory, name));
+                    queue.unfinished = Some(sum);
+                    break;
+                }
+                Ok(FileProgress::Hashed(sha256)) => sums.push(FileChecksum {
+                    directory,
+                    name,
+                    version,
+                    sha256,
+                }),
+                Ok(FileProgress::Skipped) => {}
+                Err(error) => failed = Err(error),
+            }
+            queue.due = queue.due.saturating_sub(1);
+        }
+        if !sums.is_empty() {
+            let command = Command::SetSha256 { sums };
+            self.commit(association, Protocol::Api, command, Vec::new(), Vec::new())
+                .await?;
+        }
+        failed
+    }
+
+    /// Continues the checksum of a file, by about `max_bytes` at most.
+    ///
+    /// It opens the file for each turn, so waiting associations hold neither descriptors nor pins.
+    async fn hash_file(
+        &self,
+        association: AssociationId,
+        (directory, name): (DirId, &str),
+        sum: &mut PartialSum,
+        max_bytes: u64,
+        known: &mut HashMap<[u8; 32], [u8; 32]>,
+    ) -> Result<FileProgress, StoreError> {
         // The content may have moved to a storage target since the search.
-        let is_here = |row: &FileRow| row.version == version && !row.is_remote();
-        let Some(row) = self.file_at(directory, &name)?.filter(is_here) else {
-            return Ok(None);
+        let is_waiting =
+            |row: &FileRow| row.version == sum.version && !row.is_remote() && row.sha256.is_none();
+        let Some(row) = self.file_at(directory, name)?.filter(is_waiting) else {
+            return Ok(FileProgress::Skipped);
         };
-        let bytes = row.size;
-        let sha256 = match self.hash_content(association, row).await {
-            Ok(Some(sha256)) => sha256,
-            Ok(None) => return Ok(None),
+        let key = content_key(&row);
+        if let Some(sha256) = known.get(&key) {
+            return Ok(FileProgress::Hashed(*sha256));
+        }
+        let hashed = async {
+            match self.open_row(association, row)? {
+                Some(file) => sum.add(&file, max_bytes).await,
+                None => Ok(FileProgress::Skipped),
+            }
+        };
+        match hashed.await {
+            Ok(FileProgress::Hashed(sha256)) => {
+                if known.len() >= KNOWN_CONTENTS_MAX_COUNT {
+                    known.clear();
+                }
+                known.insert(key, sha256);
+                Ok(FileProgress::Hashed(sha256))
+            }
             Err(StoreError::Damaged(place)) => {
                 tracing::error!(place, name, "cannot hash a file: its content is damaged");
-                self.mark_unreadable(version);
-                if let Some(row) = self.file_at(directory, &name)?
+                self.mark_unreadable(sum.version);
+                if let Some(row) = self.file_at(directory, name)?
                     && let Some(file) = self.open_row(association, row)?
                 {
                     match self.scrub_content(association, &file.content).await {
@@ -164,17 +277,10 @@ impl Store {
                         Err(error) => return Err(error),
                     }
                 }
-                return Ok(None);
+                Ok(FileProgress::Skipped)
             }
-            Err(error) => return Err(error),
-        };
-        let sum = FileChecksum {
-            directory,
-            name,
-            version,
-            sha256,
-        };
-        Ok(Some((sum, bytes)))
+            other => other,
+        }
     }
 
     fn file_at(&self, directory: DirId, name: &str) -> Result<Option<FileRow>, StoreError> {
@@ -187,22 +293,19 @@ impl Store {
             _ => None,
         })
     }
+}
 
-    /// Returns the SHA-256 of a file's content; `None` if the file was deleted.
-    async fn hash_content(
-        &self,
-        association: AssociationId,
-        row: FileRow,
-    ) -> Result<Option<[u8; 32]>, StoreError> {
-        let Some(opened) = self.open_row(association, row)? else {
-            return Ok(None);
-        };
-        let mut sha256 = digest::Context::new(&digest::SHA256);
-        let mut crc32 = crc32fast::Hasher::new();
-        let mut at = 0;
+impl PartialSum {
+    /// Reads further slices of the file, until they have `max_bytes` or the file ends.
+    async fn add(&mut self, file: &OpenFile, max_bytes: u64) -> Result<FileProgress, StoreError> {
+        let end = self.at + max_bytes;
         let mut buffer = AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);
-        while let Some(piece) = opened.content.read_chunk(at, CHECKSUM_SLICE_BYTES as u64).await? {
-            at += piece.length();
+        while let Some(piece) = file
+            .content
+            .read_chunk(self.at, CHECKSUM_SLICE_BYTES as u64)
+            .await?
+        {
+            self.at += piece.length();
             let bytes: &[u8] = match &piece {
                 FileChunk::Bytes(bytes) => bytes,
                 FileChunk::File(chunk) => {
@@ -211,16 +314,22 @@ impl Store {
                     buffer.get(range).unwrap_or_default()
                 }
             };
-            sha256.update(bytes);
-            crc32.update(bytes);
+            self.sha256.update(bytes);
+            self.crc32.update(bytes);
+            if (end..file.row.size).contains(&self.at) {
+                return Ok(FileProgress::Unfinished);
+            }
         }
-        if at != opened.row.size || crc32.finalize() != opened.row.crc32 {
+        if self.at != file.row.size || self.crc32.clone().finalize() != file.row.crc32 {
             return Err(StoreError::Damaged(format!(
                 "cannot read version {} of a file: it does not match its checksum",
-                opened.row.version
+                self.version
             )));
         }
-        let sum = sha256.finish();
-        Ok(sum.as_ref().try_into().ok())
+        let sha256 = self.sha256.clone().finish();
+        Ok(sha256
+            .as_ref()
+            .try_into()
+            .map_or(FileProgress::Skipped, FileProgress::Hashed))
     }
 }

@@ -28,6 +28,7 @@ use super::consumer::CONSUMER;
 use super::notices::NoticeLog;
 use super::{CommitterRequest, StoreClient, StoreError};
 use crate::kv::continue_if;
+use crate::limits::EVENTS_READ_MAX_BYTES;
 
 /// Bytes in front of the JSON of an event.
 const HEADER_BYTES: usize = 16;
@@ -354,7 +355,7 @@ impl EventLog {
         self.last(association)
     }
 
-    /// Returns at most `max` events after a position.
+    /// Returns at most `max` events after a position, fewer if they are long.
     ///
     /// # Errors
     ///
@@ -377,13 +378,14 @@ impl EventLog {
         // A scan over removed rows is slow until the tree is compacted, so it begins after them.
         let first = oldest_event(view.as_ref(), association)?.max(position + 1);
         let (from, to) = (event_key(association, first), event_key(association, u64::MAX));
-        let mut damaged = false;
+        let (mut damaged, mut bytes) = (false, 0);
         view.scan(&from, &to, &mut |key, value| {
             match StoredEvent::decode(key, value) {
                 Some(event) => page.events.push(event),
                 None => damaged = true,
             }
-            continue_if(page.events.len() < max && !damaged)
+            bytes += value.len();
+            continue_if(page.events.len() < max && bytes < EVENTS_READ_MAX_BYTES && !damaged)
         })?;
         if damaged {
             return Err(StoreError::Damaged(

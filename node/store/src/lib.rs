@@ -82,7 +82,7 @@ use crate::disk::{Disk, DiskSpace};
 
 pub use self::blob::BlobWriter;
 pub(crate) use self::blob_index::BlobLocation;
-pub use self::checksums::ChecksumCursor;
+pub use self::checksums::ChecksumJob;
 pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{

@@ -70,8 +70,14 @@ pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
 pub(crate) const CHECKSUMS_PER_CHANGE_MAX_COUNT: usize = 512;
 /// Entries of the index of files without SHA-256 that are read in one step: a few milliseconds.
 pub(crate) const CHECKSUM_SEARCH_MAX_COUNT: usize = 10_000;
-/// Bytes hashed before finished checksums are committed, so that none waits for more than some seconds.
-pub(crate) const CHECKSUMS_PER_CHANGE_MAX_BYTES: u64 = 4 << 30;
+/// Bytes hashed for one association before the next one has its turn: some 15 milliseconds of CPU.
+pub(crate) const CHECKSUM_TURN_BYTES: u64 = 16 << 20;
+/// Files without SHA-256 that wait in memory, shared among their associations: a few MiB.
+pub(crate) const CHECKSUM_QUEUED_MAX_COUNT: usize = 10_000;
+/// Contents that the checksum job and the scrub each remember, to skip their copies: a few MiB.
+pub(crate) const KNOWN_CONTENTS_MAX_COUNT: usize = 1 << 14;
+/// Bytes of stored events after which a read ends. Stored trees may have paths of any length.
+pub(crate) const EVENTS_READ_MAX_BYTES: usize = 1 << 20;
 /// Tree entries that the scrub reads in one step: a few milliseconds.
 pub(crate) const SCRUB_LOOK_MAX_COUNT: usize = 10_000;
 /// Bytes that the scrub reads before it saves its position: a restart makes it read them again.

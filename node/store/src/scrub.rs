@@ -4,6 +4,7 @@
 //! A damaged blob is moved to `damaged/`, where the operator can find it.
 //! From then on, also after a restart, reading it fails and no wrong byte is served.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use filegrid_base::limits::BLOCK_BYTES;
@@ -13,9 +14,12 @@ use filegrid_tree::{AssociationId, BlobId, ROOTS, Row, TreeError, TreePath, list
 
 use super::committer::read_row;
 use super::kv::KvBatch;
+use super::verifier::StoredBytes;
 use super::{FileChunk, FileReader, OpenFile, Store, StoreError, blob, log_directory};
 use crate::kv::continue_if;
-use crate::limits::{CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES};
+use crate::limits::{
+    CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES,
+};
 
 /// Result of one step of the scrub.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub struct Scrub {
     at: Option<(AssociationId, TreePath)>,
     reading: Option<Reading>,
     unsaved_bytes: u64,
+    /// Extents that this round has read. Copies share them, and would delay other associations.
+    verified: HashSet<StoredBytes>,
 }
 
 /// A file that is being verified.
@@ -43,6 +49,15 @@ struct Reading {
     content: FileReader,
     /// Number of bytes that were read.
     at: u64,
+}
+
+impl Reading {
+    /// Returns the extent that is being read, and the offset of its end in the file.
+    fn extent(&self) -> Option<(StoredBytes, u64)> {
+        let (start, located) = self.content.extent_at(self.at)?;
+        let bytes = StoredBytes::of_extent(self.association, &located.extent);
+        Some((bytes, start + located.extent.length))
+    }
 }
 
 impl Store {
@@ -58,6 +73,12 @@ impl Store {
         let Some(mut reading) = scrub.reading.take() else {
             return self.next_file(scrub);
         };
+        while let Some((_, end)) = reading
+            .extent()
+            .filter(|(bytes, _)| scrub.verified.contains(bytes))
+        {
+            reading.at = end;
+        }
         // Stop at a deleted file: its pin would keep the space for as long as the read takes.
         if let Some((_, located)) = reading.content.extent_at(reading.at)
             && read_row(self.view().as_ref(), located.extent.blob)?.is_none()
@@ -79,6 +100,12 @@ impl Store {
             read => read?,
         };
         if read > 0 {
+            if let Some((bytes, _)) = reading.extent().filter(|(_, end)| *end == reading.at + read) {
+                if scrub.verified.len() >= KNOWN_CONTENTS_MAX_COUNT {
+                    scrub.verified.clear();
+                }
+                scrub.verified.insert(bytes);
+            }
             reading.at += read;
             scrub.unsaved_bytes += read;
             scrub.reading = Some(reading);
@@ -109,10 +136,13 @@ impl Store {
         }
         let (association, after) = match scrub.at.take() {
             Some((association, after)) => (association, Some(after)),
-            None => match self.association_after(None)? {
-                Some(first) => (first, None),
-                None => return Ok(ScrubStep::Round),
-            },
+            None => {
+                scrub.verified.clear();
+                match self.association_after(None)? {
+                    Some(first) => (first, None),
+                    None => return Ok(ScrubStep::Round),
+                }
+            }
         };
         let view = self.view();
         let (mut looked_at, mut found, mut last) = (0, None, None);

@@ -20,7 +20,7 @@ use crate::kv::{KvBatch, KvStore as _, MemoryStore};
 use crate::limits::INLINE_MAX_BYTES;
 use crate::simulation::audit::audit;
 use crate::simulation::life::{Life, association};
-use crate::{ChangeId, ChecksumCursor, FileStream, RemoteStore, StoreClient, StoreError, Submission};
+use crate::{ChangeId, ChecksumJob, FileStream, RemoteStore, StoreClient, StoreError, Submission};
 
 /// Number of files that an archiver moves in one life.
 const STEPS: u32 = 40;
@@ -191,8 +191,8 @@ fn publish_summed(life: &mut Life, path: &str, body: &Rc<Body>) {
     let store = life.store_of(key).clone();
     let file = [(path, Rc::clone(body))];
     life.pool.run_until(publish(&store, key, &file)).unwrap();
-    let mut cursor = ChecksumCursor::default();
-    while life.pool.run_until(store.hash_some_files(&mut cursor)).unwrap() > 0 {}
+    let mut job = ChecksumJob::default();
+    while life.pool.run_until(store.hash_some_files(&mut job)).unwrap() {}
 }
 
 fn row_of(life: &Life, path: &str) -> FileRow {
@@ -379,7 +379,7 @@ fn a_recovered_file_is_read_from_its_target_also_after_a_restart() {
     assert_eq!(found, Some(bytes));
     assert_eq!(row_of(&life, "/d/f").version, 7);
     // The checksum job does not fetch the content.
-    let mut cursor = ChecksumCursor::default();
-    let found = life.pool.run_until(store.hash_some_files(&mut cursor));
-    assert_eq!(found.unwrap(), 0);
+    let mut job = ChecksumJob::default();
+    let found = life.pool.run_until(store.hash_some_files(&mut job));
+    assert!(!found.unwrap());
 }

@@ -15,7 +15,7 @@ use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvStore as _, MemoryStore};
 use crate::simulation::audit;
 use crate::simulation::life::{Life, association};
-use crate::{ChecksumCursor, Committer, EventLog, Store, StoreError, StoredEvent, Submission, sha256_of};
+use crate::{ChecksumJob, Committer, EventLog, Store, StoreError, StoredEvent, Submission, sha256_of};
 
 /// Number of operations of a consumer in one life.
 const STEPS: u32 = 12;
@@ -416,8 +416,8 @@ fn late_checksums_expire_with_the_events_of_their_files() {
     life.pool.run_until(log.enable(key)).unwrap();
     let (store, committer) = (life.store_of(key).clone(), Rc::clone(&life.committers[0]));
     let hash_all = |life: &mut Life| {
-        let mut cursor = ChecksumCursor::default();
-        while life.pool.run_until(store.hash_some_files(&mut cursor)).unwrap() > 0 {}
+        let mut job = ChecksumJob::default();
+        while life.pool.run_until(store.hash_some_files(&mut job)).unwrap() {}
     };
     let count = || rows.dump().iter().filter(|(key, _)| key[0] == b'k').count();
     // More of them than one step removes.

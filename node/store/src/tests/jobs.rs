@@ -6,14 +6,14 @@ use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvStore as _, MemoryStore};
 use crate::scrub::{Scrub, ScrubStep};
 use crate::simulation::life::{LOGS, association};
-use crate::{ChecksumCursor, Committer, Store, StoreError, collect_garbage};
+use crate::{ChecksumJob, Committer, Store, StoreError, collect_garbage};
 
 /// Bytes that one run removes from a bin.
 const PURGED_BYTES: u64 = 20_000;
 
 /// Runs the background jobs of a shard for a while.
 pub(super) async fn run_background_jobs(committer: Rc<Committer>, store: Store, rows: MemoryStore) {
-    let (mut sums, mut scrub) = (ChecksumCursor::default(), Scrub::default());
+    let (mut sums, mut scrub) = (ChecksumJob::default(), Scrub::default());
     for turn in 0..40_u64 {
         match collect_garbage(&committer, turn).await {
             Ok(()) | Err(StoreError::Full) => {}

@@ -30,6 +30,7 @@
 mod archive;
 mod bin;
 mod cases;
+mod checksums;
 mod client;
 mod copies;
 mod damage;
