@@ -127,6 +127,12 @@ fn a_slip_in_the_destination_replaces_no_directory() {
         let refused = connection.reply(method).text();
         assert!(refused.contains("Destination is not UTF-8"), "{refused}");
     }
-    dav.expect(409, "MOVE", "/f", &["Destination: /dav/d/", "Overwrite: T"], b"");
+    dav.expect(
+        409,
+        "MOVE",
+        "/f",
+        &["Destination: /dav/new/", "Overwrite: T"],
+        b"",
+    );
     assert_eq!(server.tree(), ["/", "/d", "/d/old", "/f"]);
 }
