@@ -251,7 +251,6 @@ impl Services {
         };
         let api = Rc::new(Api {
             gate: gate.clone(),
-            store: store.clone(),
             authenticator: Authenticator::new(Arc::clone(&context.registry)),
             login: Arc::clone(&context.login),
             registrar: Arc::clone(&context.registrar),
@@ -263,7 +262,6 @@ impl Services {
                 redirects: config.raw.redirect,
                 is_passive: config.is_passive,
             },
-            events: context.shared.event_log(),
             drain: Rc::clone(&drain),
             engines,
             secrets: Arc::clone(&context.secrets),

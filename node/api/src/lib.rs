@@ -47,7 +47,6 @@ use filegrid_http::exchange::{Caller, Exchange, Response, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::Drain;
-use filegrid_store::{EventLog, Store};
 use filegrid_targets::Targets;
 use filegrid_tree::{Protocol, TreePath};
 use filegrid_webhooks::WebhookService;
@@ -90,8 +89,6 @@ pub struct Engines {
 pub struct Api {
     /// The only way to files.
     pub gate: Gate,
-    /// The store.
-    pub store: Store,
     /// Verifies tokens.
     pub authenticator: Authenticator,
     /// Issues tokens.
@@ -104,8 +101,6 @@ pub struct Api {
     pub node_pool: Rc<NodeConnectionPool>,
     /// Settings from the configuration of the node.
     pub settings: ApiSettings,
-    /// Events of the associations.
-    pub events: EventLog,
     /// State of the node's shutdown.
     pub drain: Rc<Drain>,
     /// Engines of webhooks and resources.

@@ -130,12 +130,6 @@ impl Snapshot {
             is_at_end,
         })
     }
-
-    /// Returns the rows.
-    #[must_use]
-    pub fn view(&self) -> &dyn View {
-        self.view.as_ref()
-    }
 }
 
 impl TreeWalk {

@@ -275,8 +275,7 @@ impl UserFiles {
     }
 
     /// Returns the source of a change, with the limits that the user has at this moment.
-    #[must_use]
-    pub fn source(&self) -> ChangeSource {
+    pub(crate) fn source(&self) -> ChangeSource {
         let (client, grant) = (self.client(), self.grant());
         let link = grant.link().cloned();
         let origin = Origin {

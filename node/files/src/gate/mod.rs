@@ -195,9 +195,7 @@ impl Gate {
         &self.0.shared.registry
     }
 
-    /// Returns the store.
-    #[must_use]
-    pub fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Store {
         &self.0.store
     }
 
@@ -274,9 +272,7 @@ impl UserFiles {
         self.0.permit.take();
     }
 
-    /// Returns the store.
-    #[must_use]
-    pub fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Store {
         self.0.gate.store()
     }
 
