@@ -151,7 +151,7 @@ fn a_link_to_a_missing_path_belongs_to_the_first_entry_there() {
     let server = Server::start();
     server.put("/other", b"0");
     let early = share(&server, "/soon");
-    early.get(&server, "").is_problem(404);
+    assert!(names(&early.get(&server, "/entries")).is_empty());
     server.put("/soon", b"1");
     rename(&server, "/soon", "/here");
     assert_eq!(early.get(&server, "").text(), "1");
