@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::matrix::run::{Cell, Run, wait_for};
+use crate::matrix::run::{Cell, Run};
 use crate::matrix::table::Column;
 use crate::matrix::trial::{NAME, contains, in_tree};
 use crate::matrix::way::{Fixture, NEW_TIME_S, OLD_TIME_S, Verb, Way};
@@ -33,12 +33,10 @@ fn event(cell: &Cell, content: Content) {
         (Verb::Delete, Fixture::Directory) => Some("directory.deleted"),
         (Verb::Delete | Verb::Download | Verb::Zip | Verb::List | Verb::Stat | Verb::SetTime, _) => None,
     };
-    let feed = format!("/events?cursor={}", trial.site.cursor());
+    // Without the default of `exclude`, the feed also has the placeholder that a WebDAV lock creates.
+    let feed = format!("/events?cursor={}&exclude=", trial.site.cursor());
     trial.succeed(&job);
-    // An empty file of a WebDAV lock waits some seconds for its content.
-    let events = wait_for("there is no event", || {
-        Some(trial.site.owner.items(&feed)).filter(|events| kind.is_none() || !events.is_empty())
-    });
+    let events = trial.site.owner.items(&feed);
     let events: Vec<_> = events
         .iter()
         .map(|event| json!([event["type"], event["subject"]]))
