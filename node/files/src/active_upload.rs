@@ -322,7 +322,6 @@ impl ActiveUpload {
                 Received::Part => {
                     if saves_progress && let Some(content) = appender.checkpoint().await? {
                         self.store_content(content, Vec::new()).await?;
-                        // The quotas count the stored bytes, so the reservation must release them.
                         self.take_room(appender.length()).await?;
                     }
                 }
@@ -401,6 +400,9 @@ impl ActiveUpload {
         length: u64,
         inline_blobs: Vec<InlineBlob>,
     ) -> Result<(), Error> {
+        if let Some(delegation) = self.files.grant().delegation() {
+            delegation.set_due();
+        }
         self.files.require(Scope::FileCreate)?;
         let mut source = self.files.source();
         let lent_bytes = if matches!(op, UploadOp::Store { .. }) {
@@ -437,6 +439,8 @@ impl ActiveUpload {
         })?;
         (self.stored, self.change) = (Some((reply.id, length)), reply.change);
         self.last_byte_ms = clock::now_ms();
+        // The quotas count the stored bytes, so the reservation must release them.
+        self.room = UploadRoom::default();
         Ok(())
     }
 
