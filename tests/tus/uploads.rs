@@ -79,6 +79,9 @@ fn directory_and_name_are_parameters_or_metadata() {
     for name in ["", "..", "a/", "/", "a/../../b"] {
         assert_eq!(upload(&server, ROUTE, &pair("filename", name)), 400, "{name}");
     }
+    let deep = pair("filename", &["d"; 257].join("/"));
+    let fields = [("Upload-Length", "3"), ("Upload-Metadata", deep.as_str())];
+    send(&server, "POST", ROUTE, &fields, b"").is_problem(400);
     assert_eq!(upload(&server, "/api/uploads?path=/..", &name), 400);
     assert_eq!(upload(&server, "/api/uploads?directory=/", &name), 400);
     // A user sees only what is below its root.

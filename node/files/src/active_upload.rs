@@ -131,9 +131,11 @@ impl ActiveUpload {
     /// Refuses a path at which the file could not be published at this moment.
     fn check_path(&self) -> Result<(), Error> {
         let info = &self.info;
+        let limits = TreePath::from_walk(&info.path).check_limits();
+        let limits = limits.map_err(|error| Error::BadRequest(error.to_string()));
         // A share link numbers the names that are taken.
         if info.is_part() || info.takes_free_name() {
-            return Ok(());
+            return limits;
         }
         let view = self.files.store().view();
         let row = |path: &str| {
@@ -147,7 +149,7 @@ impl ActiveUpload {
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(info.path.clone()).into()),
             Some(Row::File(_)) if info.is_new => return Err(self.name_is_taken()),
             Some(Row::File(_)) => return Ok(()),
-            None => {}
+            None => limits?,
         }
         let ends = info.path.match_indices('/');
         let above: Vec<_> = ends.filter_map(|(end, _)| info.path.get(..end)).collect();
