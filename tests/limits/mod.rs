@@ -2,7 +2,7 @@
 
 mod changes;
 mod notices;
-mod quota;
+pub(crate) mod quota;
 mod race;
 mod refusals;
 mod space;

@@ -124,3 +124,53 @@ fn a_range_that_is_overwritten_again_and_again_has_its_last_bytes() {
     assert_eq!(sftp.close(&open), OK);
     assert!(server.get("/a").body == [&b"head"[..], &random_bytes(200_000, 79)].concat());
 }
+
+#[test]
+fn a_handle_stays_with_its_file() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    let (old, appending) = (sftp.open("/log", PUT), sftp.open("/log", WRITE | APPEND));
+    assert_eq!(sftp.path(REMOVE, "/log"), OK);
+    let new = sftp.open("/log", PUT);
+    assert_eq!(sftp.write(&new, 0, b"new"), OK);
+    assert_eq!(sftp.write(&appending, 0, b"old"), OK);
+    assert_eq!(sftp.close(&new), OK);
+    assert_eq!((sftp.close(&old), sftp.close(&appending)), (OK, OK));
+    assert_eq!(server.get("/log").body, b"new");
+}
+
+#[test]
+fn an_unchanged_open_file_does_not_hide_a_newer_one() {
+    let server = server();
+    let mut sftp = Sftp::start(&server);
+    sftp.put("/a", b"old");
+    let open = sftp.open("/a", READ | WRITE);
+    assert_eq!(sftp.read(&open, 0, 99).unwrap(), b"old");
+    server.put("/a", b"newer");
+    assert_eq!(sftp.get("/a"), b"newer");
+}
+
+#[test]
+fn nothing_is_written_behind_a_refused_write() {
+    let server = crate::limits::quota::server(&serde_json::json!({"maxBytes": 1_000_000}));
+    let mut sftp = Sftp::start(&server);
+    let (first, second, piece) = (sftp.open("/a", PUT), sftp.open("/b", PUT), [7; 200_000]);
+    for at in [0, 200_000, 400_000, 600_000] {
+        assert_eq!(sftp.write(&first, at, &piece), OK);
+    }
+    assert_eq!(sftp.write(&second, 0, &piece), OK);
+    assert_eq!(
+        sftp.write(&second, 200_000, &piece),
+        FAILURE,
+        "the first file holds the room"
+    );
+    assert_eq!(sftp.path(REMOVE, "/a"), OK);
+    assert_eq!(sftp.close(&first), OK);
+    assert_eq!(sftp.write(&second, 400_000, &piece), FAILURE);
+    let synced = sftp.status(200, |out| {
+        put_string(out, b"fsync@openssh.com");
+        put_string(out, &second);
+    });
+    assert_eq!((synced, sftp.close(&second)), (FAILURE, FAILURE));
+    assert_eq!(sftp.stat("/b"), Err(NO_SUCH_FILE));
+}

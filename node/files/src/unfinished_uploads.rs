@@ -128,12 +128,17 @@ impl UserFiles {
     ) -> Result<(), Error> {
         let (store, idle_since_ms) = (self.store(), clock::now_ms() - SHARE_UPLOAD_IDLE_MS);
         let (mut idle, mut bytes): (Vec<(Id, UploadLock)>, u64) = (Vec::new(), 0);
+        // A file of unknown length is probably as long as the upload that it repeats.
+        let mut needed = length.unwrap_or(0);
         let visit = |UploadResource { id, info, row, .. }: UploadResource| {
+            let is_abandoned = row.mtime <= idle_since_ms;
             let is_superseded = if info.is_part() {
-                length.is_some() && row.mtime <= idle_since_ms
+                length.is_some() && is_abandoned
             } else {
-                // The visitors of a share link are strangers to each other, whose files may have equal names.
-                info.path == path.as_str() && !info.takes_free_name()
+                // The users of a share link or a write-only account are strangers, whose files may have equal names.
+                info.path == path.as_str()
+                    && !info.takes_free_name()
+                    && (is_abandoned || !self.is_write_only())
             };
             if is_superseded
                 && self.has_begun(&info)
@@ -141,11 +146,12 @@ impl UserFiles {
             {
                 idle.push((id, lock));
                 bytes = bytes.saturating_add(row.size);
+                needed = length.unwrap_or(needed.max(info.length.unwrap_or(row.size)));
             }
             continue_if(idle.len() < SUPERSEDED_MAX_COUNT)
         };
         self.visit_uploads(None, visit).await?;
-        if room.plus(bytes).check(length.unwrap_or(0)).is_ok() {
+        if room.check(needed).is_err() && room.plus(bytes).check(length.unwrap_or(0)).is_ok() {
             for (id, _lock) in idle {
                 end_upload(store, self.association(), id).await?;
             }

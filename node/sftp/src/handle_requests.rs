@@ -6,7 +6,7 @@ use filegrid_auth::Scope;
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::error::Error;
 use filegrid_base::limits::COLD_READ_BYTES;
-use filegrid_files::UploadTarget;
+use filegrid_files::{UploadTarget, UserFiles};
 use filegrid_tree::{Protocol, TreeError, TreePath};
 
 use super::handles::{JoinedHandle, OpenHandle};
@@ -22,49 +22,26 @@ impl Session {
     pub(super) async fn open(&mut self, id: u32, text: &str, flags: Flags) -> RequestResult {
         let path = self.file_path(text)?;
         self.later.wait_for(&path).await;
-        let is_open = self.handles.upload_at(&path).is_some();
-        let open = if is_open && flags.is_exclusive() {
+        let joined = self.handles.join(&path)?;
+        let open = if joined.is_some() && flags.is_exclusive() {
             return Err(TreeError::Exists(path.to_string()).into());
-        } else if is_open && !flags.truncates() {
+        } else if let Some(number) = joined.filter(|_| !flags.truncates()) {
             self.files.require(if flags.changes() {
                 Scope::FileCreate
             } else {
                 Scope::FileRead
             })?;
             OpenHandle::Joined(JoinedHandle {
-                path,
+                number,
                 writes: flags.changes(),
                 appends: flags.appends(),
             })
         } else if flags.changes() {
             OpenHandle::Writing(Box::new(self.open_to_write(path, flags).await?))
         } else {
-            self.open_to_read(path)?
+            open_to_read(&self.files, path)?
         };
         self.opened(id, open)
-    }
-
-    fn open_to_read(&self, path: TreePath) -> Result<OpenHandle, Error> {
-        let opened = self.files.open_to_read(&path)?;
-        Ok(OpenHandle::Reading(Box::new(ReadHandle::new(
-            path,
-            opened,
-            &self.files,
-        ))))
-    }
-
-    /// Opens the published file for a joined handle whose file in writing was closed.
-    pub(super) async fn reopen(&mut self, handle: HandleId) -> Result<(), Error> {
-        let Some(OpenHandle::Joined(joined)) = self.handles.get(handle) else {
-            return Ok(());
-        };
-        let path = joined.path.clone();
-        self.later.wait_for(&path).await;
-        let reading = self.open_to_read(path)?;
-        if let Some(open) = self.handles.get(handle) {
-            *open = reading;
-        }
-        Ok(())
     }
 
     /// Stores an open file or directory and returns the reply with its handle.
@@ -128,15 +105,27 @@ impl Session {
             OpenHandle::Joined(_) | OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
         };
         let (path, flow) = (upload.path().clone(), Arc::clone(&self.flow));
-        let operation = upload.operation();
+        let (operation, number) = (upload.operation(), upload.number);
+        let is_published = upload.is_at(&path);
         let published = async move { upload.close(|| !flow.is_cut()).await };
-        self.change_later(id, operation, vec![path], published).await
+        let reply = self
+            .change_later(id, operation, vec![path.clone()], published)
+            .await?;
+        // Handles that have read the file go on with the published one. If there is none, they can only be closed.
+        if is_published && self.handles.joined(number).next().is_some() {
+            self.later.wait_for(&path).await;
+            for open in self.handles.joined(number) {
+                if let Ok(reading) = open_to_read(&self.files, path.clone()) {
+                    *open = reading;
+                }
+            }
+        }
+        Ok(reply)
     }
 
     pub(super) async fn read(&mut self, id: u32, handle: HandleId, at: u64, length: u32) -> RequestResult {
         let limit = usize::try_from(length).unwrap_or(usize::MAX);
         let limit = limit.min(SFTP_DATA_MAX_BYTES);
-        self.reopen(handle).await?;
         match self.handles.get(handle) {
             Some(OpenHandle::Reading(reading)) => {
                 let limit = reading.rest(at, limit);
@@ -174,7 +163,6 @@ impl Session {
     /// Copies a range between two open files (copy-data). A length of 0 means up to the end.
     pub(super) async fn copy(&mut self, id: u32, from: Place, length: u64, to: Place) -> RequestResult {
         let ((from, mut offset), (to, mut at)) = (from, to);
-        self.reopen(from).await?;
         // Two handles may have the same file, whose end a copy would never reach.
         let mut file_of = |handle| self.handles.get(handle).map(|open| std::ptr::from_ref(&*open));
         if file_of(from).is_some_and(|source| Some(source) == file_of(to)) {
@@ -208,4 +196,11 @@ impl Session {
         }
         Ok(Some(SftpReply::ok(id)))
     }
+}
+
+fn open_to_read(files: &UserFiles, path: TreePath) -> Result<OpenHandle, Error> {
+    let opened = files.open_to_read(&path)?;
+    Ok(OpenHandle::Reading(Box::new(ReadHandle::new(
+        path, opened, files,
+    ))))
 }

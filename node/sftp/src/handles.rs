@@ -1,6 +1,7 @@
 //! Open files and directories of a session.
 
 use filegrid_auth::session_log::Operation;
+use filegrid_base::error::Error;
 use filegrid_tree::TreePath;
 
 use super::dir_handle::DirHandle;
@@ -23,7 +24,8 @@ pub(super) enum OpenHandle {
 
 /// Further handle of a file in writing, which programs on a mounted directory open.
 pub(super) struct JoinedHandle {
-    pub(super) path: TreePath,
+    /// See [`Upload::number`].
+    pub(super) number: u64,
     pub(super) writes: bool,
     pub(super) appends: bool,
 }
@@ -43,6 +45,8 @@ impl OpenHandle {
 #[derive(Default)]
 pub(super) struct Handles {
     slots: Vec<Slot>,
+    /// Last number of a file with several handles.
+    last_number: u64,
 }
 
 #[derive(Default)]
@@ -69,17 +73,35 @@ impl Handles {
         Some(HandleId((u64::from(slot.used) << 32) | place as u64))
     }
 
-    /// Returns the open file or directory of a handle: for a joined one the file in writing, if any.
+    /// Returns the open file or directory of a handle: for a joined one the file in writing.
     pub(super) fn get(&mut self, handle: HandleId) -> Option<&mut OpenHandle> {
-        if let Some(OpenHandle::Joined(joined)) = &self.slot(handle)?.open {
-            let path = joined.path.clone();
-            if self.upload_at(&path).is_some() {
-                return self
-                    .iter_mut()
-                    .find(|open| matches!(open, OpenHandle::Writing(upload) if upload.is_at(&path)));
+        let Some(OpenHandle::Joined(joined)) = &self.slot(handle)?.open else {
+            return self.slot(handle)?.open.as_mut();
+        };
+        let number = joined.number;
+        self.iter_mut()
+            .find(|open| matches!(open, OpenHandle::Writing(upload) if upload.number == number))
+    }
+
+    /// Returns the number of the file in writing at a path, for a further handle; `None` if there is none.
+    pub(super) fn join(&mut self, path: &TreePath) -> Result<Option<u64>, Error> {
+        self.last_number += 1;
+        let next = self.last_number;
+        for upload in self.uploads().filter(|upload| upload.is_at(path)) {
+            if upload.is_current()? {
+                if upload.number == 0 {
+                    upload.number = next;
+                }
+                return Ok(Some(upload.number));
             }
         }
-        self.slot(handle)?.open.as_mut()
+        Ok(None)
+    }
+
+    /// Iterates over the further handles of a file in writing.
+    pub(super) fn joined(&mut self, number: u64) -> impl Iterator<Item = &mut OpenHandle> {
+        self.iter_mut()
+            .filter(move |open| matches!(open, OpenHandle::Joined(joined) if joined.number == number))
     }
 
     /// Returns the file of a handle that may write, and true if its writes go to the end.
@@ -110,14 +132,11 @@ impl Handles {
         })
     }
 
-    /// Lets the handles at or below a path follow its move.
+    /// Lets the files in writing at or below a path follow its move.
     pub(super) fn follow_move(&mut self, from: &TreePath, to: &TreePath) {
-        let moved = |path: &TreePath| path.strip_prefix(from).map(|below| to.join(&below));
-        for open in self.iter_mut() {
-            match open {
-                OpenHandle::Writing(upload) if let Some(path) = moved(upload.path()) => upload.set_path(path),
-                OpenHandle::Joined(joined) if let Some(path) = moved(&joined.path) => joined.path = path,
-                _ => {}
+        for upload in self.uploads() {
+            if let Some(below) = upload.path().strip_prefix(from) {
+                upload.set_path(to.join(&below));
             }
         }
     }
@@ -133,7 +152,7 @@ impl Handles {
         for open in self.iter_mut() {
             if let OpenHandle::Joined(joined) = open
                 && joined.writes
-                && upload.is_at(&joined.path)
+                && upload.number == joined.number
             {
                 upload.set_appends(joined.appends);
                 return Some(std::mem::replace(open, OpenHandle::Writing(upload)));

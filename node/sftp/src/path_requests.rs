@@ -28,7 +28,6 @@ impl Session {
                 Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
             Request::Fstat(handle) => {
-                self.reopen(handle).await?;
                 let attrs = self.fstat(handle)?;
                 Ok(Some(SftpReply::attributes(id, &attrs, self.files.may_write())))
             }
@@ -195,17 +194,10 @@ impl Session {
         self.files.check_not_root(&path)?;
         let target = self.upload_target(path.clone());
         let operation = Operation::new("delete", std::slice::from_ref(&path));
-        let mut was_open = false;
-        // A write-only account removes nothing that was published.
-        if !self.files.is_write_only() || self.files.is_free(&path)? {
-            for upload in self.handles.uploads().filter(|upload| upload.is_at(&path)) {
-                upload.remove().await?;
-                was_open = true;
-            }
-        }
+        let is_open = self.handles.upload_at(&path).is_some();
         let removed = async move {
             let was_interrupted = target.end_interrupted().await?;
-            if was_open && target.files.is_free(&target.path)? {
+            if is_open && target.files.is_free(&target.path)? {
                 return Ok(());
             }
             let change = Command::Remove {
@@ -217,7 +209,24 @@ impl Session {
                 removed => removed.map(drop),
             }
         };
-        self.change_later(id, operation, vec![path], removed).await
+        if !is_open {
+            return self.change_later(id, operation, vec![path], removed).await;
+        }
+        self.later.wait_for(&path).await;
+        for upload in self.handles.uploads().filter(|upload| upload.is_at(&path)) {
+            upload.detach().await?;
+        }
+        let removed = removed.await;
+        self.note(
+            &operation,
+            removed.as_ref().err().map(ToString::to_string).as_deref(),
+        );
+        removed?;
+        self.handles
+            .uploads()
+            .filter(|upload| upload.is_at(&path))
+            .for_each(Upload::set_removed);
+        Ok(Some(SftpReply::ok(id)))
     }
 
     /// Commits a change of the tree as a task, see [`Session::change_later`].
@@ -281,14 +290,13 @@ impl Session {
     }
 
     async fn set_open(&mut self, id: u32, handle: HandleId, changes: AttrChanges) -> RequestResult {
-        self.reopen(handle).await?;
         let may_resize = self.handles.writer(handle).is_some();
         let path = match self.handles.get(handle).ok_or_else(no_handle)? {
             OpenHandle::Directory(_) => return Ok(Some(SftpReply::ok(id))),
             _ if changes.size.is_some() && !may_resize => return Err(no_handle().into()),
             OpenHandle::Writing(upload) => return set_upload(id, upload, changes),
             OpenHandle::Reading(reading) => reading.path.clone(),
-            OpenHandle::Joined(joined) => joined.path.clone(),
+            OpenHandle::Joined(_) => return Err(no_handle().into()),
         };
         self.set_time(id, path, changes.mtime_ms()).await
     }

@@ -31,6 +31,8 @@ pub(super) struct WriteMode {
 
 /// A file that is open for writing.
 pub(super) struct Upload {
+    /// Number by which further handles name the file; 0 if there are none.
+    pub(super) number: u64,
     target: UploadTarget,
     mode: WriteMode,
     /// Content of the file; `None` before the first operation on it.
@@ -53,6 +55,7 @@ pub(super) struct Upload {
 impl Upload {
     pub(super) fn new(target: UploadTarget, mode: WriteMode) -> Self {
         Self {
+            number: 0,
             target,
             mode,
             writer: None,
@@ -153,6 +156,20 @@ impl Upload {
         !is_existing || self.continued.is_some() || self.writer.as_ref().is_some_and(FileWriter::is_changed)
     }
 
+    /// Returns true if the file has the content that the session would find at its path.
+    ///
+    /// An unchanged file does not once another one has replaced it.
+    pub(super) fn is_current(&self) -> Result<bool, Error> {
+        Ok(self.is_changed() || self.target.version()? == self.mode.version)
+    }
+
+    /// Refuses all work after a refused write: later bytes would leave a gap, which is stored as zeros.
+    fn check_not_refused(&self) -> Result<(), Error> {
+        self.refusal
+            .clone()
+            .map_or(Ok(()), |reason| Err(Error::QuotaExceeded(reason)))
+    }
+
     /// Returns true if writes by the handle that has opened the file go to its end.
     pub(super) fn appends(&self) -> bool {
         self.mode.appends
@@ -168,13 +185,15 @@ impl Upload {
         self.target.path = path;
     }
 
-    /// Removes the file from its path. It can still be read and written until it is closed.
-    pub(super) async fn remove(&mut self) -> Result<(), Error> {
-        // Opens the old content while it exists.
+    /// Makes the content independent of the path, from which the file is about to be removed.
+    pub(super) async fn detach(&mut self) -> Result<(), Error> {
         self.writer(None)?;
-        self.end_continued().await?;
+        self.end_continued().await
+    }
+
+    /// Notes that the file was removed. It can still be read and written until it is closed.
+    pub(super) fn set_removed(&mut self) {
         self.is_removed = true;
-        Ok(())
     }
 
     /// Returns the modification time that the client has set.
@@ -209,6 +228,7 @@ impl Upload {
         packet: QueuedRequest,
         data: Range<usize>,
     ) -> Result<(), Error> {
+        self.check_not_refused()?;
         let at = at.map_or_else(|| self.size(), Ok)?;
         let end = at.saturating_add(data.len() as u64);
         let checked = self.room().and_then(|room| room.reserve(end));
@@ -286,10 +306,8 @@ impl Upload {
         if self.is_removed {
             return Ok(());
         }
-        if let Some(reason) = self.refusal.take() {
-            // Clients close the file after a refused write, and others would take it for complete.
-            return Err(Error::QuotaExceeded(reason));
-        }
+        // Clients close the file after a refused write, and others would take it for complete.
+        self.check_not_refused()?;
         if !self.is_changed() {
             if let Some(mtime) = self.mtime {
                 let path = self.target.path;
@@ -371,6 +389,7 @@ impl Upload {
 
     /// Makes the written bytes durable, by keeping them like those of an interrupted upload.
     pub(super) async fn sync(&mut self) -> Result<(), Error> {
+        self.check_not_refused()?;
         let Some(mut writer) = self.writer.take() else {
             return Ok(());
         };
