@@ -111,8 +111,7 @@ impl Grant {
     }
 
     /// Returns the link by which the client has come, if any.
-    #[must_use]
-    pub fn link(&self) -> Option<&UploadLink> {
+    pub(crate) fn link(&self) -> Option<&UploadLink> {
         self.delegation()?.link.as_ref()
     }
 
