@@ -103,6 +103,15 @@ fn new_paths_have_at_most_256_levels() {
         assert!(refused.text().contains("256 levels"), "{}", refused.text());
     }
     assert_eq!(server.tree().len(), 257);
+    // An upload with a known path is refused before its content arrives.
+    server.call("/api/mkdir", json!({"Params": format!("{above}/d")}));
+    let mut connection = server.connect();
+    let fields = format!(
+        "Host: a\r\nAuthorization: Bearer {}\r\nContent-Length: 100000000",
+        server.token
+    );
+    connection.send(format!("PUT /dav{above}/d/f HTTP/1.1\r\n{fields}\r\n\r\n").as_bytes());
+    assert_eq!(connection.reply("PUT").status, 400);
 }
 
 #[test]

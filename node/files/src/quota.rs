@@ -330,7 +330,13 @@ impl UserFiles {
     /// # Errors
     ///
     /// [`Error::QuotaExceeded`] if a file with `announced` bytes does not fit, or if there may be no further file.
+    /// [`Error::BadRequest`] if a new file would exceed a limit of paths.
     pub fn check_room(&self, path: &TreePath, announced: Option<u64>) -> Result<UploadRoom, Error> {
+        if let Err(error) = path.check_limits()
+            && lookup(self.store().view().as_ref(), self.association(), path)?.is_none()
+        {
+            return Err(Error::BadRequest(error.to_string()));
+        }
         let room = check_room(
             self.store(),
             self.association(),

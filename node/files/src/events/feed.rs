@@ -15,7 +15,7 @@ use crate::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_MIN_COUNT, EVENTS_STEP_TI
 
 /// Length of all paths after which a batch ends.
 ///
-/// Moves can make paths of megabytes, and an event has some copies of them.
+/// Data of earlier versions can have paths of megabytes, and an event has some copies of them.
 const PATHS_MAX_BYTES: usize = 1 << 20;
 
 /// Next events that a consumer sees.

@@ -79,7 +79,7 @@ impl UserFiles {
             }
             for (entry, row) in entries {
                 if entry.len() > PATH_MAX_BYTES {
-                    // Moves can make paths longer than requests and archives may name.
+                    // Data of earlier versions can have paths longer than requests and archives may name.
                     return Err(Error::TooLarge(format!(
                         "a file in the download has a path of more than {PATH_MAX_BYTES} bytes: \
                          move it further up first"

@@ -25,7 +25,7 @@ use crate::upload::location_of;
 
 /// Changed directories that wait for their comparison. Beyond, the mirror reads no further events.
 const DIRECTORIES_MAX_COUNT: usize = 16;
-/// Length of the paths that are compared at a time. Moves can create very long ones.
+/// Length of the paths that are compared at a time. Earlier versions have stored very long ones.
 const COMPARED_MAX_BYTES: usize = 256 << 10;
 /// Objects of a listing that are read at a time.
 const LISTED_MAX_COUNT: usize = 250;

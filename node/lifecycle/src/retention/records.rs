@@ -134,7 +134,7 @@ impl EntryList {
     pub(super) fn new(entries: &[RetentionEntry], is_done: bool) -> Self {
         let (mut before, mut stored) = ("", Vec::with_capacity(entries.len()));
         for entry in entries {
-            // Moves can create longer paths, which clients cannot use.
+            // Earlier versions have stored longer paths, which clients cannot use.
             let end = entry.path.floor_char_boundary(PATH_MAX_BYTES);
             let path = entry.path.get(..end).unwrap_or_default();
             let equal = before
