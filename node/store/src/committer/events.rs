@@ -214,8 +214,9 @@ impl<'a> EventRows<'a> {
     pub(super) fn set_parent(&mut self, key: &[u8], value: &[u8]) {
         if self.is_stored
             && let Some((directory, _)) = keys::split(key)
+            && self.parents.insert(directory, value.to_vec()).is_some()
         {
-            self.parents.insert(directory, value.to_vec());
+            // A known path leads only through directories whose parents are known.
             self.paths.clear();
         }
     }
@@ -245,17 +246,17 @@ impl<'a> EventRows<'a> {
         }
         if !self.paths.contains_key(&directory) {
             let (mut names, mut at) = (Vec::new(), directory);
-            while at != ROOTS {
+            while at != ROOTS && !self.paths.contains_key(&at) {
                 let (above, name) = self.parent(view, at)?;
                 names.push(name);
                 at = above;
             }
-            // The last name is that of the association's root.
-            names.pop();
-            let path = names
-                .iter()
-                .rev()
-                .fold(String::new(), |path, name| path + "/" + name);
+            if at == ROOTS {
+                // The last name is that of the association's root.
+                names.pop();
+            }
+            let top = self.paths.get(&at).cloned().unwrap_or_default();
+            let path = names.iter().rev().fold(top, |path, name| path + "/" + name);
             self.paths.insert(directory, path);
         }
         let above = self.paths.get(&directory).map_or("", String::as_str);

@@ -1,6 +1,6 @@
 //! Calculates the totals of directories after a change.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use filegrid_tree::{
     AssociationId, Change, DirId, Id, Op, Overlay, PathSize, PurgedEntry, ROOTS, Row, View, keys,
@@ -76,7 +76,8 @@ impl UsageTable {
             files,
             association: change.association,
             written: HashMap::new(),
-            pending: None,
+            last: None,
+            earlier: HashMap::new(),
             changed: UsageChange::default(),
         };
         for (index, op) in change.ops.iter().enumerate() {
@@ -177,16 +178,28 @@ struct Calculation<'a> {
     association: AssociationId,
     /// Usage of the files that the change has written or removed so far.
     written: HashMap<(DirId, &'a str), Usage>,
-    /// Effect of the last operations, which were all in one directory. No totals have it yet.
-    pending: Option<Replacement>,
+    /// Directory of the last operations, with their effect. No totals have it yet.
+    last: Option<(DirId, Effect)>,
+    /// Such effects on other directories. Most changes have none, and so need no table.
+    earlier: HashMap<DirId, Effect>,
     changed: UsageChange,
 }
 
-/// Part of the contents of a directory, before and after some operations.
-struct Replacement {
-    directory: DirId,
-    before: Usage,
-    after: Usage,
+/// Effect of some operations on the contents of a directory.
+#[derive(Debug, Clone, Copy, Default)]
+struct Effect {
+    removed: Usage,
+    added: Usage,
+    /// Upper bound of the paths of the added directories, relative to this one.
+    below: PathSize,
+}
+
+impl Effect {
+    fn add(&mut self, other: &Self) {
+        self.removed = self.removed.plus(&other.removed);
+        self.added = self.added.plus(&other.added);
+        self.below = self.below.max(other.below);
+    }
 }
 
 impl<'a> Calculation<'a> {
@@ -207,7 +220,8 @@ impl<'a> Calculation<'a> {
                 if has_next {
                     self.written.insert((*directory, name), after);
                 }
-                self.replace(*directory, &before, &after)
+                self.replace(*directory, &before, &after);
+                Ok(())
             }
             Op::Put {
                 directory,
@@ -227,7 +241,8 @@ impl<'a> Calculation<'a> {
                     None => self.files.removed(*directory, name)?,
                 };
                 self.written.insert((*directory, name), Usage::default());
-                self.replace(*directory, &before, &Usage::default())
+                self.replace(*directory, &before, &Usage::default());
+                Ok(())
             }
             Op::Rename {
                 from_directory,
@@ -241,8 +256,8 @@ impl<'a> Calculation<'a> {
                     .insert((*from_directory, from_name), Usage::default());
                 self.written.insert((*to_directory, to_name), usage);
                 if from_directory != to_directory {
-                    self.replace(*from_directory, &usage, &Usage::default())?;
-                    self.replace(*to_directory, &Usage::default(), &usage)?;
+                    self.replace(*from_directory, &usage, &Usage::default());
+                    self.replace(*to_directory, &Usage::default(), &usage);
                 }
                 Ok(())
             }
@@ -257,8 +272,9 @@ impl<'a> Calculation<'a> {
                 self.attach(row.id, (*to_directory, to_name), usage)
             }
             Op::Detach { directory, id, .. } => {
+                self.detach(*id, *directory)?;
                 self.changed.bounds.insert(self.key(*id), PathSize::default());
-                self.detach(*id, *directory).map(drop)
+                Ok(())
             }
             Op::Purge { entries, .. } => {
                 self.propagate()?;
@@ -297,59 +313,93 @@ impl<'a> Calculation<'a> {
     }
 
     /// Replaces a part of what is in a directory.
-    ///
-    /// Successive operations in one directory are added up, so that its depth is paid only once.
-    fn replace(&mut self, directory: DirId, before: &Usage, after: &Usage) -> Result<(), StoreError> {
-        if self
-            .pending
-            .as_ref()
-            .is_some_and(|pending| pending.directory != directory)
-        {
-            self.propagate()?;
+    fn replace(&mut self, directory: DirId, before: &Usage, after: &Usage) {
+        if before == after {
+            return;
         }
-        let pending = self.pending.get_or_insert(Replacement {
-            directory,
-            before: Usage::default(),
-            after: Usage::default(),
-        });
-        (pending.before, pending.after) = (pending.before.plus(before), pending.after.plus(after));
-        Ok(())
-    }
-
-    /// Applies the pending replacement to its directory and all directories above. Ends at a detached one.
-    fn propagate(&mut self) -> Result<(), StoreError> {
-        let Some(pending) = self
-            .pending
-            .take()
-            .filter(|pending| pending.before != pending.after)
-        else {
-            return Ok(());
+        let effect = Effect {
+            removed: *before,
+            added: *after,
+            below: PathSize::default(),
         };
-        let mut at = pending.directory;
-        while let Some(mut counted) = self.find(at)? {
-            counted.usage = counted.usage.plus(&pending.after).minus(&pending.before);
-            self.changed.totals.insert(self.key(at), Some(counted));
-            if at == ROOTS {
-                break;
+        self.note(directory, effect);
+    }
+
+    /// Keeps an effect for [`Calculation::propagate`].
+    fn note(&mut self, directory: DirId, mut effect: Effect) {
+        match self.last.take() {
+            Some((last, before)) if last == directory => effect.add(&before),
+            Some((last, before)) => self.earlier.entry(last).or_default().add(&before),
+            None => {}
+        }
+        self.last = Some((directory, effect));
+    }
+
+    /// Applies the noted effects to their directories and all above, each of which is updated once.
+    fn propagate(&mut self) -> Result<(), StoreError> {
+        let mut next = self.last.take();
+        if self.earlier.is_empty() {
+            while let Some((directory, effect)) = next {
+                next = self.update(directory, effect)?;
             }
-            at = counted.parent;
+            return Ok(());
+        }
+        let mut effects = std::mem::take(&mut self.earlier);
+        let order = self.parents_first(effects.keys().copied().chain(next.map(|(last, _)| last)))?;
+        for directory in order.into_iter().rev() {
+            if let Some((above, effect)) = next {
+                effects.entry(above).or_default().add(&effect);
+            }
+            next = self.update(directory, effects.remove(&directory).unwrap_or_default())?;
         }
         Ok(())
     }
 
-    /// Raises the path bounds of a directory and those above it, for a path below it.
-    fn raise_bounds(&mut self, mut at: DirId, mut below: PathSize) -> Result<(), StoreError> {
-        while at != ROOTS
-            && let Some(counted) = self.find(at)?
-        {
-            let bound = self.path_bound(at)?;
-            if bound.max(below) == bound {
-                break;
+    /// Returns some directories and all above them, each after its parent. Leaves out detached ones.
+    fn parents_first(&self, directories: impl Iterator<Item = DirId>) -> Result<Vec<DirId>, StoreError> {
+        let (mut order, mut seen, mut chain) = (Vec::new(), HashSet::new(), Vec::new());
+        for mut at in directories {
+            while seen.insert(at)
+                && let Some(counted) = self.find(at)?
+            {
+                chain.push(at);
+                at = counted.parent;
             }
-            self.changed.bounds.insert(self.key(at), bound.max(below));
-            (at, below) = (counted.parent, below.with_name(counted.name_bytes));
+            order.extend(chain.drain(..).rev());
         }
-        Ok(())
+        Ok(order)
+    }
+
+    /// Applies an effect to one directory. Returns its parent and the effect on that, if there is one.
+    fn update(&mut self, directory: DirId, effect: Effect) -> Result<Option<(DirId, Effect)>, StoreError> {
+        let (changes_usage, adds_paths) = (
+            effect.removed != effect.added,
+            effect.below != PathSize::default(),
+        );
+        if !changes_usage && !adds_paths {
+            return Ok(None);
+        }
+        let Some(mut counted) = self.find(directory)? else {
+            return Ok(None);
+        };
+        if changes_usage {
+            counted.usage = counted.usage.plus(&effect.added).minus(&effect.removed);
+            self.changed.totals.insert(self.key(directory), Some(counted));
+        }
+        if directory == ROOTS {
+            return Ok(None);
+        }
+        let mut below = PathSize::default();
+        if adds_paths {
+            let bound = self.path_bound(directory)?;
+            if bound.max(effect.below) != bound {
+                self.changed
+                    .bounds
+                    .insert(self.key(directory), bound.max(effect.below));
+                below = effect.below.with_name(counted.name_bytes);
+            }
+        }
+        Ok(Some((counted.parent, Effect { below, ..effect })))
     }
 
     /// Adds a directory with its contents.
@@ -360,8 +410,13 @@ impl<'a> Calculation<'a> {
             usage,
         };
         self.changed.totals.insert(self.key(id), Some(counted));
-        self.raise_bounds(parent, self.path_bound(id)?.with_name(name.len()))?;
-        self.replace(parent, &Usage::default(), &with_itself(parent, &usage))
+        let effect = Effect {
+            removed: Usage::default(),
+            added: with_itself(parent, &usage),
+            below: self.path_bound(id)?.with_name(name.len()),
+        };
+        self.note(parent, effect);
+        Ok(())
     }
 
     /// Removes a directory with its contents, whose usage it returns.
@@ -371,7 +426,7 @@ impl<'a> Calculation<'a> {
             return Ok(Usage::default());
         };
         self.changed.totals.insert(self.key(id), None);
-        self.replace(parent, &with_itself(parent, &counted.usage), &Usage::default())?;
+        self.replace(parent, &with_itself(parent, &counted.usage), &Usage::default());
         Ok(counted.usage)
     }
 }
