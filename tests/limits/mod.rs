@@ -2,7 +2,7 @@
 
 mod changes;
 mod notices;
-pub(crate) mod quota;
+mod quota;
 mod race;
 mod refusals;
 mod space;

@@ -1,5 +1,6 @@
 //! Tests of files that a session is writing, which exist for that session in each request.
 
+use filegrid_harness::limits::set_limits;
 use filegrid_harness::random_bytes;
 use filegrid_harness::sftp::{
     APPEND, CREATE, DENIED, EXCLUSIVE, FAILURE, NO_SUCH_FILE, OK, PUT, READ, Sftp, WRITE, account, server,
@@ -152,7 +153,8 @@ fn an_unchanged_open_file_does_not_hide_a_newer_one() {
 
 #[test]
 fn nothing_is_written_behind_a_refused_write() {
-    let server = crate::limits::quota::server(&serde_json::json!({"maxBytes": 1_000_000}));
+    let server = server();
+    set_limits(&server, None, &serde_json::json!({"maxBytes": 1_000_000}));
     let mut sftp = Sftp::start(&server);
     let (first, second, piece) = (sftp.open("/a", PUT), sftp.open("/b", PUT), [7; 200_000]);
     for at in [0, 200_000, 400_000, 600_000] {

@@ -196,11 +196,13 @@ fn an_upload_is_complete_only_while_its_file_is_there() {
 }
 
 #[test]
-fn the_url_is_absolute_unless_its_scheme_is_unknown() {
+fn the_url_is_relative_unless_the_client_asks() {
     let name = pair("filename", "a");
-    let base = |server: &Server, field: (&str, &str)| {
-        let fields = [("Upload-Length", "3"), ("Upload-Metadata", name.as_str()), field];
-        let created = send(server, "POST", ROUTE, &fields, b"");
+    let fields = [("Upload-Length", "3"), ("Upload-Metadata", name.as_str())];
+    let create =
+        |server: &Server, query: &str| send(server, "POST", &format!("{ROUTE}{query}"), &fields, b"");
+    let base = |server: &Server, query: &str| {
+        let created = create(server, query);
         created
             .field("location")
             .unwrap()
@@ -209,11 +211,12 @@ fn the_url_is_absolute_unless_its_scheme_is_unknown() {
             .0
             .to_owned()
     };
-    let (server, proxy) = (Server::start(), ("X-Forwarded-Proto", "https"));
-    assert_eq!(base(&server, ("Accept", "*/*")), "http://localhost");
-    assert_eq!(base(&server, proxy), "");
+    let server = Server::start();
+    assert_eq!(base(&server, "?location=absolute"), "http://localhost");
+    create(&server, "?location=full").is_problem(400);
     let server = Server::start_with(&[("external_url", "https://files.example")]);
-    assert_eq!(base(&server, proxy), "https://files.example");
+    assert_eq!(base(&server, "?location=absolute"), "https://files.example");
+    assert_eq!(base(&server, ""), "");
 }
 
 #[test]

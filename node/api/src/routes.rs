@@ -41,7 +41,7 @@ fn transfers() -> Vec<Route<Api>> {
         upload.files("POST", "/api/upload", Api::upload),
         // A misspelt `path` would misplace the file.
         upload
-            .only(&["path"])
+            .only(&["path", "location"])
             .files("POST", "/api/uploads", Api::create_upload),
         secret_url("upload").open("HEAD, PATCH, DELETE", "/api/uploads/{upload}", Api::serve_upload),
         links.local().user("POST", "/api/links", Api::create_link),

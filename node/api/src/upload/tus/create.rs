@@ -8,8 +8,9 @@ use filegrid_http::urlencoded::pairs;
 use filegrid_tree::{Id, TreePath};
 
 use super::body::TusBody;
-use super::headers::{Concat, Metadata, check_version, may_hide_tls, new_length};
+use super::headers::{Concat, Metadata, check_version, new_length};
 use super::{CONTEXT, log_creator, with_progress};
+use crate::request::query;
 use crate::response::empty;
 use crate::{Api, parse_path};
 
@@ -54,6 +55,7 @@ impl Api {
         log_creator(exchange, &files);
         let head = exchange.head();
         check_version(head)?;
+        let base = self.upload_base(exchange)?;
         let concat = Concat::parse(head)?;
         let (length, metadata) = (new_length(head, &concat)?, Metadata::parse(head)?);
         let path = match concat {
@@ -81,11 +83,7 @@ impl Api {
         }
         let status = upload.status()?;
         let facts = [*files.association().as_bytes(), status.id.0].concat();
-        let url = format!(
-            "{}{URL_PATH}{}",
-            self.upload_base(exchange),
-            self.secrets.seal(CONTEXT, &facts)?
-        );
+        let url = format!("{base}{URL_PATH}{}", self.secrets.seal(CONTEXT, &facts)?);
         let head = self.head(exchange, 201).field("Location", &url);
         if let Some(shard) = files.preferred_shard() {
             exchange.prefer_shard(shard);
@@ -94,12 +92,17 @@ impl Api {
         exchange.reply(empty(head)).await
     }
 
-    /// Returns the scheme and the host of an upload's URL; nothing where they would be a guess.
-    fn upload_base(&self, exchange: &Exchange) -> String {
-        let is_known =
-            self.settings.external_url.is_some() || exchange.is_encrypted() || !may_hide_tls(exchange.head());
-        let base = is_known.then(|| self.base_url(exchange).ok());
-        base.flatten().unwrap_or_default()
+    /// Returns the scheme and the host of an upload's URL; nothing unless the client asks for them.
+    ///
+    /// Scripts put their own host in front of the URL, while some libraries cannot resolve a relative one.
+    fn upload_base(&self, exchange: &Exchange) -> Result<String, Error> {
+        match query::last(exchange.head(), "location")?.as_deref() {
+            Some("absolute") => self.base_url(exchange),
+            None | Some("relative") => Ok(String::new()),
+            Some(_) => Err(Error::BadRequest(
+                "location: expected absolute or relative".to_owned(),
+            )),
+        }
     }
 
     /// Returns the IDs in the URLs of parts, which may be absolute or relative.

@@ -94,21 +94,6 @@ pub(super) fn number(head: &RequestHead, name: &str) -> Result<Option<u64>, Erro
         .ok_or_else(|| Error::BadRequest(format!("{name} is not a number of bytes")))
 }
 
-/// Returns true if a plain request may have passed a proxy that the client reaches by HTTPS.
-pub(super) fn may_hide_tls(head: &RequestHead) -> bool {
-    let proxy_fields = [
-        "forwarded",
-        "via",
-        "x-forwarded-for",
-        "x-forwarded-proto",
-        "x-real-ip",
-    ];
-    let has_https_page = head
-        .header("origin")
-        .is_some_and(|origin| origin.starts_with(b"https:"));
-    has_https_page || proxy_fields.iter().any(|name| head.header(name).is_some())
-}
-
 /// Role of a new upload in the concatenation of parts.
 pub(super) enum Concat {
     /// It is a file of its own.
