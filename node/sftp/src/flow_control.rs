@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
 use filegrid_base::open_sessions::OpenSession;
+use filegrid_files::BufferMemory;
+use filegrid_files::limits::BUFFER_MIN_BYTES;
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::task::AtomicWaker;
@@ -235,13 +237,26 @@ impl Outlet {
 
     /// Waits until less than [`SFTP_REPLIES_MAX_BYTES`] are unsent.
     pub(super) async fn room(&self) {
-        if self.unsent.has_room() {
+        self.room_below(SFTP_REPLIES_MAX_BYTES).await;
+    }
+
+    /// Works like [`Outlet::room`], but counts unsent replies as a buffer, which is smaller if memory is short.
+    pub(super) async fn room_in(&self, memory: &mut BufferMemory) {
+        if self.unsent.has_room(BUFFER_MIN_BYTES) {
+            memory.fit(0);
+        } else {
+            self.room_below(memory.fit(SFTP_REPLIES_MAX_BYTES)).await;
+        }
+    }
+
+    async fn room_below(&self, max_bytes: usize) {
+        if self.unsent.has_room(max_bytes) {
             return;
         }
         let blocked = Blocked::new(&self.flow);
         std::future::poll_fn(|cx| {
             self.unsent.waker.register(cx.waker());
-            if self.unsent.has_room() {
+            if self.unsent.has_room(max_bytes) {
                 Poll::Ready(())
             } else {
                 Poll::Pending
@@ -253,8 +268,8 @@ impl Outlet {
 }
 
 impl Unsent {
-    fn has_room(&self) -> bool {
-        self.bytes.load(Ordering::Acquire) < SFTP_REPLIES_MAX_BYTES || self.gone.load(Ordering::Acquire)
+    fn has_room(&self, max_bytes: usize) -> bool {
+        self.bytes.load(Ordering::Acquire) < max_bytes || self.gone.load(Ordering::Acquire)
     }
 }
 

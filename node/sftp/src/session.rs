@@ -121,8 +121,9 @@ impl Session {
     async fn run(&mut self, mut requests: mpsc::UnboundedReceiver<QueuedRequest>) {
         let sftp = Rc::clone(&self.sftp);
         let mut stopping = pin!(sftp.drain.begun());
+        let mut replies_memory = self.files.buffer_memory();
         loop {
-            self.outlet.room().await;
+            self.outlet.room_in(&mut replies_memory).await;
             let packet = if sftp.drain.is_draining() {
                 if self.handles.iter().next().is_none() {
                     return;

@@ -163,9 +163,10 @@ async fn send_file(
     }
     let mut reading = ReadHandle::new(path, opened, &session.files);
     session.show(Some(&reading.operation()));
+    let mut replies_memory = session.files.buffer_memory();
     let mut at = 0;
     while at < size {
-        pipe.outlet.room().await;
+        pipe.outlet.room_in(&mut replies_memory).await;
         if session.flow.is_cut() || pipe.outlet.is_gone() {
             session.note(
                 &reading.operation(),
