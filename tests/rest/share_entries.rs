@@ -147,6 +147,72 @@ fn a_link_survives_each_way_to_replace_its_file() {
 }
 
 #[test]
+fn entries_that_replace_each_other_leave_one_path() {
+    let server = Server::start();
+    for path in ["/a", "/b", "/c"] {
+        server.put(path, path.as_bytes());
+    }
+    let link = Share::create(&server, &json!({"paths": ["/a", "/b", "/c"]}));
+    for from in ["/dav/a", "/dav/c"] {
+        let moved = server.request(&server.token, "MOVE", from, &[("Destination", "/dav/b")], b"");
+        assert_eq!(moved.status, 204);
+    }
+    assert_eq!(link.show(&server)["paths"], json!(["/b"]));
+    assert_eq!(link.get(&server, "/files?path=b").text(), "/c");
+    delete(&server, "/b");
+    assert_ended(&server, &link, "was deleted");
+}
+
+#[test]
+fn visitors_can_tell_entries_of_one_name_apart() {
+    let server = Server::start();
+    for path in ["/a/x.pdf", "/b/y.pdf", "/a/d/f", "/b/e/g"] {
+        server.put(path, path.as_bytes());
+    }
+    let link = Share::create(
+        &server,
+        &json!({"paths": ["/a/x.pdf", "/b/y.pdf", "/a/d", "/b/e"]}),
+    );
+    rename(&server, "/b/y.pdf", "/b/x.pdf");
+    rename(&server, "/b/e", "/b/d");
+    assert_eq!(
+        names(&link.get(&server, "/entries")),
+        ["x.pdf", "x (1).pdf", "d", "d (1)"]
+    );
+    for (name, content) in [
+        ("x.pdf", "/a/x.pdf"),
+        ("x%20(1).pdf", "/b/y.pdf"),
+        ("d%20(1)/g", "/b/e/g"),
+    ] {
+        assert_eq!(link.get(&server, &format!("/files?path={name}")).text(), content);
+    }
+    let archive = link.get(&server, "").body;
+    for name in ["x.pdf", "x (1).pdf", "d/f", "d (1)/g"] {
+        assert!(String::from_utf8_lossy(&archive).contains(name), "{name}");
+    }
+}
+
+#[test]
+fn a_link_is_closed_while_too_many_directories_are_above_its_entries() {
+    let server = Server::start();
+    let paths: Vec<_> = (0..10).map(|n| format!("/f{n}")).collect();
+    let deep = |n: usize| format!("/{n}{}/f{n}", "/d".repeat(249));
+    for path in &paths {
+        server.put(path, b"1");
+    }
+    let link = Share::create(&server, &json!({"paths": paths}));
+    for (n, path) in paths.iter().enumerate() {
+        server.put(&format!("{}.other", deep(n)), b"");
+        rename(&server, path, &deep(n));
+    }
+    assert_ended(&server, &link, "2000 directories");
+    for (n, path) in paths.iter().enumerate().take(3) {
+        rename(&server, &deep(n), path);
+    }
+    assert_eq!(names(&link.get(&server, "/entries")).len(), 10);
+}
+
+#[test]
 fn a_link_to_a_missing_path_belongs_to_the_first_entry_there() {
     let server = Server::start();
     server.put("/other", b"0");

@@ -48,24 +48,74 @@ fn accounts_manage_their_own_links_and_others_need_the_scopes() {
 fn a_link_ends_with_the_user_who_has_changed_its_files() {
     let server = Server::start();
     server.put("/in/f", b"1");
-    let (id, anna) = account(&server, "anna");
-    let [link, ended] = [(); 2].map(|()| create(&server, &anna, &json!({"paths": ["/in"]})));
+    let link = create(&server, &server.token, &json!({"paths": ["/in"]}));
     let user = server.user("share.manage file.read file.list", "/");
     let noted = send(&server, &user, "PATCH", &link, r#"{"description":"x"}"#).json();
-    assert_eq!(noted["createdBy"], "anna");
+    assert_eq!(noted["createdBy"], server.keys()[1]);
     let changed = send(&server, &user, "PATCH", &link, r#"{"paths":["/in/f"]}"#).json();
     for field in ["url", "createdAt", "description", "enabled"] {
         assert_eq!(changed[field], noted[field], "{field}");
     }
-    send(&server, &anna, "GET", &link, "").is_problem(404);
-    server.delete_account(id);
-    send(&server, &user, "PATCH", &ended, r#"{"paths":["/in/f"]}"#).is_problem(409);
     let url = changed["url"].as_str().unwrap().replace("http://localhost", "");
     assert_eq!(send(&server, "", "GET", &url, "").text(), "1");
     let (association, key) = (server.association(), changed["createdBy"].as_str().unwrap());
     let route = format!("/admin/associations/{association}/users/{key}");
     server.ask_admin(server.operator_token(), "DELETE", &route, &Value::Null);
     until(410, || send(&server, "", "GET", &url, ""));
+    send(&server, &server.token, "PATCH", &link, r#"{"paths":["/in"]}"#).is_problem(409);
+}
+
+#[test]
+fn an_api_user_cannot_take_over_the_link_of_an_account() {
+    let server = Server::start();
+    server.put("/in/f", b"1");
+    let (id, anna) = account(&server, "anna");
+    let link = create(&server, &anna, &json!({"paths": ["/in"]}));
+    let change = |body| send(&server, &server.token, "PATCH", &link, body);
+    let before = send(&server, &anna, "GET", &link, "").json();
+    for body in [
+        r#"{"paths":["/in/f"]}"#,
+        r#"{"access":"both"}"#,
+        r#"{"password":"x"}"#,
+    ] {
+        change(body).is_problem(409);
+    }
+    assert_eq!(send(&server, &anna, "GET", &link, "").json(), before);
+    let noted = change(r#"{"description":"x","enabled":false}"#).json();
+    assert_eq!(
+        (&noted["createdBy"], &noted["enabled"]),
+        (&json!("anna"), &json!(false))
+    );
+    assert_eq!(send(&server, &server.token, "DELETE", &link, "").status, 204);
+    let ended = create(&server, &anna, &json!({"paths": ["/in"]}));
+    server.delete_account(id);
+    send(&server, &server.token, "PATCH", &ended, r#"{"paths":["/in/f"]}"#).is_problem(409);
+}
+
+#[test]
+fn an_account_has_a_part_of_the_shared_paths() {
+    let server = Server::start();
+    let (_, anna) = account(&server, "anna");
+    let body = |count: usize| json!({"paths": (0..count).map(|n| format!("/d/{n}")).collect::<Vec<_>>()});
+    let small = create(&server, &anna, &body(1));
+    let created: usize = std::thread::scope(|scope| {
+        let create = || {
+            (0..11)
+                .filter(|_| server.json(&anna, "/shares", &body(100)).status == 201)
+                .count()
+        };
+        let threads: Vec<_> = (0..10).map(|_| scope.spawn(create)).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).sum()
+    });
+    assert_eq!(created, 99);
+    create(&server, &anna, &body(98));
+    let change = |count| send(&server, &anna, "PATCH", &small, &body(count).to_string());
+    let refused = change(3);
+    refused.is_problem(409);
+    assert!(refused.text().contains("10000 paths"), "{}", refused.text());
+    assert_eq!(change(2).status, 200);
+    server.json(&anna, "/shares", &body(1)).is_problem(409);
+    create(&server, &server.token, &body(100));
 }
 
 #[test]

@@ -64,3 +64,7 @@ pub(crate) const RESOURCES_PAGE_COUNT: usize = 1000;
 pub(crate) const RESOURCES_PAGE_BYTES: usize = 1 << 20;
 /// Share links of one account: a tenth of those of its association, so that others have room.
 pub(crate) const ACCOUNT_RESOURCES_MAX_COUNT: usize = 1000;
+/// Paths of all share links of an association: its committer keeps some 300 bytes for each.
+pub(crate) const SHARED_PATHS_MAX_COUNT: usize = 100_000;
+/// Paths of all share links of one account: a tenth of all, so that others have room.
+pub(crate) const ACCOUNT_SHARED_PATHS_MAX_COUNT: usize = SHARED_PATHS_MAX_COUNT / 10;

@@ -1,6 +1,7 @@
 //! Changes of the registry, which the metadata cluster decides, and the hashing of new passwords.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
@@ -38,6 +39,8 @@ pub struct RegistryWriter {
     pool: HashPool,
     /// Resources that this node has submitted, and that the registry may not have yet.
     pending: Mutex<Vec<Arc<Resource>>>,
+    /// Known weights by the address of their resource, which the `Weak` keeps from reuse.
+    weights: Mutex<HashMap<usize, (Weak<Resource>, usize)>>,
 }
 
 /// Entry of [`RegistryWriter::pending`], removed when dropped.
@@ -68,6 +71,7 @@ impl RegistryWriter {
             secrets,
             pool,
             pending: Mutex::default(),
+            weights: Mutex::default(),
         }))
     }
 
@@ -111,21 +115,55 @@ impl RegistryWriter {
         resource: Resource,
         check_room: impl FnOnce(&mut dyn Iterator<Item = &Arc<Resource>>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (association, kind) = (resource.association, resource.kind);
-        let entry = PendingResource(self, Arc::new(resource.clone()));
+        let command = RegistryCommand::CreateResource {
+            resource: resource.clone(),
+        };
+        self.submit_resource(command, resource, check_room).await
+    }
+
+    /// Works like [`Self::create_resource`] for any command that results in `resource` and its revision.
+    ///
+    /// `check_room` gets a resource that this node is changing both as it is and as it will be.
+    ///
+    /// # Errors
+    ///
+    /// Those of `check_room` and of [`RegistryWriter::submit`].
+    pub async fn submit_resource(
+        &self,
+        command: RegistryCommand,
+        resource: Resource,
+        check_room: impl FnOnce(&mut dyn Iterator<Item = &Arc<Resource>>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (association, kind, id) = (resource.association, resource.kind, resource.id);
+        let entry = PendingResource(self, Arc::new(resource));
         {
             let mut pending = self.pending.lock();
             let registry = self.current();
             let unknown = pending.iter().filter(|other| {
                 (other.association, other.kind) == (association, kind)
-                    && registry.resource(association, other.id).is_none()
+                    && registry
+                        .resource(association, other.id)
+                        .is_none_or(|known| known.revision < other.revision)
             });
-            check_room(&mut registry.resources_of(association, kind).chain(unknown))?;
+            let all = registry.resources_of(association, kind).chain(unknown);
+            check_room(&mut all.filter(|other| other.id != id))?;
             pending.push(Arc::clone(&entry.1));
         }
-        self.submit(RegistryCommand::CreateResource { resource })
-            .await
-            .map(drop)
+        self.submit(command).await.map(drop)
+    }
+
+    /// Returns the part of a limit that a resource takes. Calls `weigh` only once for each version of it.
+    pub fn weight_of(&self, resource: &Arc<Resource>, weigh: fn(&Resource) -> usize) -> usize {
+        let mut weights = self.weights.lock();
+        if weights.len() == weights.capacity() {
+            weights.retain(|_, (known, _)| known.strong_count() > 0);
+            let count = weights.len();
+            weights.reserve(count + 1);
+        }
+        let entry = weights.entry(Arc::as_ptr(resource).addr());
+        entry
+            .or_insert_with(|| (Arc::downgrade(resource), weigh(resource)))
+            .1
     }
 
     /// Hashes the password of an account.

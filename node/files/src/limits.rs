@@ -116,6 +116,8 @@ pub(crate) const SHARE_LIFETIME_MS: i64 = 30 * 24 * 3_600_000;
 pub(crate) const SHARE_MAX_BYTES: u64 = 10 << 30;
 /// Paths of a share link: a visitor sees them on one page.
 pub(crate) const SHARE_PATHS_MAX_COUNT: usize = 100;
+/// Directories above the entries of a share link: each request reads them, in a few milliseconds.
+pub(crate) const SHARE_DIRECTORIES_MAX_COUNT: usize = 2000;
 /// Time for which a visitor needs no second password.
 ///
 /// An interrupted download can continue uncounted for as long.

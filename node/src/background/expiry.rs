@@ -1,6 +1,5 @@
 //! Removes events, uploads and prepared downloads that have expired.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
@@ -56,10 +55,10 @@ pub(super) async fn remove_prepared_downloads(shard: &Background) -> Result<(), 
 
 /// Stores the end of share links whose directories are gone, and removes the rows of deleted links.
 pub(super) async fn end_shares(shard: &Background) -> Result<(), Error> {
-    let (gate, mut missing) = (&shard.context.gate, HashSet::new());
+    let gate = &shard.context.gate;
     let step = async || {
         gate.bind_shares(&shard.store).await?;
-        gate.forget_shares(&shard.store, &mut missing).await
+        gate.forget_shares(&shard.store).await
     };
     shard.repeat("expiry of share links", RESOURCES_PAUSE, step).await
 }

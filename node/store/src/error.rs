@@ -9,7 +9,9 @@ use filegrid_tree::{TreeError, ViewError};
 use super::kv::KvError;
 use super::log::LogError;
 use super::usage::QuotaExceeded;
-use crate::limits::{REMOTE_RETRY_S, SHIP_BACKLOG_RETRY_S, UPLOAD_RESOURCES_MAX_COUNT};
+use crate::limits::{
+    ANCHOR_CHANGES_MAX_COUNT, REMOTE_RETRY_S, SHIP_BACKLOG_RETRY_S, UPLOAD_RESOURCES_MAX_COUNT,
+};
 
 /// An error of the store.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +56,13 @@ pub enum StoreError {
     /// A share link would exceed this number of files and directories.
     #[error("the link takes at most {0} files and directories")]
     ShareEntries(u64),
+    /// A change would move or end too many anchors of share links.
+    #[error(
+        "the request moves or deletes the entries of more than {} paths of share links: \
+         name fewer entries, or delete links first",
+        ANCHOR_CHANGES_MAX_COUNT
+    )]
+    TooManyAnchors,
     /// A share link has no room for the bytes of an upload.
     ///
     /// The text must not tell how much others have sent.
@@ -132,7 +141,7 @@ impl From<StoreError> for Error {
             StoreError::LinkEnded | StoreError::ShareUsedUp(_) | StoreError::ShareEntries(_) => {
                 Self::Gone(error.to_string())
             }
-            StoreError::ShareFull => Self::TooLarge(error.to_string()),
+            StoreError::ShareFull | StoreError::TooManyAnchors => Self::TooLarge(error.to_string()),
             StoreError::Fenced => Self::Fenced,
             StoreError::Damaged(place) => Self::Damaged(place),
             StoreError::Disk(text) => Self::Disk(text),

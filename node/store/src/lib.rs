@@ -89,8 +89,8 @@ pub use self::committer::{
     Anchor, AnchorState, BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry,
     ExpiredEvents, InlineBlob, Placeholder, PlaceholderSearch, ResumableCommand, ResumableOp, ShareLimits,
     ShareUsage, StagedBlob, Submission, TailCursor, TailRead, UploadCommand, UploadLink, UploadOp,
-    UploadReply, check_link, collect_garbage, directory_path, ended_link_row, forgotten_share_row,
-    forgotten_uses_row, share_usage, uses_forgotten_at,
+    UploadReply, check_link, collect_garbage, ended_link_row, forgotten_share_row, forgotten_uses_row,
+    share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;

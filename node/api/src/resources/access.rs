@@ -16,7 +16,7 @@ use super::json::{
     write_fields,
 };
 use super::kind::{ResourceSettings, SettingsContext};
-use crate::limits::ACCOUNT_RESOURCES_MAX_COUNT;
+use super::room::check_room;
 use crate::request::body;
 use crate::response::to_json;
 use crate::{internal, require_all, root_prefix, sees_root, strip_root};
@@ -172,22 +172,11 @@ impl<'a> ResourceAccess<'a> {
             revision: 1,
         };
         self.apply::<S>(&mut resource, request)?;
-        self.submit_new(resource.clone()).await.map(|()| resource)
-    }
-
-    async fn submit_new(&self, resource: Resource) -> Result<(), Error> {
-        let (account, name) = (resource.account, resource.kind.name());
-        let created = self.registrar.create_resource(resource, |others| {
-            if account.is_some()
-                && others.filter(|other| other.account == account).count() >= ACCOUNT_RESOURCES_MAX_COUNT
-            {
-                return Err(Error::Conflict(format!(
-                    "the account has {ACCOUNT_RESOURCES_MAX_COUNT} {name}s, the maximum; delete one first"
-                )));
-            }
-            Ok(())
+        let created = self.registrar.create_resource(resource.clone(), |others| {
+            check_room(self.registrar, None, &resource, others)
         });
-        created.await
+        created.await?;
+        Ok(resource)
     }
 
     /// Returns a resource as it is, and as a request would change it.
@@ -205,8 +194,15 @@ impl<'a> ResourceAccess<'a> {
         let (is_enabled, is_redirect) = (request.enabled == Some(true), request.is_redirect);
         self.apply::<S>(&mut new, request)?;
         if !self.is_creator(&old) && self.takes_over::<S>(&old, &new, is_enabled, is_redirect)? {
+            // No command of the registry changes the account.
+            if old.account.is_some() {
+                let name = S::KIND.name();
+                return Err(Error::Conflict(format!(
+                    "the {name} belongs to an account, which alone can change its paths, access or password; \
+                     disable or delete it, and create one of your own"
+                )));
+            }
             self.name.clone_into(&mut new.created_by);
-            new.account = self.principal.and_then(|user| user.account);
         }
         Ok((old, new))
     }
@@ -247,24 +243,12 @@ impl<'a> ResourceAccess<'a> {
     ///
     /// # Errors
     ///
-    /// [`Error::Conflict`] if another request has changed the resource meanwhile.
+    /// [`Error::Conflict`] if another request has changed the resource meanwhile, or new paths have no room.
     pub(crate) async fn submit_update(&self, old: &Resource, new: Resource) -> Result<(), Error> {
-        if new.account == old.account {
-            return self.submit_change(old, new).await;
-        }
-        // No command changes the account, so the row is replaced. The first step checks the revision and the values,
-        // and leaves a disabled resource if a later one fails.
-        let disabled = Resource {
-            enabled: false,
-            created_by: old.created_by.clone(),
+        let changed = Resource {
+            revision: old.revision + 1,
             ..new.clone()
         };
-        self.submit_change(old, disabled).await?;
-        self.submit_delete(old).await?;
-        self.submit_new(new).await
-    }
-
-    async fn submit_change(&self, old: &Resource, new: Resource) -> Result<(), Error> {
         let change = ResourceChange {
             settings: Some(new.settings),
             sealed: Some(new.sealed),
@@ -279,7 +263,12 @@ impl<'a> ResourceAccess<'a> {
             id: old.id,
             change,
         };
-        self.registrar.submit(command).await.map(drop)
+        let submitted = self
+            .registrar
+            .submit_resource(command, changed.clone(), |others| {
+                check_room(self.registrar, Some(old), &changed, others)
+            });
+        submitted.await
     }
 
     /// Deletes a resource.
@@ -289,10 +278,6 @@ impl<'a> ResourceAccess<'a> {
     /// See [`Self::find_changeable`]; [`Error::Conflict`] if another resource uses it.
     pub(crate) async fn delete<S: ResourceSettings>(&self, id: &str) -> Result<(), Error> {
         let resource = self.find_changeable::<S>(id)?;
-        self.submit_delete(&resource).await
-    }
-
-    async fn submit_delete(&self, resource: &Resource) -> Result<(), Error> {
         let command = RegistryCommand::DeleteResource {
             association: resource.association,
             id: resource.id,

@@ -14,6 +14,7 @@ mod kind;
 mod mirrors;
 mod operator;
 mod retention;
+mod room;
 mod targets;
 #[cfg(test)]
 mod tests;

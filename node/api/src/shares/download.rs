@@ -28,9 +28,7 @@ impl Api {
             counted = visitor
                 .begin_download(request, file_etag(row.version, row.size), row.size)
                 .await?;
-            sent = self
-                .send_file(exchange, path, path.name().unwrap_or_default())
-                .await;
+            sent = self.send_file(exchange, path, visitor.name_of(path)).await;
             file_bytes = row.size;
         } else {
             let archive = Archive::from(files.link_archive(&paths, request).await?);
@@ -38,7 +36,10 @@ impl Api {
             counted = visitor
                 .begin_download(request, layout.etag(), layout.length())
                 .await?;
-            let name = format!("{}.zip", one.and_then(TreePath::name).unwrap_or("files"));
+            let name = one
+                .filter(|path| !path.is_root())
+                .map(|path| visitor.name_of(path));
+            let name = format!("{}.zip", name.unwrap_or("files"));
             sent = self.send_prepared(exchange, &archive, Some(&name)).await;
             file_bytes = archive.smallest_sent_bytes.get();
         }

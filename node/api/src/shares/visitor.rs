@@ -112,11 +112,11 @@ impl Api {
 
     /// Returns the entries that a link shares one by one.
     fn shared_entries(&self, files: &UserFiles) -> Result<PageJson, Error> {
-        let mut items = Vec::new();
-        for path in files.visitor()?.paths() {
+        let (visitor, mut items) = (files.visitor()?, Vec::new());
+        for path in visitor.paths() {
             match files.row(path) {
                 Ok(Some(row)) => {
-                    let name = path.name().unwrap_or_default();
+                    let name = visitor.name_of(path);
                     items.push(EntryJson::new(name, &RowRef::new(&row.encode())?));
                 }
                 // The entry does not exist yet.

@@ -7,10 +7,11 @@
 //! | `delegation` | rights that a URL passes on, and the check that they still hold |
 //! | `signed` | opens and revokes signed links |
 //! | `share_settings`, `share` | settings of a share link; its present state |
-//! | `share_entries` | binds share links to their entries |
+//! | `share_entries`, `directories` | binds share links to their entries; finds the directories above these |
 //! | `share_visitor`, `visits` | uses that a share link allows; the count of its downloads |
 
 mod delegation;
+mod directories;
 mod share;
 mod share_entries;
 mod share_settings;

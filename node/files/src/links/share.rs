@@ -219,7 +219,7 @@ impl Gate {
     /// [`Error::Gone`] with the reason if the link has ended.
     pub async fn share_grant(&self, share: &Arc<Resource>) -> Result<Grant, Error> {
         let (settings, mut entries) = SharedEntries::read(self.store(), share, false)?;
-        store_anchors(self.store(), share.association, entries.take_rows()).await;
+        store_anchors(self.store(), share.association, entries.take_rows(self, share)).await;
         // Its version is unknown, so the first use checks the link again.
         let share = OpenShare::check(self, Arc::clone(share), settings, entries)?;
         share.check_time()?;
@@ -249,7 +249,7 @@ impl UserFiles {
         let gate = self.gate();
         let (settings, mut entries) = SharedEntries::read(gate.store(), share, false)?;
         let (paths, usage) = (entries.shown(&settings), usage_of(gate, share)?);
-        let rows = entries.take_rows();
+        let rows = entries.take_rows(gate, share);
         if !rows.is_empty() {
             let (store, association) = (gate.store().clone(), share.association);
             uring::spawn(async move { store_anchors(&store, association, rows).await });

@@ -10,13 +10,16 @@ use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::registry::{Resource, ResourceKind};
-use filegrid_store::{Anchor, AnchorState, Store, directory_path, forgotten_share_row};
-use filegrid_tree::{AssociationId, DirId, Row, TreePath, View, lookup};
+use filegrid_store::{Anchor, AnchorState, Store, forgotten_share_row};
+use filegrid_tree::{AssociationId, NAME_MAX_BYTES, Row, TreePath};
 use uuid::Uuid;
 
+use super::directories::Directories;
 use super::share::ended;
 use super::{ConsumerRow, ShareSettings};
-use crate::{SharedGate, UserFiles};
+use crate::limits::SHARE_DIRECTORIES_MAX_COUNT;
+use crate::zip::numbered;
+use crate::{Gate, SharedGate, UserFiles};
 
 /// Entries of a share link, in the order of its paths.
 pub(super) struct SharedEntries {
@@ -24,6 +27,10 @@ pub(super) struct SharedEntries {
     root: TreePath,
     /// Mark of each path, with the present path of its entry or the reason why it has none.
     entries: Vec<(u32, Result<TreePath, AnchorState>)>,
+    /// False if entries are missing, because too many directories are above them.
+    is_complete: bool,
+    /// Names for visitors of the entries that have the name of an earlier one.
+    aliases: Vec<(TreePath, String)>,
     /// Anchors that are not stored yet.
     rows: Vec<ConsumerRow>,
 }
@@ -44,33 +51,82 @@ impl SharedEntries {
         let (view, association) = (view.as_ref(), share.association);
         let mut anchors = Anchor::of_link(view, association, share.id)?;
         let root = TreePath::from_walk(&share.root);
-        let (mut entries, mut rows, mut last_directory) = (Vec::new(), Vec::new(), None);
+        let (mut entries, mut rows) = (Vec::new(), Vec::new());
+        let mut directories = Directories::new(view, association);
         for (index, text) in (0..u8::MAX).zip(&settings.paths) {
             let named = TreePath::parse(text)
                 .map_err(|error| Error::Internal(format!("a share link has an invalid path: {error}")))?;
             let path = root.join(&named);
             let (mark, stored) = (mark_of(&path), anchors.remove(&index));
             let (anchor, found) = match stored.clone().filter(|anchor| anchor.mark == mark && !is_new) {
+                // The anchor stays as it is, so the link opens again when its entries have moved up.
+                valid if directories.is_exhausted() => (valid, None),
                 Some(anchor) => {
-                    let found = locate(view, association, &root, &anchor, &mut last_directory)?;
+                    let found = locate(&mut directories, &root, &anchor)?;
                     let state = found.as_ref().err().copied().unwrap_or(AnchorState::Present);
-                    (Some(Anchor { state, ..anchor }), found)
+                    (Some(Anchor { state, ..anchor }), Some(found))
                 }
                 // The root is no entry of its user: it stays what it is, whatever happens to the directory.
-                None if named.is_root() => (None, Ok(path)),
-                None => (anchor_at(view, association, &path)?, Ok(path)),
+                None if named.is_root() => (None, Some(Ok(path))),
+                None => (anchor_at(&mut directories, &path)?, Some(Ok(path))),
             };
             if anchor != stored {
                 rows.push(Anchor::row((association, share.id, index), anchor.as_ref()));
             }
-            entries.push((mark, found));
+            entries.extend(found.map(|found| (mark, found)));
         }
         let obsolete = anchors.into_keys();
         rows.extend(obsolete.map(|index| Anchor::row((association, share.id, index), None)));
-        Ok((settings, Self { root, entries, rows }))
+        let mut found = Self {
+            root,
+            is_complete: entries.len() == settings.paths.len(),
+            entries,
+            aliases: Vec::new(),
+            rows,
+        };
+        if found.entries.len() > 1 {
+            found.aliases = found.find_aliases();
+        }
+        Ok((settings, found))
     }
 
-    pub(super) fn take_rows(&mut self) -> Vec<ConsumerRow> {
+    fn find_aliases(&self) -> Vec<(TreePath, String)> {
+        let names: HashSet<_> = self.paths().filter_map(TreePath::name).collect();
+        let mut given = HashSet::new();
+        let (mut seen, mut aliases) = (HashSet::new(), Vec::new());
+        for path in self.distinct_paths() {
+            let name = path.name().unwrap_or_default();
+            if seen.insert(name) {
+                continue;
+            }
+            // Visitors must be able to send the name back.
+            let length = name.floor_char_boundary(NAME_MAX_BYTES - " (200)".len());
+            let name = name.get(..length).unwrap_or_default();
+            let mut candidates = (1..=200).map(|number| numbered(name, number));
+            let alias =
+                candidates.find(|alias| !names.contains(alias.as_str()) && given.insert(alias.clone()));
+            aliases.extend(alias.map(|alias| (path.clone(), alias)));
+        }
+        aliases
+    }
+
+    /// Returns the name that visitors see for an entry, unless it is its own.
+    pub(super) fn alias_of(&self, path: &TreePath) -> Option<&str> {
+        let found = self.aliases.iter().find(|(known, _)| known == path);
+        found.map(|(_, alias)| alias.as_str())
+    }
+
+    /// Returns the anchors to store; none if `share` is outdated, as they would replace newer ones.
+    pub(super) fn take_rows(&mut self, gate: &Gate, share: &Resource) -> Vec<ConsumerRow> {
+        let is_present = || {
+            let registry = gate.registry().current();
+            registry
+                .share(share.id)
+                .is_some_and(|present| **present == *share)
+        };
+        if self.rows.is_empty() || !is_present() {
+            return Vec::new();
+        }
         std::mem::take(&mut self.rows)
     }
 
@@ -84,6 +140,12 @@ impl SharedEntries {
         self.live().map(|(_, path)| path)
     }
 
+    /// Returns each path once. An entry can move to a path of its link that has no anchor yet.
+    pub(super) fn distinct_paths(&self) -> impl Iterator<Item = &TreePath> {
+        let mut seen = HashSet::new();
+        self.paths().filter(move |path| seen.insert(*path))
+    }
+
     /// Returns true if the settings still name an entry that had this mark and this path.
     pub(super) fn has(&self, mark: u32, path: &TreePath) -> bool {
         let mut entries = self.entries.iter();
@@ -92,6 +154,10 @@ impl SharedEntries {
 
     pub(super) fn check_any_left(&self) -> Result<(), Error> {
         match self.entries.first() {
+            _ if !self.is_complete => Err(Error::Gone(format!(
+                "the link is closed while more than {SHARE_DIRECTORIES_MAX_COUNT} directories are above its entries: \
+                 move them up, or share fewer"
+            ))),
             _ if self.live().next().is_some() => Ok(()),
             Some((_, Err(AnchorState::MovedOut))) => Err(ended(
                 "the shared file or directory was moved out of its creator's reach",
@@ -108,7 +174,7 @@ impl SharedEntries {
             path => Some(path.strip_prefix(&self.root)?.to_string()),
         });
         let shown: Vec<_> = shown.collect();
-        if shown.is_empty() {
+        if shown.is_empty() || !self.is_complete {
             return settings.paths.clone();
         }
         shown
@@ -116,44 +182,32 @@ impl SharedEntries {
 }
 
 /// Returns the anchor for a path; `None` while its parent directory does not exist.
-fn anchor_at(view: &dyn View, association: AssociationId, path: &TreePath) -> Result<Option<Anchor>, Error> {
-    let parent = lookup(view, association, &path.parent().unwrap_or_default())?;
-    let (Some(Row::Dir(parent)), Some(name)) = (parent, path.name()) else {
+fn anchor_at(directories: &mut Directories<'_>, path: &TreePath) -> Result<Option<Anchor>, Error> {
+    let parent = directories.find(&path.parent().unwrap_or_default())?;
+    let (Some(directory), Some(name)) = (parent, path.name()) else {
         return Ok(None);
     };
     Ok(Some(Anchor {
         mark: mark_of(path),
         state: AnchorState::Present,
-        directory: parent.id,
+        directory,
         name: name.to_owned(),
     }))
 }
 
 /// Returns the present path of an anchor, or the reason why it has none.
-///
-/// `last` has the directory of the previous call, because the entries of a link are mostly in one.
 fn locate(
-    view: &dyn View,
-    association: AssociationId,
+    directories: &mut Directories<'_>,
     root: &TreePath,
     anchor: &Anchor,
-    last: &mut Option<(DirId, Option<TreePath>)>,
 ) -> Result<Result<TreePath, AnchorState>, Error> {
     if anchor.state != AnchorState::Present {
         return Ok(Err(anchor.state));
     }
-    if last.as_ref().is_none_or(|(known, _)| *known != anchor.directory) {
-        *last = Some((
-            anchor.directory,
-            directory_path(view, association, anchor.directory)?,
-        ));
-    }
-    Ok(match last {
-        Some((_, Some(above))) if above.starts_with(root) => {
-            Ok(above.join(&TreePath::from_walk(&anchor.name)))
-        }
-        Some((_, Some(_))) => Err(AnchorState::MovedOut),
-        _ => Err(AnchorState::Deleted),
+    Ok(match directories.path_of(anchor.directory)? {
+        Some(above) if above.starts_with(root) => Ok(above.join(&TreePath::from_walk(&anchor.name))),
+        Some(_) => Err(AnchorState::MovedOut),
+        None => Err(AnchorState::Deleted),
     })
 }
 
@@ -210,14 +264,11 @@ impl SharedGate {
 
     /// Removes the rows of share links that were deleted without a request, as with their account.
     ///
-    /// `missing` has the links that the last call did not find. Only those are removed: a link leaves the registry for
-    /// a moment when it gets another creator.
-    ///
     /// # Errors
     ///
     /// If the tree cannot be read or written.
-    pub async fn forget_shares(&self, store: &Store, missing: &mut HashSet<Uuid>) -> Result<(), Error> {
-        let (registry, earlier) = (self.registry.current(), std::mem::take(missing));
+    pub async fn forget_shares(&self, store: &Store) -> Result<(), Error> {
+        let registry = self.registry.current();
         self.visits.retain_links(|link| registry.share(link).is_some());
         let (mut slice, mut after) = (Slice::first(), None);
         loop {
@@ -226,11 +277,7 @@ impl SharedGate {
                 return Ok(());
             };
             if store.owns(association) && self.registry.current().share(link).is_none() {
-                if earlier.contains(&link) {
-                    forget(store, association, link).await?;
-                } else {
-                    missing.insert(link);
-                }
+                forget(store, association, link).await?;
             }
             slice.renew(Party::Association(association)).await;
         }

@@ -67,6 +67,11 @@ impl UserFiles {
             .map(|share| ShareVisitor { files: self, share })
             .ok_or_else(missing)
     }
+
+    /// Returns the name that the visitor of a share link sees for a shared entry, unless it is its own.
+    pub(crate) fn shared_alias(&self, path: &TreePath) -> Option<&str> {
+        self.grant().delegation()?.share.as_ref()?.entries.alias_of(path)
+    }
 }
 
 impl<'a> ShareVisitor<'a> {
@@ -89,7 +94,14 @@ impl<'a> ShareVisitor<'a> {
 
     /// Returns the shared paths.
     pub fn paths(self) -> impl Iterator<Item = &'a TreePath> {
-        self.share.entries.paths()
+        self.share.entries.distinct_paths()
+    }
+
+    /// Returns the name that the visitor sees for an entry. No two shared entries have the same.
+    #[must_use]
+    pub fn name_of(self, path: &'a TreePath) -> &'a str {
+        let alias = self.share.entries.alias_of(path);
+        alias.or_else(|| path.name()).unwrap_or_default()
     }
 
     /// Returns the directory that a listing shows; `None` for the list of the shared entries.
@@ -152,10 +164,12 @@ impl<'a> ShareVisitor<'a> {
 
     /// Binds the link to a directory whose parents an upload may have created.
     pub(crate) async fn bind(self) {
-        let (store, resource) = (self.files.store(), &self.share.resource);
-        let present = self.files.gate().registry().current().share(resource.id).cloned();
-        if let Some(Ok((_, mut entries))) = present.map(|share| SharedEntries::read(store, &share, false)) {
-            store_anchors(store, resource.association, entries.take_rows()).await;
+        let (gate, id) = (self.files.gate(), self.share.resource.id);
+        let present = gate.registry().current().share(id).cloned();
+        if let Some(share) = present
+            && let Ok((_, mut entries)) = SharedEntries::read(gate.store(), &share, false)
+        {
+            store_anchors(gate.store(), share.association, entries.take_rows(gate, &share)).await;
         }
     }
 
@@ -219,13 +233,14 @@ impl<'a> ShareVisitor<'a> {
         let path = match (&self.share.directory, named.names().next()) {
             (Some(directory), _) => directory.join(named),
             (None, None) => return Ok(None),
-            (None, first) => {
-                let shared = self.paths().find(|path| path.name() == first);
-                shared
-                    .ok_or_else(missing_entry)?
-                    .parent()
-                    .unwrap_or_default()
-                    .join(named)
+            (None, Some(first)) => {
+                let shared = self
+                    .share
+                    .entries
+                    .paths()
+                    .find(|path| self.name_of(path) == first);
+                let below = named.strip_prefix(&TreePath::from_walk(first));
+                shared.ok_or_else(missing_entry)?.join(&below.unwrap_or_default())
             }
         };
         if path.text_bytes() > PATH_MAX_BYTES {

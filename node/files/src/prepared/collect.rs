@@ -52,7 +52,10 @@ impl UserFiles {
         } else {
             parent.text_bytes() + 1
         };
-        let name_of = |entry: &str| entry.get(prefix_bytes..).unwrap_or_default().to_owned();
+        let (alias, prefix_bytes) = self
+            .shared_alias(path)
+            .map_or(("", prefix_bytes), |alias| (alias, path.text_bytes()));
+        let name_of = |entry: &str| [alias, entry.get(prefix_bytes..).unwrap_or_default()].concat();
         let mut after = None;
         // The last entry, if it was a directory. It is empty unless the next entry is below it.
         let mut last_dir: Option<(String, i64)> = None;

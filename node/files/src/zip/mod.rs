@@ -212,7 +212,8 @@ fn replace_windows_paths(name: &mut String) {
     }
 }
 
-fn numbered(name: &str, number: u64) -> String {
+/// Adds a number to the last name of a path, in front of its extension.
+pub(crate) fn numbered(name: &str, number: u64) -> String {
     if let Some(directory) = name.strip_suffix('/') {
         return format!("{directory} ({number})/");
     }

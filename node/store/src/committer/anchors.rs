@@ -14,12 +14,10 @@
 //! delete and the rename of a replacement ends the link.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 
-use filegrid_tree::{
-    Actor, AssociationId, Change, DirId, EventKind, Id, Op, ROOTS, Row, RowRef, TreeError, TreePath, View,
-    keys, root_name,
-};
+use filegrid_tree::{Actor, AssociationId, Change, DirId, EventKind, Id, Op, Row, View};
 use uuid::Uuid;
 
 use super::consumer_rows::ConsumerRow;
@@ -124,43 +122,6 @@ impl Anchor {
     }
 }
 
-/// Returns the path of a directory; `None` if it was deleted, or one above it.
-///
-/// # Errors
-///
-/// The tree cannot be read.
-pub fn directory_path(
-    view: &dyn View,
-    association: AssociationId,
-    directory: DirId,
-) -> Result<Option<TreePath>, StoreError> {
-    let (mut names, mut at) = (Vec::new(), directory);
-    while at != ROOTS {
-        let mut parent = None;
-        view.get(&keys::parent(at), &mut |value| {
-            let split = value.split_first_chunk();
-            parent = split.map(|(above, name)| (Id(*above), String::from_utf8_lossy(name).into_owned()));
-        })?;
-        let Some((above, name)) = parent else {
-            return Ok(None);
-        };
-        // A detached directory keeps its parent until it is purged.
-        let mut found = Ok(None);
-        view.get(&keys::row(above, &name), &mut |row| {
-            found = RowRef::new(row).map(|row| row.directory());
-        })?;
-        if found? != Some(at) {
-            return Ok(None);
-        }
-        names.push(name);
-        at = above;
-    }
-    // The bin has another name.
-    let is_in_tree = names.pop() == Some(root_name(association));
-    names.reverse();
-    Ok(is_in_tree.then(|| TreePath::from_walk(&names.join("/"))))
-}
-
 fn key_of((association, link, index): AnchorKey) -> Vec<u8> {
     Consumer::Anchor.key(&[association.as_bytes(), link.as_bytes(), &[index]])
 }
@@ -203,15 +164,21 @@ impl Departure {
 #[derive(Debug, Clone)]
 struct Tracked {
     anchor: Anchor,
-    departure: Option<Departure>,
+    departure: Option<Box<Departure>>,
 }
 
 impl Tracked {
-    /// Returns the names in its directory whose changes concern it.
-    fn names(&self) -> impl Iterator<Item = &String> {
+    /// Returns the places whose changes concern it.
+    fn places(&self) -> impl Iterator<Item = Place<'_>> {
         let is_live = self.anchor.state == AnchorState::Present || self.departure.is_some();
         let former = self.departure.iter().flat_map(|last| &last.former_name);
-        former.chain(is_live.then_some(&self.anchor.name))
+        let names = former.chain(is_live.then_some(&self.anchor.name));
+        names.map(|name| (self.anchor.directory, name.as_str()))
+    }
+
+    fn is_at(&self, (directory, name): Place<'_>) -> bool {
+        let anchor = &self.anchor;
+        anchor.state == AnchorState::Present && anchor.directory == directory && anchor.name == name
     }
 
     /// Notes that an entry leaves a place. `to` is `None` if it is deleted.
@@ -249,12 +216,12 @@ impl Tracked {
                 former_name
             }
         };
-        self.departure = Some(Departure {
+        self.departure = Some(Box::new(Departure {
             moment: now.clone(),
             is_directory,
             former_name,
             is_replaced: false,
-        });
+        }));
     }
 
     /// Notes that an entry arrives at a place. `is_moved` is true for a file that a client has renamed.
@@ -281,7 +248,9 @@ impl Tracked {
 #[derive(Debug, Default)]
 pub(super) struct AnchorIndex {
     anchors: HashMap<AnchorKey, Tracked>,
-    places: HashMap<DirId, HashMap<String, BTreeSet<AnchorKey>>>,
+    /// Hash of each place that concerns an anchor. The anchor compares the place itself.
+    places: BTreeSet<(u64, AnchorKey)>,
+    hasher: RandomState,
 }
 
 /// Anchors that a change concerns, as they are after it.
@@ -323,13 +292,13 @@ impl AnchorIndex {
     ///
     /// # Errors
     ///
-    /// [`TreeError::TooLarge`] if the change concerns too many anchors.
+    /// [`StoreError::TooManyAnchors`] if the change concerns too many anchors.
     pub(super) fn follow(
         &self,
         change: &Change,
         version: u64,
         rows: &mut Vec<ConsumerRow>,
-    ) -> Result<FollowedAnchors, TreeError> {
+    ) -> Result<FollowedAnchors, StoreError> {
         let is_watched = |place: Place<'_>| self.keys_at(place).next().is_some();
         let is_concerned = |op: &Op| match op {
             Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
@@ -365,39 +334,55 @@ impl AnchorIndex {
             self.anchors.get(*key).map(|before| &before.anchor) != Some(&tracked.anchor)
         });
         if changed.clone().count() > ANCHOR_CHANGES_MAX_COUNT {
-            return Err(TreeError::TooLarge);
+            return Err(StoreError::TooManyAnchors);
         }
         rows.extend(changed.map(|(key, tracked)| Anchor::row(*key, Some(&tracked.anchor))));
         Ok(FollowedAnchors(follower.after))
     }
 
-    fn keys_at(&self, (directory, name): Place<'_>) -> impl Iterator<Item = AnchorKey> + use<'_> {
-        let keys = self.places.get(&directory).and_then(|names| names.get(name));
-        keys.into_iter().flatten().copied()
+    fn keys_at(&self, place: Place<'_>) -> impl Iterator<Item = AnchorKey> + use<'_> {
+        let hash = self.hasher.hash_one(place);
+        let from = self.places.range((hash, (AssociationId::NIL, Uuid::nil(), 0))..);
+        from.map_while(move |(other, key)| (*other == hash).then_some(*key))
     }
 
     fn set(&mut self, key: AnchorKey, tracked: Option<Tracked>) {
-        if let Some(old) = self.anchors.remove(&key)
-            && let Some(names) = self.places.get_mut(&old.anchor.directory)
-        {
-            for name in old.names() {
-                if names
-                    .get_mut(name)
-                    .is_some_and(|keys| keys.remove(&key) && keys.is_empty())
-                {
-                    names.remove(name);
-                }
-            }
-            if names.is_empty() {
-                self.places.remove(&old.anchor.directory);
+        if let Some(old) = self.anchors.remove(&key) {
+            for place in old.places() {
+                self.places.remove(&(self.hasher.hash_one(place), key));
             }
         }
         let Some(tracked) = tracked else { return };
-        for name in tracked.names() {
-            let names = self.places.entry(tracked.anchor.directory).or_default();
-            names.entry(name.clone()).or_default().insert(key);
+        for place in tracked.places() {
+            self.places.insert((self.hasher.hash_one(place), key));
         }
         self.anchors.insert(key, tracked);
+    }
+
+    /// Leaves each link that has an anchor at a place with no other one that the place concerns.
+    ///
+    /// Otherwise moves would collect more anchors on one file than its delete may end. The anchor that was there
+    /// `before` stays, because its row does not change.
+    fn end_duplicates(&mut self, place: Place<'_>, before: &Self) {
+        let keys: Vec<_> = self.keys_at(place).collect();
+        for of_link in keys.chunk_by(|one, other| one.1 == other.1) {
+            let is_at = |index: &Self, key: &AnchorKey| {
+                index.anchors.get(key).is_some_and(|tracked| tracked.is_at(place))
+            };
+            let present = of_link.iter().filter(|key| is_at(self, key));
+            let Some(kept) = present.max_by_key(|key| is_at(before, key)) else {
+                continue;
+            };
+            for key in of_link.iter().filter(|key| *key != kept) {
+                if let Some(mut tracked) = self.anchors.get(key).cloned() {
+                    if tracked.is_at(place) {
+                        tracked.anchor.state = AnchorState::Deleted;
+                    }
+                    tracked.departure = None;
+                    self.set(*key, Some(tracked));
+                }
+            }
+        }
     }
 }
 
@@ -409,7 +394,7 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    fn apply(&mut self, op: &Op, is_moved: bool, now: &Moment) -> Result<(), TreeError> {
+    fn apply(&mut self, op: &Op, is_moved: bool, now: &Moment) -> Result<(), StoreError> {
         match op {
             Op::Put {
                 directory, name, row, ..
@@ -435,13 +420,15 @@ impl Follower<'_> {
                 let (kept, is_directory) =
                     (row.deletion().is_none().then_some(to), matches!(row, Row::Dir(_)));
                 self.update(from, |tracked| tracked.leave(from, kept, is_directory, now))?;
-                self.update(to, |tracked| tracked.arrive(to, row, is_moved, now))
+                self.update(to, |tracked| tracked.arrive(to, row, is_moved, now))?;
+                self.after.end_duplicates(to, self.before);
+                Ok(())
             }
             Op::Purge { .. } => Ok(()),
         }
     }
 
-    fn update(&mut self, place: Place<'_>, change: impl Fn(&mut Tracked)) -> Result<(), TreeError> {
+    fn update(&mut self, place: Place<'_>, change: impl Fn(&mut Tracked)) -> Result<(), StoreError> {
         let keys: BTreeSet<_> = self
             .before
             .keys_at(place)
@@ -449,7 +436,7 @@ impl Follower<'_> {
             .collect();
         self.steps += keys.len();
         if self.steps > ANCHOR_STEPS_MAX_COUNT {
-            return Err(TreeError::TooLarge);
+            return Err(StoreError::TooManyAnchors);
         }
         for key in keys {
             let known = self

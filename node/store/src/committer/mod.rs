@@ -57,7 +57,7 @@ use super::{Spawn, StoreError};
 use crate::disk::Disk;
 use crate::log::{NewRecord, RecordKind};
 
-pub use self::anchors::{Anchor, AnchorState, directory_path};
+pub use self::anchors::{Anchor, AnchorState};
 pub(crate) use self::apply::read_row;
 pub use self::bin::DeletedEntry;
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
