@@ -230,7 +230,8 @@ impl Exchange {
         if let Some(memory) = &mut self.memory {
             memory.charge(bytes)?;
         }
-        let mut all = Vec::new();
+        // Growing by doubling would take up to twice the memory that was reserved.
+        let mut all = Vec::with_capacity(self.body.remaining().map_or(0, |_| bytes));
         let started = clock::monotonic();
         loop {
             // Without this limit, many bodies that grow by a few bytes at a time would hold their memory for hours.
