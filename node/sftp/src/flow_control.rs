@@ -240,7 +240,7 @@ impl Outlet {
         self.room_below(SFTP_REPLIES_MAX_BYTES).await;
     }
 
-    /// Works like [`Outlet::room`], but counts unsent replies as a buffer, which is smaller if memory is short.
+    /// Works like [`Outlet::room`], but allows fewer unsent replies if buffer memory is short.
     pub(super) async fn room_in(&self, memory: &mut BufferMemory) {
         if self.unsent.has_room(BUFFER_MIN_BYTES) {
             memory.fit(0);
