@@ -197,7 +197,7 @@ def cells() -> Iterator[Cell]:
     for way, request in UNFINISHED.items():
         yield Cell("memory of requests 64 MiB", way, "200|503", partial(unfinished, request, 64 * MIB, 1))
     for way in ("JSON lists", "forms with long names"):
-        yield Cell("memory of all requests 512 MiB", way, "503", partial(unfinished, UNFINISHED[way], 512 * MIB, 10))
+        yield Cell("memory of all requests 256 MiB", way, "503", partial(unfinished, UNFINISHED[way], 256 * MIB, 10))
     limit, served = "memory of buffers 160 MiB", "HTTP 20|FTP 150|FTP 226|ok"
     for way in ("form", "PUT", "tus", "FTP", "SFTP", "SCP"):
         yield Cell(limit, f"{way} uploads", served, partial(buffered_uploads, UPLOADS[way]))

@@ -18,7 +18,8 @@ pub const UPLOAD_INLINE_BLOBS_MAX_BYTES: usize = 512 << 10;
 /// Memory that the unfinished requests of a node keep: bodies, parsed paths, small files and responses.
 ///
 /// Beyond it small files go to the log at once, and other requests are refused.
-pub(crate) const REQUESTS_MAX_BYTES: usize = 512 << 20;
+/// Parsing and the allocator add up to 70 %, with which a node must still fit into 1 GiB.
+pub(crate) const REQUESTS_MAX_BYTES: usize = 256 << 20;
 /// Part of `REQUESTS_MAX_BYTES` that one association may use.
 pub(crate) const REQUESTS_ASSOCIATION_MAX_BYTES: usize = 64 << 20;
 /// Memory of a request that is not charged: less than its connection costs.
