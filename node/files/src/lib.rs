@@ -1,6 +1,19 @@
 //! Files and events as users see them: paths below a root, rights, quotas, uploads and listings.
 //!
-//! Protocols parse and format, and this crate decides. It must not know a connection or a status code.
+//! Protocols parse and format, and this crate decides. It must not know a connection or a status code. It is their only way
+//! to the store, and hands out none of it: begin with [`Gate`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | `gate`, `links` | admission of a request or session; rights of signed links and share links |
+//! | `user_files`, `dir_walk`, `bin`, `events` | reads and changes; listings; deleted files; events |
+//! | `quota`, `reservations` | room of an upload; bytes of uploads in progress |
+//! | `receive_file`, `upload_batch`, `continued_content`, `file_writer` | content of an upload |
+//! | `upload_target` | interrupted uploads by FTP and SFTP |
+//! | `active_upload`, `found_upload`, `unfinished_uploads`, `upload_appender` | uploads by tus |
+//! | `send_file`, `read_ahead`, `prepared`, `zip` | downloads; several files in one |
+//! | `locks`, `placeholders`, `equivalent_names` | state and names that mounted directories need |
+//! | `current_dir`, `name_pattern`, `list_format`, `error_paths`, `kept_paths` | paths and their texts |
 
 mod active_upload;
 mod bin;
