@@ -1,6 +1,6 @@
 //! Black-box tests of one node: its protocols, events, limits, storage targets and pages.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic fails the test")]
 #![allow(missing_docs, reason = "test names describe the behaviour")]
 
 mod dav;

@@ -289,7 +289,7 @@ impl<'a> UploadAppender<'a> {
         let (extent, pin) = writer.finish().await?;
         let extents = join(self.kept_extents(), extent);
         let logged = self.append_to_log(&extents, rest.to_vec())?;
-        Ok(StoredFile { pin: pin, ..logged })
+        Ok(StoredFile { pin, ..logged })
     }
 
     /// Returns what the log has of the upload, followed by the received bytes.

@@ -21,7 +21,7 @@ pub enum CommitterRequest {
     /// See [`Committer::commit_resumable`].
     Resumable(Submission<ResumableCommand>, Reply<bool>),
     /// See [`Committer::commit_upload`].
-    Upload(Submission<UploadCommand>, Reply<UploadReply>),
+    Upload(Box<Submission<UploadCommand>>, Reply<UploadReply>),
     /// See [`Committer::write_consumer_rows`].
     ConsumerRows(Vec<(Vec<u8>, Option<Vec<u8>>)>, Reply<()>),
     /// See [`Store::count_download`].
@@ -75,7 +75,7 @@ impl CommitterRequest {
             Self::Resumable(submission, reply) => {
                 drop(reply.send(committer.commit_resumable(submission).await))
             }
-            Self::Upload(submission, reply) => drop(reply.send(committer.commit_upload(submission).await)),
+            Self::Upload(submission, reply) => drop(reply.send(committer.commit_upload(*submission).await)),
             Self::ConsumerRows(rows, reply) => drop(reply.send(committer.write_consumer_rows(rows).await)),
             Self::ShareDownload(association, id, count, reply) => {
                 drop(reply.send(committer.count_download(association, id, count).await))
@@ -220,7 +220,7 @@ impl Store {
         if let Some(committer) = self.committer(log) {
             return committer.commit_upload(submission).await;
         }
-        self.request_committer(log, |reply| CommitterRequest::Upload(submission, reply))
+        self.request_committer(log, |reply| CommitterRequest::Upload(Box::new(submission), reply))
             .await
     }
 

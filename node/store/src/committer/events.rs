@@ -1,5 +1,6 @@
 //! Stamps and stores the events of changes.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -222,10 +223,14 @@ impl<'a> EventRows<'a> {
     }
 
     fn parent(&mut self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
-        if !self.parents.contains_key(&directory) {
+        if let Entry::Vacant(unknown) = self.parents.entry(directory) {
+            let mut stored = None;
             view.get(&keys::parent(directory), &mut |value| {
-                self.parents.insert(directory, value.to_vec());
+                stored = Some(value.to_vec())
             })?;
+            if let Some(stored) = stored {
+                unknown.insert(stored);
+            }
         }
         let parent = self.parents.get(&directory).map(Vec::as_slice);
         let split = |value: &[u8]| {
