@@ -357,6 +357,7 @@ mod tests {
             "/mirrors",
             "/retention",
             "/shares",
+            "/uploads",
         ];
         let jobs = ["/webhooks", "/mirrors", "/retention"];
         for route in ROUTES.iter() {
