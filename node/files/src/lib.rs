@@ -1,7 +1,7 @@
 //! Files and events as users see them: paths below a root, rights, quotas, uploads and listings.
 //!
-//! Protocols parse and format, and this crate decides. It must not know a connection or a status code. It is their only way
-//! to the store, and hands out none of it: begin with [`Gate`].
+//! Protocols parse and format, and this crate decides. It must not know a connection or a status code. It is their
+//! only way to the store, and hands out none of it: begin with [`Gate`].
 //!
 //! | module | contents |
 //! |---|---|
