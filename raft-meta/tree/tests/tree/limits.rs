@@ -124,7 +124,9 @@ fn no_command_creates_a_path_beyond_the_depth() {
         let to = format!("{above}/new");
         for index in 0..9 {
             let mut tree = Tree::with(&[&format!("{above}/f"), "/f", "/d/f", "/e/f"]);
-            tree.delete("/e/f");
+            // An empty file does not go to the bin.
+            let (paths, root) = (vec![path("/e/f")], TreePath::root());
+            tree.run(&Command::Delete { paths, root }).unwrap();
             let id = tree.delete("/e");
             let (from, path) = (path("/f"), path(&to));
             let command = match index {
