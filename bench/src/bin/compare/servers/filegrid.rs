@@ -91,7 +91,8 @@ impl TwoAssociations {
             value.map(str::to_owned).ok_or(format!("no {name} in {of}"))
         };
         let other_key = text(&made, "associationKey")?;
-        let scopes = "file.create file.read file.list file.rename file.delete ftpaccount.create";
+        let scopes =
+            "file.create file.read file.list file.rename file.delete ftpaccount.create retention.manage";
         let user = json!({"Scopes": scopes, "Root": "/"});
         let user = request_json(
             &operator,
