@@ -1,16 +1,22 @@
 //! Tests that connections which have shown no right to a listener keep nobody out of it.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use filegrid_harness::{Server, request, until};
+use filegrid_harness::{Server, poll, request, until};
 use serde_json::Value;
 
 fn connect(server: &Server, listener: &str) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", server.port_of(listener))).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stream
+}
+
+fn is_open(stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).unwrap();
+    let peeked = stream.peek(&mut [0]);
+    peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
 /// Sends `HEAD` on a connection that stays open, and returns the status.
@@ -57,7 +63,9 @@ fn silent_connections_make_room_for_clients() {
     let server = Server::start_with(&[("connections_max", "8"), ("connections_per_address_max", "8")]);
     let mut client = connect(&server, "http");
     assert_eq!(status(&mut client, "", "/docs"), "200");
-    let _silent: Vec<_> = (0..20).map(|_| connect(&server, "http")).collect();
+    let silent: Vec<_> = (0..20).map(|_| connect(&server, "http")).collect();
+    // Connections that another shard accepts later could displace the next client before its request is read.
+    poll(|| silent.iter().filter(|stream| is_open(stream)).count() < 8);
     until(404, || server.get("/nothing"));
     assert_eq!(status(&mut client, "", "/docs"), "200");
 }
