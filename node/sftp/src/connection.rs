@@ -24,7 +24,7 @@ use super::scp::command::Scp;
 use super::server::Shared;
 use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
-use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_REQUESTS_CUT_OFF_BYTES};
+use crate::limits::SFTP_CHANNELS_MAX_COUNT;
 
 /// Text for clients that request a shell or an unsupported command.
 const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
@@ -62,7 +62,7 @@ struct Serving {
 pub(super) enum ConnectionError {
     #[error(transparent)]
     Ssh(#[from] russh::Error),
-    #[error("the client sends more than its window allows")]
+    #[error("the client sends more than its window or the memory budget allows")]
     Flooded,
     #[error("too many failed logins")]
     Guessing,
@@ -365,7 +365,7 @@ impl Handler for Connection {
         if let Some(Some(serving)) = self.channels.get_mut(&channel) {
             serving.intake.take(data);
         }
-        if self.flow.queued() > SFTP_REQUESTS_CUT_OFF_BYTES {
+        if !self.flow.admit_queue() {
             return Err(ConnectionError::Flooded);
         }
         Ok(())

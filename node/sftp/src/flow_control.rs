@@ -4,6 +4,10 @@
 //! reading stops unless a session waits for the client to read replies: the client's window adjustment may
 //! lie behind further requests. Reading then continues, but the client gets nearly no window for more. A
 //! client that sends without a window is disconnected.
+//!
+//! A distant client needs a window that is larger than the queue. The window costs no memory while reading
+//! can stop, because TCP holds the rest back. Requests that the node has to read beyond
+//! [`SFTP_REQUESTS_FREE_BYTES`] count against the buffer memory of the association.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,11 +21,16 @@ use filegrid_files::limits::BUFFER_MIN_BYTES;
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 
 use crate::limits::{
-    SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES,
+    SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES, SFTP_REQUESTS_FREE_BYTES,
+    SFTP_REQUESTS_MAX_BYTES, SFTP_REQUESTS_MEAN_MIN_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WIDE_WINDOW_BYTES,
     SFTP_WINDOW_BYTES,
 };
+
+/// Replaces a reservation of memory and returns its size, as [`BufferMemory::fit`] does.
+type Reserve = Box<dyn FnMut(usize) -> usize + Send>;
 
 /// State of a connection that its threads share.
 pub(super) struct Flow {
@@ -33,6 +42,10 @@ pub(super) struct Flow {
     heard: AtomicUsize,
     /// Bytes of queued and running requests.
     queued: AtomicUsize,
+    /// Number of these requests.
+    requests: AtomicUsize,
+    /// Budget for the queue; `None` until a session runs on this node.
+    budget: Mutex<Option<Reserve>>,
     /// Number of sessions that wait for the client to read replies.
     blocked: AtomicUsize,
     cut: AtomicBool,
@@ -49,6 +62,8 @@ impl Default for Flow {
             active_ms: AtomicU64::default(),
             heard: AtomicUsize::default(),
             queued: AtomicUsize::default(),
+            requests: AtomicUsize::default(),
+            budget: Mutex::default(),
             blocked: AtomicUsize::default(),
             cut: AtomicBool::default(),
             reader: AtomicWaker::default(),
@@ -102,15 +117,52 @@ impl Flow {
 
     /// Counts the bytes of a new request.
     pub(super) fn queue(&self, bytes: usize) {
+        self.requests.fetch_add(1, Ordering::Relaxed);
         self.queued.fetch_add(bytes, Ordering::AcqRel);
     }
 
     /// Counts the bytes of a finished request, and resumes reading if there is room again.
     pub(super) fn release(&self, bytes: usize) {
         let before = self.queued.fetch_sub(bytes, Ordering::AcqRel);
+        self.requests.fetch_sub(1, Ordering::Relaxed);
+        if before > SFTP_REQUESTS_FREE_BYTES {
+            self.reserve_queue();
+        }
         if before >= SFTP_REQUESTS_MAX_BYTES {
             self.reader.wake();
         }
+    }
+
+    /// Sets the budget for the queue, unless an earlier session has done so.
+    pub(super) fn set_budget(&self, reserve: impl FnMut(usize) -> usize + Send + 'static) {
+        self.budget.lock().get_or_insert_with(|| Box::new(reserve));
+    }
+
+    /// Returns true if the node may keep all queued requests, and reserves memory for them.
+    pub(super) fn admit_queue(&self) -> bool {
+        let queued = self.queued();
+        queued <= SFTP_REQUESTS_FREE_BYTES
+            || (queued <= SFTP_REQUESTS_CUT_OFF_BYTES
+                && self.requests.load(Ordering::Relaxed) <= queued / SFTP_REQUESTS_MEAN_MIN_BYTES
+                && self.reserve_queue())
+    }
+
+    /// Fits the reservation to the queue. Returns false if the budget has no room.
+    fn reserve_queue(&self) -> bool {
+        let mut budget = self.budget.lock();
+        // Read under the lock, so that the last of two racing threads sees the final size.
+        let excess = self.queued().saturating_sub(SFTP_REQUESTS_FREE_BYTES);
+        budget.as_mut().map_or(0, |reserve| reserve(excess)) >= excess
+    }
+
+    /// Returns true if the budget has room for a wide window. The queue must be within the free bytes.
+    fn has_room_for_wide_window(&self) -> bool {
+        let wanted = SFTP_REQUESTS_CUT_OFF_BYTES - SFTP_REQUESTS_FREE_BYTES;
+        self.budget.lock().as_mut().is_some_and(|reserve| {
+            let has_room = reserve(wanted) == wanted;
+            reserve(0);
+            has_room
+        })
     }
 
     /// Returns the bytes of queued and running requests.
@@ -120,10 +172,12 @@ impl Flow {
 
     /// Returns the window to grant to the client.
     pub(super) fn window(&self) -> u32 {
-        if self.queued() < SFTP_REQUESTS_MAX_BYTES {
-            SFTP_WINDOW_BYTES
-        } else {
+        if self.queued() >= SFTP_REQUESTS_MAX_BYTES {
             SFTP_TIGHT_WINDOW_BYTES
+        } else if self.blocked.load(Ordering::Acquire) == 0 && self.has_room_for_wide_window() {
+            SFTP_WIDE_WINDOW_BYTES
+        } else {
+            SFTP_WINDOW_BYTES
         }
     }
 
@@ -360,6 +414,51 @@ mod tests {
         flow.queue(1);
         flow.cut();
         assert!(is_open(&flow), "an aborted connection was not read to its end");
+    }
+
+    /// Returns a flow with a budget of `max_bytes`, and the bytes that it has reserved.
+    fn with_budget(max_bytes: usize) -> (Flow, Arc<AtomicUsize>) {
+        let (flow, reserved) = (Flow::default(), Arc::new(AtomicUsize::new(0)));
+        let shared = Arc::clone(&reserved);
+        flow.set_budget(move |wanted| {
+            let granted = if wanted <= max_bytes { wanted } else { 0 };
+            shared.store(granted, Ordering::Relaxed);
+            granted
+        });
+        (flow, reserved)
+    }
+
+    #[test]
+    fn the_window_is_wide_while_the_budget_has_room_and_replies_are_read() {
+        let (flow, reserved) = with_budget(usize::MAX);
+        assert_eq!(flow.window(), SFTP_WIDE_WINDOW_BYTES);
+        assert_eq!(reserved.load(Ordering::Relaxed), 0);
+        let _blocked = Blocked::new(&flow);
+        assert_eq!(flow.window(), SFTP_WINDOW_BYTES);
+        assert_eq!(with_budget(1 << 20).0.window(), SFTP_WINDOW_BYTES);
+    }
+
+    #[test]
+    fn a_long_queue_counts_against_the_budget() {
+        let (flow, reserved) = with_budget(1000);
+        flow.queue(SFTP_REQUESTS_FREE_BYTES);
+        flow.queue(1000);
+        assert!(flow.admit_queue());
+        assert_eq!(reserved.load(Ordering::Relaxed), 1000);
+        flow.release(1000);
+        assert_eq!(reserved.load(Ordering::Relaxed), 0);
+        flow.queue(1001);
+        assert!(!flow.admit_queue());
+    }
+
+    #[test]
+    fn no_budget_admits_a_flood() {
+        let (large, _) = with_budget(usize::MAX);
+        large.queue(SFTP_REQUESTS_CUT_OFF_BYTES + 1);
+        assert!(!large.admit_queue());
+        let (small, _) = with_budget(usize::MAX);
+        (0..=SFTP_REQUESTS_FREE_BYTES / 100).for_each(|_| small.queue(100));
+        assert!(!small.admit_queue());
     }
 
     #[test]

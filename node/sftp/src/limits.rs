@@ -20,8 +20,12 @@ pub(crate) const SFTP_NAMES_PAGE_BYTES: usize = 32 << 10;
 pub(crate) const SFTP_HANDLES_MAX_COUNT: usize = 1000;
 /// Channels of one SSH connection, as in OpenSSH.
 pub(crate) const SFTP_CHANNELS_MAX_COUNT: usize = 10;
-/// Window of an SSH channel: the bytes in flight at 100 MiB per second and a round trip of 20 ms.
+/// Window of an SSH channel at its start, and whenever the node cannot grant the wide one.
 pub(crate) const SFTP_WINDOW_BYTES: u32 = 2 << 20;
+/// Window of a channel whose requests the node keeps up with.
+///
+/// russh extends a window when half of it is used. That half fills 1 Gbit/s at a round trip of 67 ms.
+pub(crate) const SFTP_WIDE_WINDOW_BYTES: u32 = 16 << 20;
 /// Window of a channel whose client does not read its replies: nearly none, as SSH cannot grant 0.
 pub(crate) const SFTP_TIGHT_WINDOW_BYTES: u32 = 16;
 /// Longest packet of an SSH channel.
@@ -33,9 +37,14 @@ pub(crate) const SFTP_CHANNEL_PACKET_BYTES: u32 = 64_000;
 /// It equals the window, so that requests sent within the window are accepted while the client reads replies
 /// slowly.
 pub(crate) const SFTP_REQUESTS_MAX_BYTES: usize = SFTP_WINDOW_BYTES as usize;
+/// Queued requests that no budget counts: all that a client can send without the wide window.
+pub(crate) const SFTP_REQUESTS_FREE_BYTES: usize =
+    SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
 /// Queued requests at which a connection is closed: only clients that ignore the window reach it.
 pub(crate) const SFTP_REQUESTS_CUT_OFF_BYTES: usize =
-    SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
+    SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WIDE_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
+/// Minimum mean size of queued requests beyond the free bytes, because no budget counts their overhead.
+pub(crate) const SFTP_REQUESTS_MEAN_MIN_BYTES: usize = 1 << 10;
 /// Unsent replies of a session: enough to keep the client busy.
 pub(crate) const SFTP_REPLIES_MAX_BYTES: usize = 1 << 20;
 /// Size up to which small replies are sent together.

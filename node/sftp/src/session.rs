@@ -92,6 +92,8 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
             return start.outlet.refuse(reason);
         }
     };
+    let mut queue_memory = files.buffer_memory();
+    start.flow.set_budget(move |bytes| queue_memory.fit(bytes));
     let mut session = Session {
         sftp,
         account,
