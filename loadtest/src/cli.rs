@@ -124,6 +124,9 @@ pub struct SftpOptions {
     /// Only cipher to offer [default: several, ChaCha20 first]
     #[arg(long, value_enum)]
     pub cipher: Option<Cipher>,
+    /// Multiple of the 4 MiB that a transfer has in flight and of the SSH window, for distant servers
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    pub depth: u8,
     /// Options of all protocols.
     #[command(flatten)]
     pub common: CommonOptions,

@@ -64,9 +64,9 @@ pub const SAMPLE_PAUSE_FACTOR: u32 = 50;
 /// Maximum number of points in a plot over time. More cannot be told apart.
 pub const POINTS_MAX_COUNT: u32 = 240;
 
-/// Maximum number of SFTP requests in flight for one file, as in OpenSSH's client.
+/// Maximum number of SFTP requests in flight for one file, as in OpenSSH's client, at `--depth 1`.
 pub const SFTP_REQUESTS_COUNT: usize = 64;
-/// Maximum data of the SFTP requests in flight: twice the window that OpenSSH grants.
+/// Maximum data of the SFTP requests in flight: twice the window that OpenSSH grants, at `--depth 1`.
 pub const SFTP_IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
 /// Length of SFTP reads and writes if the server announces no limit.
 pub const SFTP_DATA_DEFAULT_BYTES: u32 = 32 * 1024;

@@ -64,11 +64,16 @@ pub struct HttpAccess {
     pub directories: Directories,
     /// Header fields of every request: complete lines, each with CRLF at its end.
     pub headers: String,
+    /// Source of further header fields, for servers that require a signature of each request.
+    pub signer: Option<Signer>,
     /// Suffix of a directory's URL that returns an archive, such as `?zip`; `None` if the server has none.
     pub archive: Option<String>,
     /// Certificate verification.
     pub trust: Trust,
 }
+
+/// Returns header fields for a method, the value of `Host` and a path: complete lines, each with CRLF.
+pub type Signer = fn(&str, &str, &str) -> String;
 
 /// Method that stores files.
 #[derive(Clone, Debug)]
@@ -129,6 +134,8 @@ pub struct SftpAccess {
     pub host_keys: Option<Vec<String>>,
     /// Only cipher to offer; `None` offers the default list.
     pub cipher: Option<Cipher>,
+    /// Multiple of the requests in flight and of the SSH window, at least 1.
+    pub depth: u8,
 }
 
 /// Configuration of a run.
@@ -380,6 +387,7 @@ fn sftp(options: &SftpOptions) -> Result<SftpAccess, String> {
         password: options.password.clone(),
         key: options.key.clone(),
         cipher: options.cipher,
+        depth: options.depth,
         host_keys: (!options.insecure).then(|| options.host_key.clone()),
     })
 }

@@ -178,6 +178,12 @@ impl HttpClient {
         Ok(())
     }
 
+    /// Returns the value of the field `Host`.
+    #[must_use]
+    pub fn authority(&self) -> &str {
+        &self.server.target.authority
+    }
+
     /// Formats the head of a request, with the empty line at its end.
     ///
     /// `fields` are complete lines, in parts. `length` is that of the body, if there is one. `room` is capacity for

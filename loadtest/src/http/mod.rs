@@ -14,7 +14,7 @@ use self::form::Form;
 use crate::failure::Failure;
 use crate::files::{File, Files};
 use crate::payload::{Content, ContentCheck};
-use crate::run_config::{Directories, HttpAccess, Store};
+use crate::run_config::{Directories, HttpAccess, Signer, Store};
 
 /// Status of an accepted form, which redirects to another page (RFC 9110, 15.4.4).
 const SEE_OTHER: u16 = 303;
@@ -58,7 +58,9 @@ impl HttpSession {
 
     /// Formats the head of a request with the configured header fields.
     fn head(&self, method: &str, route: &[&str], fields: &str, length: Option<u64>) -> String {
-        let fields: &[&[&str]] = &[&[&self.access.headers, fields]];
+        let sign = |signer: Signer| signer(method, self.client.authority(), &route.concat());
+        let signature = self.access.signer.map(sign).unwrap_or_default();
+        let fields: &[&[&str]] = &[&[&self.access.headers, &signature, fields]];
         self.client.head(method, route, fields, length, 0)
     }
 

@@ -56,6 +56,8 @@ pub(super) struct Connection {
     next_id: u32,
     /// Maximum length of reads and writes.
     pub piece: u32,
+    /// Multiple of the requests in flight.
+    pub depth: usize,
 }
 
 impl Connection {
@@ -103,6 +105,7 @@ impl Connection {
             waiting: VecDeque::new(),
             next_id: 0,
             piece: SFTP_DATA_DEFAULT_BYTES,
+            depth: server.login.depth.into(),
         };
         connection.negotiate_version().await?;
         Ok(connection)

@@ -34,6 +34,7 @@ pub struct Login {
     key: Option<Arc<PrivateKey>>,
     host_keys: Option<Vec<String>>,
     config: Arc<client::Config>,
+    depth: u8,
 }
 
 impl Login {
@@ -55,9 +56,9 @@ impl Login {
         }
         let config = client::Config {
             preferred,
-            window_size: WINDOW_BYTES,
+            window_size: WINDOW_BYTES * u32::from(access.depth),
             maximum_packet_size: MESSAGE_BYTES,
-            channel_buffer_size: MESSAGES_COUNT,
+            channel_buffer_size: MESSAGES_COUNT * usize::from(access.depth),
             ..client::Config::default()
         };
         Ok(Self {
@@ -66,6 +67,7 @@ impl Login {
             key: key.transpose()?,
             host_keys: access.host_keys.clone(),
             config: Arc::new(config),
+            depth: access.depth,
         })
     }
 }

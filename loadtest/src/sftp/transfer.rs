@@ -14,7 +14,7 @@ use crate::payload::{Content, ContentCheck};
 
 /// Returns the maximum number of requests in flight.
 fn max_in_flight(connection: &Connection) -> usize {
-    (SFTP_IN_FLIGHT_MAX_BYTES / connection.piece as usize).clamp(1, SFTP_REQUESTS_COUNT)
+    (SFTP_IN_FLIGHT_MAX_BYTES / connection.piece as usize).clamp(1, SFTP_REQUESTS_COUNT) * connection.depth
 }
 
 /// Uploads a file and returns its size.

@@ -21,6 +21,7 @@ fn by_put() -> HttpAccess {
         store: Store::Put,
         directories: Directories::Mkcol,
         headers: "X-Password: horse\r\n".to_owned(),
+        signer: None,
         archive: Some("?zip".to_owned()),
         trust: Trust::System,
     }

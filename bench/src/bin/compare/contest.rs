@@ -1,8 +1,10 @@
 //! Measurement of the rows on all servers in turn, in several rounds.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use loadtest::clock;
 use loadtest::profile::Operation;
@@ -12,7 +14,7 @@ use crate::metric::{Rounds, Sample};
 use crate::rows::{Row, Transfer, Work};
 use crate::servers::{Endpoint, Role, RunningServer, ServerEnvironment, ServerKind, Service};
 use crate::transfer::{self, Round};
-use crate::{listing, memory, proposals, resume};
+use crate::{listing, memory, network, proposals, resume};
 
 /// Duration of a warm-up round, in seconds, above which a server runs only one measured round.
 const LONG_ROUND_S: f64 = 12.0;
@@ -30,6 +32,9 @@ pub(crate) struct Entry {
     pub(crate) role: Role,
     /// True if an acknowledged upload survives a power cut.
     pub(crate) durable: bool,
+    /// True if the server flushes the content of an upload before the reply, but not its name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) flushes_content_only: bool,
     /// Measured rounds, without the warm-up.
     pub(crate) rounds: Rounds,
     /// Error that ended the rounds early.
@@ -52,8 +57,12 @@ pub(crate) struct Contest<'a> {
     rounds: usize,
     /// Running servers by name.
     running: BTreeMap<&'static str, RunningServer>,
+    /// Directory of the last start of each server.
+    directories: BTreeMap<&'static str, PathBuf>,
     service: Option<Service>,
     started: usize,
+    /// Time that the current round has waited for the start of its server.
+    starting: Duration,
     /// Set by a signal that requests the end.
     interrupted: Arc<AtomicBool>,
 }
@@ -74,8 +83,10 @@ impl<'a> Contest<'a> {
             place,
             rounds,
             running: BTreeMap::new(),
+            directories: BTreeMap::new(),
             service: None,
             started: 0,
+            starting: Duration::ZERO,
             interrupted: Arc::clone(interrupted),
         }
     }
@@ -83,7 +94,16 @@ impl<'a> Contest<'a> {
     /// Measures a row. Errors of a server are stored in its entry.
     pub(crate) fn measure(&mut self, row: Row) -> RowResults {
         let entries = match row.work {
-            Work::Transfer(of) => self.transfers(row.id, of),
+            Work::Transfer(of) => self.transfers(row.id, of, false),
+            // The delay line must never change the network of the machine.
+            Work::Distant(_) if !network::is_inside() => Vec::new(),
+            Work::Distant(of) => {
+                // The link sets the pace, so further rounds would repeat the first.
+                let rounds = std::mem::replace(&mut self.rounds, 1);
+                let entries = self.transfers(row.id, of, true);
+                self.rounds = rounds;
+                entries
+            }
             Work::Resume => {
                 let mut seen = resume::FirstArchive::default();
                 self.each(Some(Service::Http), &mut |contest, kind, round| {
@@ -115,13 +135,14 @@ impl<'a> Contest<'a> {
         self.running.clear();
     }
 
-    fn transfers(&mut self, id: &str, of: Transfer) -> Vec<Entry> {
+    fn transfers(&mut self, id: &str, of: Transfer, is_distant: bool) -> Vec<Entry> {
         let is_upload = of.operation == Operation::Upload;
         let entries = self.each(Some(of.service), &mut |contest, kind, round| {
             let server = contest.server(kind)?;
             let Some(door) = server.door(of.service, of.operation) else {
                 return Ok(None);
             };
+            let of = of.divided_by(kind.divisor);
             let root = root(id, of, round);
             let how = Round {
                 root: &root,
@@ -132,20 +153,41 @@ impl<'a> Contest<'a> {
                 // Some machines drop cached pages that were not used for a minute.
                 transfer::measure(server, door, of, how)?;
             }
-            let sample = transfer::measure(server, door, of, how);
-            if is_upload && of.bytes >= LARGE_BYTES {
+            let sample = if is_distant && round > 0 {
+                transfer::measure_distant(server, door, of, how)
+            } else {
+                transfer::measure(server, door, of, how)
+            };
+            if is_upload && of.bytes >= LARGE_BYTES && kind.deletes_directories {
                 clean(server, door, of, &root);
             }
             sample.map(Some)
         });
-        if !is_upload {
-            for server in self.running.values() {
-                if let Some(door) = server.door(of.service, of.operation) {
-                    clean(server, door, of, &root(id, of, 0));
-                }
+        for kind in self.kinds.clone() {
+            let Some(server) = self.running.get(kind.name) else {
+                continue;
+            };
+            let Some(door) = server.door(of.service, of.operation) else {
+                continue;
+            };
+            if kind.deletes_directories && !is_upload {
+                clean(server, door, of, &root(id, of, 0));
+            } else if !kind.deletes_directories && of.bytes >= LARGE_BYTES {
+                self.discard(kind);
             }
         }
         entries
+    }
+
+    /// Stops a server and deletes all its data, to free disk space.
+    fn discard(&mut self, kind: &ServerKind) {
+        self.running.remove(kind.name);
+        if let Some(directory) = self.directories.remove(kind.name)
+            && let Err(error) = std::fs::remove_dir_all(&directory)
+        {
+            print_progress(&format!("  cannot delete {}: {error}", directory.display()));
+        }
+        rustix::fs::sync();
     }
 
     /// Runs `one` for all servers of a service in turn, or for all servers, in each round.
@@ -177,8 +219,9 @@ impl<'a> Contest<'a> {
                     return true;
                 }
                 let begun = clock::now();
+                self.starting = Duration::ZERO;
                 let done = one(self, kind, round);
-                let took = begun.elapsed().as_secs_f64();
+                let took = begun.elapsed().saturating_sub(self.starting).as_secs_f64();
                 // Writes back the server's dirty pages now, so that they do not burden the next server.
                 rustix::fs::sync();
                 if round == 0 && took > LONG_ROUND_S {
@@ -202,7 +245,9 @@ impl<'a> Contest<'a> {
     /// Returns the running server of a kind, and starts it if needed.
     fn server(&mut self, kind: &ServerKind) -> Result<&RunningServer, String> {
         if !self.running.contains_key(kind.name) {
+            let begun = clock::now();
             let started = self.start(kind)?;
+            self.starting = begun.elapsed();
             self.running.insert(kind.name, started);
         }
         self.running
@@ -212,15 +257,10 @@ impl<'a> Contest<'a> {
 
     fn start(&mut self, kind: &ServerKind) -> Result<RunningServer, String> {
         self.started += 1;
-        let directory = self
+        let place = self
             .place
-            .directory
-            .join(format!("{}-{}", self.started, kind.file_name()));
-        std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-        let place = ServerEnvironment {
-            directory,
-            ..self.place.clone()
-        };
+            .below(&format!("{}-{}", self.started, kind.file_name()))?;
+        self.directories.insert(kind.name, place.directory.clone());
         (kind.start)(&place)
     }
 
@@ -242,6 +282,7 @@ impl Entry {
             server: server.to_owned(),
             role,
             durable,
+            flushes_content_only: false,
             rounds: Rounds::default(),
             failed: None,
         }
@@ -249,7 +290,10 @@ impl Entry {
 }
 
 fn entry(kind: &ServerKind) -> Entry {
-    Entry::new(kind.name, kind.role, kind.durable)
+    Entry {
+        flushes_content_only: kind.flushes_content_only,
+        ..Entry::new(kind.name, kind.role, kind.durable)
+    }
 }
 
 /// Returns the directory of a round on the server. Uploads use a new one in each round.

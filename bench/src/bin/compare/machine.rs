@@ -25,7 +25,8 @@ pub(crate) struct Machine {
     /// Median time to write and flush 4 KiB, in microseconds.
     flush_us: f64,
     day: String,
-    commit: String,
+    /// Commit of the working directory.
+    pub(crate) commit: String,
 }
 
 impl Machine {

@@ -5,11 +5,12 @@
 //! Every server has an empty directory on the same disk and the same client: the load generator as a library,
 //! on one thread of this process. The servers run the same work in turn, in several rounds, so that
 //! disturbances of the machine affect all alike. The first round does not count; it compares all downloaded
-//! bytes with the uploaded ones. Dirty pages of a server are written back before the next server's turn. All
-//! servers write access logs.
+//! bytes with the uploaded ones. Dirty pages of a server are written back before the next server's turn.
 
 mod contest;
+mod delay_line;
 mod http;
+mod instructions;
 mod listing;
 mod machine;
 mod memory;
@@ -37,7 +38,20 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use crate::contest::{Contest, print_progress};
 use crate::machine::Machine;
 use crate::results::Results;
-use crate::servers::{Install, ServerEnvironment, ServerKind};
+use crate::rows::Row;
+use crate::servers::{Install, Role, ServerEnvironment, ServerKind};
+
+/// Beginnings of the names of the other servers and floors in a short run.
+const SHORT_SERVERS: [&str; 8] = [
+    "nginx",
+    "MinIO",
+    "Garage",
+    "SeaweedFS",
+    "vsftpd",
+    "pure-ftpd",
+    "OpenSSH",
+    "floor",
+];
 
 /// Compares filegrid with other servers, row by row.
 #[derive(Debug, Parser)]
@@ -49,13 +63,22 @@ struct Options {
     /// Only servers whose names begin with one of these, such as filegrid,nginx
     #[arg(long, value_delimiter = ',')]
     servers: Vec<String>,
+    /// Only small files, concurrent large uploads and distant clients, with the main servers
+    #[arg(long, conflicts_with = "relay")]
+    short: bool,
+    /// Program filegrid to measure [default: the one beside this program]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "write"])]
+    program: Option<PathBuf>,
+    /// Second program filegrid to measure in the same run, such as an older build
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "neighbours"])]
+    baseline: Option<PathBuf>,
     /// Measured rounds, after one warm-up round
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Directory for the servers' data, on the disk to measure; the data is deleted at the end
     #[arg(long, default_value = "target/compare")]
     directory: PathBuf,
-    /// Build filegrid, and install missing servers with apt (as root), pip or cargo
+    /// Build filegrid, and install missing servers with apt (as root), micromamba, pip or cargo
     /// The servers are installed below target/ if possible
     #[arg(long)]
     install: bool,
@@ -68,12 +91,27 @@ struct Options {
     /// Measure the latency of one association while another one attacks
     #[arg(long)]
     neighbours: bool,
+    /// Count the instructions of filegrid for each request, with callgrind
+    #[arg(long)]
+    instructions: bool,
+    /// Directory in which --instructions keeps the profiles
+    #[arg(long, value_name = "DIRECTORY", requires = "instructions")]
+    profiles: Option<PathBuf>,
+    /// Measure the memory of filegrid during this many uploads [default: 10000000]
+    #[arg(long, value_name = "FILES", num_args = 0..=1, default_missing_value = "10000000")]
+    memory: Option<u64>,
+    /// Size of the files of --memory
+    #[arg(long, default_value = "1", value_parser = loadtest::units::parse_bytes, requires = "memory")]
+    size: u64,
     /// Only list rows and servers
     #[arg(long)]
     list: bool,
-    /// Replace the results of this machine in bench/results/ by this complete run, and update the pages
-    #[arg(long, conflicts_with_all = ["rows", "servers", "check", "relay", "neighbours"])]
+    /// Replace the complete or the short run of this machine in bench/results/, and update the pages
+    #[arg(long, conflicts_with_all = ["rows", "servers", "check", "relay", "neighbours", "instructions", "memory"])]
     write: bool,
+    /// Remark that --write saves with the run, such as the build profile or the commit of the baseline
+    #[arg(long, requires = "write")]
+    note: Option<String>,
     /// Only update docs/performance.md and README.md from the saved results
     #[arg(long)]
     pages: bool,
@@ -89,15 +127,7 @@ fn main() -> Result<(), String> {
     if options.pages {
         return write_pages();
     }
-    let (kinds, rows) = if options.relay {
-        (servers::clusters(), rows::relayed())
-    } else {
-        (servers::all(), rows::all())
-    };
-    let kinds: Vec<ServerKind> = kinds
-        .into_iter()
-        .filter(|kind| named(kind.name, &options.servers))
-        .collect();
+    let (kinds, rows) = select(&options);
     // The isolated network has no access to package sources.
     if options.install && !network::is_inside() {
         let wanted = |kind: &&ServerKind| kind.install == Install::Ours || (kind.version)().is_none();
@@ -115,7 +145,7 @@ fn main() -> Result<(), String> {
     }
     let temporary = Temporary::new(&options.directory)?;
     let directory = &temporary.0;
-    let place = place(directory)?;
+    let place = place(directory, &options)?;
     let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&interrupted)).map_err(|error| error.to_string())?;
@@ -130,6 +160,10 @@ fn main() -> Result<(), String> {
         let (machine, rounds) = (machine.describe(), options.rounds);
         println!("{machine}. The median of {rounds} rounds.\n\n{table}");
         return Ok(());
+    }
+    if options.instructions || options.memory.is_some() {
+        println!("{}.", machine.describe());
+        return measure_programs(&options, &place);
     }
     let servers = servers_of(&there, &missing);
     println!("{}.\n\n{servers}", machine.describe());
@@ -149,8 +183,50 @@ fn main() -> Result<(), String> {
         println!("{}", report::relay_table(&all));
     }
     if options.write {
-        Results::save(machine, servers, all)?;
+        let note = options.note.unwrap_or_default();
+        Results::new(machine, servers, note, options.short, all).save()?;
         write_pages()?;
+    }
+    Ok(())
+}
+
+/// Returns the servers that the options select, and the rows from which `--rows` selects.
+fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
+    let (mut kinds, mut rows) = if options.relay {
+        (servers::clusters(), rows::relayed())
+    } else {
+        (servers::all(), rows::all())
+    };
+    if options.short {
+        let is_listed = |kind: &ServerKind| SHORT_SERVERS.iter().any(|name| kind.name.starts_with(name));
+        kinds.retain(|kind| kind.role == Role::Ours || is_listed(kind));
+        rows = rows::short();
+    }
+    if options.baseline.is_some() {
+        kinds.insert(1, servers::baseline());
+    }
+    kinds.retain(|kind| named(kind.name, &options.servers));
+    (kinds, rows)
+}
+
+/// Runs `--instructions` and `--memory`, for filegrid and then for the baseline.
+#[allow(clippy::print_stdout, reason = "prints the results")]
+fn measure_programs(options: &Options, place: &ServerEnvironment) -> Result<(), String> {
+    let baseline = options.baseline.as_ref().map(|_| servers::baseline());
+    for kind in std::iter::once(servers::filegrid()).chain(baseline) {
+        println!("\n### {}\n", kind.name);
+        if options.instructions {
+            let place = place.below(&format!("instructions-{}", kind.file_name()))?;
+            let profiles = options.profiles.as_deref();
+            println!(
+                "{}",
+                instructions::measure(&kind, place, &options.rows, profiles)?
+            );
+        }
+        if let Some(files) = options.memory {
+            let server = (kind.start)(&place.below(&format!("memory-{}", kind.file_name()))?)?;
+            memory::growth(&server, files, options.size, |line| println!("{line}"))?;
+        }
     }
     Ok(())
 }
@@ -163,12 +239,12 @@ fn named(name: &str, asked: &[String]) -> bool {
 fn list() -> String {
     let mut text = "rows\n".to_owned();
     for row in rows::all() {
-        let _ = writeln!(text, "  {:<20} {}", row.id, row.title());
+        let _ = writeln!(text, "  {:<22} {}", row.id, row.title());
     }
     text.push_str("servers\n");
     for kind in servers::all() {
         let version = (kind.version)().unwrap_or_else(|| "not installed".to_owned());
-        let _ = writeln!(text, "  {:<20} {version}", kind.name);
+        let _ = writeln!(text, "  {:<22} {version}", kind.name);
     }
     text
 }
@@ -190,15 +266,18 @@ fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
 
 /// Writes the tables of all machines to the docs, and the headlines of the first one to the README.
 fn write_pages() -> Result<(), String> {
-    let all = Results::all()?;
-    let first = all.first().ok_or("no saved results; run compare --write")?;
-    let sections: Vec<String> = all.iter().map(report::section).collect();
-    page::write(Path::new("docs/performance.md"), "results", &sections.join("\n"))?;
-    page::write(Path::new("README.md"), "figures", &report::headlines(first)?)
+    let all = Results::all(Path::new("."))?;
+    let headlines = report::headlines(&all)?;
+    page::write(
+        Path::new("docs/performance.md"),
+        "results",
+        &report::sections(&all),
+    )?;
+    page::write(Path::new("README.md"), "figures", &headlines)
 }
 
 /// Creates a certificate for this machine, and returns the environment for the servers.
-fn place(directory: &Path) -> Result<ServerEnvironment, String> {
+fn place(directory: &Path, options: &Options) -> Result<ServerEnvironment, String> {
     let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
     let made = rcgen::generate_simple_self_signed(names).map_err(|error| error.to_string())?;
     let (certificate, key) = (directory.join("certificate.pem"), directory.join("key.pem"));
@@ -211,6 +290,9 @@ fn place(directory: &Path) -> Result<ServerEnvironment, String> {
         // Verification of certificates would add only client time, and some servers create their own
         // certificates.
         trust: Trust::Anybody,
+        program: options.program.clone(),
+        baseline: options.baseline.clone(),
+        launcher: Vec::new(),
     })
 }
 

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use loadtest::process;
 use loadtest::profile::Operation;
+use loadtest::run_config::RunConfig;
+use loadtest::units::show_count;
+use loadtest::{clock, process};
 
 use crate::contest::RoundResult;
 use crate::metric::{Metric, Sample};
@@ -13,6 +15,10 @@ use crate::transfer::{self, Round};
 
 /// Time for a started server to become idle.
 const REST: Duration = Duration::from_secs(1);
+/// Number of lines in the table of [`growth`]. Each has its own directories.
+const STEPS: u64 = 20;
+/// Connections that upload in [`growth`].
+const UPLOADERS: usize = 64;
 
 /// Measures the memory of an unused server.
 ///
@@ -74,4 +80,78 @@ pub(crate) fn connections(server: &RunningServer, service: Service, count: usize
             .filter(|(metric, _)| *metric == Metric::Memory)
             .collect(),
     ))
+}
+
+/// Uploads `files` new files of `bytes`, and prints the memory of the server as a table, line by line.
+///
+/// # Errors
+///
+/// If a request fails.
+pub(crate) fn growth(server: &RunningServer, files: u64, bytes: u64, print: fn(&str)) -> Result<(), String> {
+    let door = server.door(Service::Http, Operation::Upload);
+    let door = door.ok_or("no endpoint for HTTP")?;
+    print("| files | seconds | uploads/s | anonymous MiB | resident MiB | peak of resident MiB |");
+    print("|---:|---:|---:|---:|---:|---:|");
+    let begun = clock::now();
+    let print_line = |done: u64, rate: &str| {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid)).unwrap_or_default();
+        let sizes = ["RssAnon:", "VmRSS:", "VmHWM:"].map(|field| mebibytes(&status, field));
+        let sizes = sizes
+            .map(|size| size.map(show_count).unwrap_or_default())
+            .join(" | ");
+        let (done, seconds) = (show_count(done), begun.elapsed().as_secs());
+        print(&format!("| {done} | {seconds} | {rate} | {sizes} |"));
+    };
+    print_line(0, "idle");
+    let mut done = 0;
+    while done < files {
+        let requests = files.div_ceil(STEPS).min(files - done);
+        let of = Transfer {
+            service: Service::Http,
+            operation: Operation::Upload,
+            bytes,
+            files: requests,
+            requests,
+            connections: UPLOADERS,
+            cipher: None,
+        };
+        let round = Round {
+            root: &format!("/growth-{done}"),
+            is_prepared: false,
+            verify: false,
+        };
+        let sample = transfer::run(RunConfig {
+            // A pause would let background work catch up, and hide its backlog.
+            settle: false,
+            ..transfer::plan(server, door, of, round)
+        })?;
+        done += requests;
+        let rate = sample
+            .get(&Metric::RequestsPerSecond)
+            .copied()
+            .unwrap_or_default();
+        print_line(done, &Metric::RequestsPerSecond.show(rate));
+    }
+    process::wait_until_idle(server.pid)?;
+    print_line(done, "idle");
+    Ok(())
+}
+
+/// Returns a size from `/proc/PID/status` in MiB, rounded up.
+fn mebibytes(status: &str, field: &str) -> Option<u64> {
+    let size = status.lines().find_map(|line| line.strip_prefix(field))?;
+    let kibibytes: u64 = size.trim().strip_suffix(" kB")?.parse().ok()?;
+    Some(kibibytes.div_ceil(1024))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_from_the_status_of_a_process() {
+        let status = "VmHWM:\t    2049 kB\nVmRSS:\t    1024 kB\n";
+        let sizes = ["VmHWM:", "VmRSS:", "RssAnon:"].map(|field| mebibytes(status, field));
+        assert_eq!(sizes, [Some(3), Some(1), None]);
+    }
 }

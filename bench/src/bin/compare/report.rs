@@ -8,7 +8,7 @@ use crate::results::Results;
 use crate::servers::Role;
 
 /// Lines of the table in the README: row, metric, work and unit.
-const HEADLINES: [(&str, Metric, &str, &str); 7] = [
+const HEADLINES: [(&str, Metric, &str, &str); 11] = [
     (
         "http-upload-1g",
         Metric::MibPerSecond,
@@ -34,6 +34,30 @@ const HEADLINES: [(&str, Metric, &str, &str); 7] = [
         "files/s",
     ),
     (
+        "http-upload-4k-64",
+        Metric::RequestsPerSecond,
+        "the same, 64 at a time",
+        "files/s",
+    ),
+    (
+        "http-upload-64k",
+        Metric::RequestsPerSecond,
+        "upload files of 64 KiB by HTTP, 16 at a time",
+        "files/s",
+    ),
+    (
+        "http-download-4k",
+        Metric::RequestsPerSecond,
+        "download files of 4 KiB by HTTP, 16 at a time",
+        "files/s",
+    ),
+    (
+        "http-download-64k",
+        Metric::RequestsPerSecond,
+        "download files of 64 KiB by HTTP, 16 at a time",
+        "files/s",
+    ),
+    (
         "http-download-1g",
         Metric::MibPerSecond,
         "download 1 GiB by HTTP",
@@ -47,11 +71,22 @@ const HEADLINES: [(&str, Metric, &str, &str); 7] = [
     ),
     ("listing", Metric::Seconds, "list 1,000,000 files", "seconds"),
 ];
+/// Rows that the README shows only if the run has another server that flushes.
+const STORE_HEADLINES: [&str; 4] = [
+    "http-upload-4k-64",
+    "http-upload-64k",
+    "http-download-4k",
+    "http-download-64k",
+];
 
 impl RowResults {
     /// Returns the server with the best median among those of some roles, and that median.
     fn best(&self, metric: Metric, roles: &[Role]) -> Option<(&Entry, f64)> {
-        let entries = self.entries.iter().filter(|entry| roles.contains(&entry.role));
+        self.best_of(metric, |entry| roles.contains(&entry.role))
+    }
+
+    fn best_of(&self, metric: Metric, competes: impl Fn(&Entry) -> bool) -> Option<(&Entry, f64)> {
+        let entries = self.entries.iter().filter(|entry| competes(entry));
         let medians = entries.filter_map(|entry| Some((entry, entry.rounds.median(metric)?)));
         medians.min_by(|one, other| metric.rank(one.1, other.1))
     }
@@ -74,58 +109,106 @@ fn bold_if(is_bold: bool, text: String) -> String {
     if is_bold { format!("**{text}**") } else { text }
 }
 
-/// Returns the mark of a server that replies before its disk has the bytes.
+/// Returns the mark of a server that replies before its disk has the bytes, or their name.
 fn mark(entry: &Entry) -> &'static str {
-    if entry.durable { "" } else { "\\*" }
+    match (entry.durable, entry.flushes_content_only) {
+        (true, _) => "",
+        (false, true) => "†",
+        (false, false) => "\\*",
+    }
 }
 
-/// Formats the table of the README, with the sentences that explain it.
+/// Formats the table of the README for the first machine, with the sentences that explain it.
+///
+/// Each line comes from the newest run that has its row.
 ///
 /// # Errors
 ///
-/// If the results lack one of its figures.
-pub(crate) fn headlines(results: &Results) -> Result<String, String> {
-    let all = results.measured();
-    let mut text = "| work | unit | filegrid | best other server |\n|---|---|---:|---|\n".to_owned();
+/// If there are no results, or a row lacks one of its figures.
+pub(crate) fn headlines(all: &[Results]) -> Result<String, String> {
+    let machine = &all
+        .first()
+        .ok_or("no saved results; run compare --write")?
+        .machine;
+    let runs = all.iter().filter(|run| run.machine.slug() == machine.slug());
+    let runs: Vec<_> = runs.map(|run| (run, run.measured())).collect();
+    let mut rows = runs.iter().flat_map(|(_, rows)| rows);
+    let has_stores = rows.any(|row| row.entries.iter().any(|entry| entry.flushes_content_only));
+    let mut text = if has_stores {
+        "| work | unit | filegrid | best other server | best one that flushes |\n|---|---|---:|---|---|\n"
+    } else {
+        "| work | unit | filegrid | best other server |\n|---|---|---:|---|\n"
+    }
+    .to_owned();
+    let mut older = None;
     for (id, metric, work, unit) in HEADLINES {
-        let line = all
-            .iter()
-            .find(|measured| measured.row.id == id)
-            .and_then(|measured| {
-                let figure = |role| {
-                    let (entry, median) = measured.best(metric, &[role])?;
-                    let is_winner = measured.is_won_by(metric, &entry.server);
-                    Some((entry, bold_if(is_winner, metric.show(median))))
-                };
-                let ((_, ours), (peer, theirs)) = (figure(Role::Ours)?, figure(Role::Peer)?);
-                // A comma in a name begins the settings of a variant.
-                let name = peer.server.split(',').next()?;
-                Some(format!(
-                    "| {work} | {unit} | {ours} | {theirs} ({name}{}) |\n",
-                    mark(peer)
-                ))
-            });
-        text += &line.ok_or(format!(
+        let found = runs.iter().enumerate().find_map(|(age, (run, rows))| {
+            Some((age, run, rows.iter().find(|measured| measured.row.id == id)?))
+        });
+        let Some((age, run, measured)) = found else {
+            continue;
+        };
+        let store = measured.best_of(metric, |entry| {
+            entry.role == Role::Peer && (entry.durable || entry.flushes_content_only)
+        });
+        if STORE_HEADLINES.contains(&id) && store.is_none() {
+            continue;
+        }
+        let figure = |(entry, median): (&Entry, f64)| {
+            let figure = bold_if(measured.is_won_by(metric, &entry.server), metric.show(median));
+            // A comma in a name begins the settings of a variant.
+            let name = entry.server.split(',').next().unwrap_or_default();
+            match entry.role {
+                Role::Peer => format!("{figure} ({name}{})", mark(entry)),
+                Role::Ours | Role::Variant | Role::Floor => figure,
+            }
+        };
+        let [ours, theirs] = [Role::Ours, Role::Peer].map(|role| measured.best(metric, &[role]).map(figure));
+        let (ours, theirs) = ours.zip(theirs).ok_or(format!(
             "cannot update README.md: no results of {id} with another server"
         ))?;
+        if age > 0 {
+            older = Some(&run.machine.commit);
+        }
+        let source = if age > 0 { "¹" } else { "" };
+        let _ = write!(text, "| {work}{source} | {unit} | {ours} | {theirs} |");
+        if has_stores {
+            let _ = write!(text, " {} |", store.map(figure).unwrap_or_default());
+        }
+        text.push('\n');
     }
-    let machine = &results.machine;
-    Ok(format!(
-        "{text}\nMeasured on {} cores ({}), which server and client share; the better figure is bold.\n\
-         \\* This server replies before the disk has an upload, so a power cut can lose it. filegrid replies after.\n",
+    let _ = writeln!(
+        text,
+        "\nMeasured on {} cores ({}), which server and client share; the better figure is bold.\n\
+         \\* This server replies before the disk has an upload, so a power cut can lose it. filegrid replies after.",
         machine.cores,
         machine.name()
-    ))
+    );
+    if text.contains('†') {
+        text.push_str(
+            "† This server flushes the content of an upload before it replies, but not its name.\n",
+        );
+    }
+    if let Some(commit) = older {
+        let _ = writeln!(text, "¹ Measured in an older run, at commit {commit}.");
+    }
+    Ok(text)
 }
 
-/// Formats the section of a machine: the description of its run, and all tables.
-pub(crate) fn section(results: &Results) -> String {
+/// Formats the sections of all runs.
+pub(crate) fn sections(all: &[Results]) -> String {
+    all.iter().map(section).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats the section of a run: its description, and all tables.
+fn section(results: &Results) -> String {
     let machine = &results.machine;
     let about = format!("{}. {}", machine.describe(), results.note);
     let tables = tables(&results.measured());
     format!(
-        "## {}\n\n{}\n\n{}\n{tables}",
+        "## {}{}\n\n{}\n\n{}\n{tables}",
         machine.name(),
+        if results.is_short { ", short run" } else { "" },
         about.trim_end(),
         results.servers
     )
@@ -195,6 +278,8 @@ fn table(rows: &[RowResults]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::metric::Sample;
     use crate::rows;
@@ -247,16 +332,44 @@ mod tests {
         );
     }
 
+    fn saved() -> Vec<Results> {
+        Results::all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap()
+    }
+
+    #[test]
+    fn the_readme_shows_servers_that_flush_and_marks_lines_of_an_older_run() {
+        let complete = saved().into_iter().find(|run| !run.is_short).unwrap();
+        let rates = [
+            ("filegrid", Role::Ours, 9.0),
+            ("peer", Role::Peer, 8.0),
+            ("store", Role::Peer, 1.0),
+        ];
+        let mut row = measured("http-upload-4k", &rates);
+        row.entries[2].flushes_content_only = true;
+        let short = Results::new(
+            complete.machine.clone(),
+            String::new(),
+            String::new(),
+            true,
+            vec![row],
+        );
+        let text = headlines(&[short, complete]).unwrap();
+        assert!(
+            text.contains("16 at a time | files/s | **9** | 8 (peer\\*) | 1 (store†) |\n"),
+            "{text}"
+        );
+        assert!(text.contains("| upload 1 GiB by FTP¹ |"), "{text}");
+    }
+
     #[test]
     fn the_pages_show_the_saved_results() {
-        let results: Results = serde_json::from_str(include_str!("../../../results/amd-epyc.json")).unwrap();
         let (page, readme) = (
             include_str!("../../../../docs/performance.md"),
             include_str!("../../../../README.md"),
         );
-        assert!(page.contains(&section(&results)), "run compare --pages");
+        assert!(page.contains(&sections(&saved())), "run compare --pages");
         assert!(
-            readme.contains(&headlines(&results).unwrap()),
+            readme.contains(&headlines(&saved()).unwrap()),
             "run compare --pages"
         );
     }

@@ -1,4 +1,4 @@
-//! Saved results: one run for each machine, from which the tables of the docs are generated.
+//! Saved results: a complete and a short run for each machine, from which the docs get their tables.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,52 +12,78 @@ use crate::rows;
 /// Folder of the saved results.
 const FOLDER: &str = "bench/results";
 
-/// Results of one machine.
+/// Results of one run.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Results {
     /// Properties of the machine.
     pub(crate) machine: Machine,
     /// Servers with their versions, and the skipped ones.
     pub(crate) servers: String,
-    /// Remark on this run that was added to its file by hand.
+    /// Remark on this run, from `--note`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) note: String,
+    /// True if the run has only the rows and servers of `--short`.
+    #[serde(default)]
+    pub(crate) is_short: bool,
     /// Entries of each row, by row ID.
     rows: BTreeMap<String, Vec<Entry>>,
 }
 
 impl Results {
-    /// Replaces the file of this machine, so that it never mixes the rows of several runs.
-    ///
-    /// # Errors
-    ///
-    /// Message with the file and the cause.
-    pub(crate) fn save(machine: Machine, servers: String, measured: Vec<RowResults>) -> Result<(), String> {
-        let path = Path::new(FOLDER).join(format!("{}.json", machine.slug()));
+    /// Collects the results of a run.
+    pub(crate) fn new(
+        machine: Machine,
+        servers: String,
+        note: String,
+        is_short: bool,
+        measured: Vec<RowResults>,
+    ) -> Self {
         let rows = measured.into_iter().map(|of| (of.row.id.to_owned(), of.entries));
-        let results = Self {
+        Self {
             machine,
             servers,
-            note: String::new(),
+            note,
+            is_short,
             rows: rows.collect(),
-        };
-        let text = serde_json::to_string_pretty(&results).map_err(|error| error.to_string())?;
-        std::fs::create_dir_all(FOLDER)
-            .and_then(|()| std::fs::write(&path, text + "\n"))
-            .map_err(|error| format!("{}: {error}", path.display()))
+        }
     }
 
-    /// Reads the results of all machines, ordered by file name.
+    /// Replaces the complete or the short run of this machine, so that no file mixes several runs.
+    ///
+    /// A complete run also deletes the short one, which is therefore always the newer of the two.
     ///
     /// # Errors
     ///
     /// Message with the file and the cause.
-    pub(crate) fn all() -> Result<Vec<Self>, String> {
-        let folder = std::fs::read_dir(FOLDER).map_err(|error| format!("{FOLDER}: {error}"))?;
+    pub(crate) fn save(&self) -> Result<(), String> {
+        let file = |suffix: &str| Path::new(FOLDER).join(format!("{}{suffix}.json", self.machine.slug()));
+        let (complete, short) = (file(""), file("-short"));
+        let path = if self.is_short { &short } else { &complete };
+        let text = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
+        std::fs::create_dir_all(FOLDER)
+            .and_then(|()| std::fs::write(path, text + "\n"))
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+        if !self.is_short && short.exists() {
+            std::fs::remove_file(&short).map_err(|error| format!("{}: {error}", short.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Reads all runs of the repository at `root`, ordered by machine, the short run first.
+    ///
+    /// # Errors
+    ///
+    /// Message with the file and the cause.
+    pub(crate) fn all(root: &Path) -> Result<Vec<Self>, String> {
+        let folder = std::fs::read_dir(root.join(FOLDER)).map_err(|error| format!("{FOLDER}: {error}"))?;
         let mut paths: Vec<PathBuf> = folder.flatten().map(|entry| entry.path()).collect();
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
-        paths.sort();
-        paths.iter().map(|path| read(path)).collect()
+        let mut all = paths
+            .iter()
+            .map(|path| read(path))
+            .collect::<Result<Vec<_>, _>>()?;
+        all.sort_by_key(|run| (run.machine.slug(), !run.is_short));
+        Ok(all)
     }
 
     /// Returns the results in the order of the rows on the page.

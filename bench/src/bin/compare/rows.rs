@@ -36,6 +36,8 @@ impl Row {
 pub(crate) enum Work {
     /// Uploads, downloads or archives of files.
     Transfer(Transfer),
+    /// Uploads or downloads of a client behind the delay line.
+    Distant(Transfer),
     /// Range request for the second half of an archive.
     Resume,
     /// Recursive listing over HTTP.
@@ -73,6 +75,18 @@ pub(crate) struct Transfer {
     pub(crate) connections: usize,
     /// Cipher of SSH connections.
     pub(crate) cipher: Option<&'static str>,
+}
+
+impl Transfer {
+    /// Returns the same work with fewer small files. Transfers of large files stay as they are.
+    pub(crate) fn divided_by(self, divisor: u64) -> Self {
+        let divisor = if self.bytes < MIB { divisor } else { 1 };
+        Self {
+            files: self.files.div_ceil(divisor),
+            requests: self.requests.div_ceil(divisor),
+            ..self
+        }
+    }
 }
 
 /// Metrics for large files.
@@ -137,6 +151,7 @@ pub(crate) fn all() -> Vec<Row> {
     let mut rows = http();
     rows.extend(ftp());
     rows.extend(sftp());
+    rows.extend(distant());
     rows.extend(others());
     rows
 }
@@ -160,6 +175,23 @@ pub(crate) fn relayed() -> Vec<Row> {
         "sftp-get-4k",
     ];
     all().into_iter().filter(|row| IDS.contains(&row.id)).collect()
+}
+
+/// Returns the rows of a short run: small files, concurrent large uploads and distant clients.
+pub(crate) fn short() -> Vec<Row> {
+    const IDS: [&str; 9] = [
+        "http-upload-8",
+        "http-upload-4k",
+        "http-download-4k",
+        "http-upload-4k-64",
+        "http-upload-64k",
+        "http-download-64k",
+        "ftp-stor-4k",
+        "ftp-retr-4k",
+        "sftp-put-4k",
+    ];
+    let is_part = |row: &Row| IDS.contains(&row.id) || matches!(row.work, Work::Distant(_));
+    all().into_iter().filter(is_part).collect()
 }
 
 fn http() -> Vec<Row> {
@@ -286,6 +318,38 @@ fn sftp() -> Vec<Row> {
         ssh(4 * KIB, 1_000, 1, CHACHA),
         1_000,
     ));
+    rows
+}
+
+fn distant() -> Vec<Row> {
+    const BYTES: u64 = 256 * MIB;
+    let tables = [
+        both(
+            ["distant-https-upload", "distant-https-download"],
+            "HTTPS, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
+            of(Service::Https, BYTES, 1, 1),
+            1,
+        ),
+        both(
+            ["distant-ftps-stor", "distant-ftps-retr"],
+            "FTPS, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
+            of(Service::Ftps, BYTES, 1, 1),
+            1,
+        ),
+        both(
+            ["distant-sftp-put", "distant-sftp-get"],
+            "SFTP, 256 MiB over 1 Gbit/s with a round trip of 50 ms",
+            ssh(BYTES, 1, 1, AES),
+            1,
+        ),
+    ];
+    let mut rows = tables.concat();
+    for row in &mut rows {
+        if let Work::Transfer(of) = row.work {
+            row.work = Work::Distant(of);
+            row.metrics = &[Metric::MibPerSecond];
+        }
+    }
     rows
 }
 

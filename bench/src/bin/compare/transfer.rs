@@ -6,6 +6,7 @@ use loadtest::cli::Cipher;
 use loadtest::connect::Servers;
 use loadtest::files::Files;
 use loadtest::payload::Content;
+use loadtest::prng;
 use loadtest::profile::{Mix, Operation, Profile};
 use loadtest::resource_usage::ResourceUsage;
 use loadtest::results::RunResults;
@@ -14,14 +15,16 @@ use loadtest::schedule::{Pace, Until};
 use loadtest::sizes::Sizes;
 use loadtest::thresholds::Thresholds;
 
+use crate::delay_line;
 use crate::metric::{Metric, Sample};
 use crate::rows::Transfer;
 use crate::servers::{Endpoint, RunningServer};
 
-/// Seed for sizes and content, the same for all servers.
-const SEED: u64 = 4711;
 /// Timeout of a request, plus one second for each MiB.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Depth of a distant SFTP client: 16 MiB in flight, over twice the bandwidth-delay product.
+const DISTANT_DEPTH: u8 = 4;
 
 /// Options of a round.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +48,34 @@ pub(crate) fn measure(
     of: Transfer,
     round: Round<'_>,
 ) -> Result<Sample, String> {
-    let outcome = loadtest::run::run(plan(server, door, of, round))?;
+    run(plan(server, door, of, round))
+}
+
+/// Works like [`measure`], with a client that is behind the delay line.
+///
+/// # Errors
+///
+/// The same as [`measure`], and if the delay line cannot be set up.
+pub(crate) fn measure_distant(
+    server: &RunningServer,
+    door: &Endpoint,
+    of: Transfer,
+    round: Round<'_>,
+) -> Result<Sample, String> {
+    let mut plan = plan(server, door, of, round);
+    if let Access::Sftp(access) = &mut plan.access {
+        access.depth = DISTANT_DEPTH;
+    }
+    delay_line::with(|| run(plan))
+}
+
+/// Runs the load generator and returns its measurements.
+///
+/// # Errors
+///
+/// The same as [`measure`].
+pub(crate) fn run(plan: RunConfig) -> Result<Sample, String> {
+    let outcome = loadtest::run::run(plan)?;
     let figures = outcome.results;
     if let Some(error) = figures.errors.first() {
         return Err(format!(
@@ -84,7 +114,7 @@ pub(crate) fn delete(
     let runtime = runtime.map_err(|error| error.to_string())?;
     let deleted = runtime.block_on(async {
         servers.log_in().await?;
-        let (content, files) = (Content::new(SEED), plan.files.clone().into());
+        let (content, files) = (Content::new(plan.seed), plan.files.clone().into());
         match servers.session(0, &content, &files, false) {
             Some(mut session) => session.delete(&plan.files.root).await,
             None => Ok(()),
@@ -99,6 +129,11 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
     if let (Access::Sftp(access), Some(cipher)) = (&mut access, of.cipher) {
         access.cipher = <Cipher as clap::ValueEnum>::from_str(cipher, false).ok();
     }
+    // Each directory has its own content, the same for all servers. Garage would store repeated content only once.
+    let seed = round
+        .root
+        .bytes()
+        .fold(0, |seed, byte| prng::hash(seed, byte.into()));
     let profile = match of.operation {
         Operation::Upload => Profile::Upload,
         Operation::Download => Profile::Download,
@@ -113,7 +148,7 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
         files: Files {
             root: format!("{}{}", door.base, round.root),
             sizes: Sizes::Fixed(of.bytes),
-            seed: SEED,
+            seed,
             prepared: if profile.is_prepared() { of.files } else { 0 },
             // As many names as requests, so that each upload creates a new file.
             slots: of.requests,
@@ -127,7 +162,7 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
         verify: round.verify,
         timeout: TIMEOUT,
         grace: TIMEOUT,
-        seed: SEED,
+        seed,
         pids: vec![server.pid],
         settle: true,
         keep: true,

@@ -51,7 +51,7 @@ impl Account {
 }
 
 /// Runs a command with `input` on its standard input.
-fn run(command: &mut Command, input: &str) -> Result<(), String> {
+pub(super) fn run(command: &mut Command, input: &str) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let failed = |error: std::io::Error| format!("{name}: {error}");
     let mut child = command.stdin(Stdio::piped()).spawn().map_err(failed)?;

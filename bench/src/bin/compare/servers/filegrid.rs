@@ -17,7 +17,8 @@ use super::{
 };
 use crate::http::{authorization, request_json};
 
-pub(super) fn kind() -> ServerKind {
+/// Returns the node with its default settings.
+pub(crate) fn kind() -> ServerKind {
     use Service::{Ftp, Ftps, Http, Https, Sftp};
     ServerKind {
         name: "filegrid",
@@ -28,6 +29,22 @@ pub(super) fn kind() -> ServerKind {
         version: || programs::ours("filegrid").map(|_| env!("CARGO_PKG_VERSION").to_owned()),
         start: |place| start(place, LOG_FILTER),
         ..PEER
+    }
+}
+
+/// Returns the variant that runs the program of `--baseline`.
+pub(crate) fn baseline() -> ServerKind {
+    ServerKind {
+        name: "filegrid, baseline",
+        role: Role::Variant,
+        start: |place| {
+            let place = ServerEnvironment {
+                program: place.baseline.clone(),
+                ..place.clone()
+            };
+            start(&place, LOG_FILTER)
+        },
+        ..kind()
     }
 }
 
@@ -134,6 +151,7 @@ fn start_for_put(place: &ServerEnvironment) -> Result<RunningServer, String> {
         store: Store::Put,
         directories: Directories::Mkcol,
         headers: authorization(&http)?,
+        signer: None,
         archive: None,
         trust: place.trust.clone(),
     };
@@ -152,10 +170,17 @@ fn launch(
     admin: &str,
     settings: &[(&str, &str)],
 ) -> Result<(Process, Value), String> {
-    let program =
-        programs::ours("filegrid").ok_or("not built; run cargo build --profile dist -p filegrid")?;
+    let program = place.program.clone().or_else(|| programs::ours("filegrid"));
+    let program = program.ok_or("not built; run cargo build --profile dist -p filegrid")?;
     let data = place.directory.join("data");
-    let mut command = Command::new(program);
+    let mut command = match place.launcher.split_first() {
+        Some((launcher, arguments)) => {
+            let mut command = Command::new(launcher);
+            command.args(arguments).arg(program);
+            command
+        }
+        None => Command::new(program),
+    };
     for door in ["--listen", "--listen-tls", "--ftp", "--ftps", "--sftp"] {
         command.args([door, "127.0.0.1:0"]);
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::ServerKind;
-use super::programs::PEERS;
+use super::programs::{CONDA, PEERS};
 
 /// Source of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,19 +20,19 @@ pub(crate) enum Install {
     Unpack(&'static [&'static str]),
     /// Installed with pip: package and version.
     Pip(&'static str),
+    /// Installed with micromamba from conda-forge, in an environment of its own.
+    Conda(&'static str),
     /// Installed with cargo: crate and version.
     Cargo(&'static str),
     /// Installed with cargo from a separate workspace of this repository, given by its directory.
     Workspace(&'static str),
-    /// Not available as a package.
-    Nowhere,
 }
 
 /// Installs a server.
 ///
 /// # Errors
 ///
-/// If the installation fails or no package exists.
+/// If the installation fails.
 pub(crate) fn install(kind: &ServerKind) -> Result<(), String> {
     let peers = std::env::current_dir()
         .map_err(|error| error.to_string())?
@@ -62,7 +62,10 @@ pub(crate) fn install(kind: &ServerKind) -> Result<(), String> {
             .args(["install", "--quiet", "--locked", "--root"])
             .arg(&peers)
             .args(["--path", directory])),
-        Install::Nowhere => Err("no package available".to_owned()),
+        Install::Conda(package) => run(Command::new("micromamba")
+            .args(["create", "-qy", "--override-channels", "-c", "conda-forge", "-p"])
+            .arg(peers.join(CONDA).join(package))
+            .arg(package)),
     }
 }
 

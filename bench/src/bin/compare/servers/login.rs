@@ -28,5 +28,6 @@ pub(super) fn sftp() -> Access {
         key: None,
         host_keys: None,
         cipher: None,
+        depth: 1,
     })
 }

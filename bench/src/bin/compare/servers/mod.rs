@@ -7,9 +7,11 @@ mod copyparty;
 mod dufs;
 mod filegrid;
 mod floor;
+mod garage;
 mod install;
 mod libunftp;
 mod login;
+mod minio;
 mod miniserve;
 mod nginx;
 mod openssh;
@@ -18,8 +20,11 @@ mod proftpd;
 mod programs;
 mod pure_ftpd;
 mod rclone;
+mod s3;
+mod seaweedfs;
 mod vsftpd;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -30,7 +35,7 @@ use loadtest::tls::Trust;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::check::check;
-pub(crate) use self::filegrid::TwoAssociations;
+pub(crate) use self::filegrid::{TwoAssociations, baseline, kind as filegrid};
 pub(crate) use self::install::{Install, install};
 use self::process::Process;
 
@@ -88,6 +93,12 @@ pub(crate) struct ServerKind {
     pub(crate) needs_root: bool,
     /// True if an acknowledged upload survives a power cut.
     pub(crate) durable: bool,
+    /// True if the server flushes the content of an upload before the reply, but not its name.
+    pub(crate) flushes_content_only: bool,
+    /// True if a directory can be deleted, in the file system or by one request.
+    pub(crate) deletes_directories: bool,
+    /// Divisor of the number of small files in a round, for servers that would need minutes for all.
+    pub(crate) divisor: u64,
     /// Source of the server.
     pub(crate) install: Install,
     /// Returns the installed version, if any.
@@ -106,7 +117,6 @@ impl ServerKind {
     /// Returns the reason why the server cannot run here, if any.
     pub(crate) fn missing(&self) -> Option<&'static str> {
         match (self.version)() {
-            None if self.install == Install::Nowhere => Some("no package available"),
             None => Some("not installed"),
             Some(_) if self.needs_root && !rustix::process::geteuid().is_root() => Some("needs root"),
             Some(_) => None,
@@ -122,12 +132,15 @@ const PEER: ServerKind = ServerKind {
     lists_trees: false,
     needs_root: false,
     durable: false,
-    install: Install::Nowhere,
+    flushes_content_only: false,
+    deletes_directories: true,
+    divisor: 1,
+    install: Install::Ours,
     version: || None,
-    start: |_| Err("no package available".to_owned()),
+    start: |_| Err("the server has no start function".to_owned()),
 };
 
-/// Environment of a server: its directory and certificate.
+/// Environment of a server: its directory and certificate, and the programs of filegrid.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerEnvironment {
     /// Absolute path of an empty directory, on the disk to measure.
@@ -138,9 +151,29 @@ pub(crate) struct ServerEnvironment {
     pub(crate) key: PathBuf,
     /// Verification of the server's certificate by clients.
     pub(crate) trust: Trust,
+    /// Program `filegrid`; `None` selects the one beside this program.
+    pub(crate) program: Option<PathBuf>,
+    /// Second program `filegrid`, to compare with the first.
+    pub(crate) baseline: Option<PathBuf>,
+    /// Command that runs `filegrid` in its own process, such as a profiler; usually empty.
+    pub(crate) launcher: Vec<OsString>,
 }
 
 impl ServerEnvironment {
+    /// Creates a subdirectory, and returns the environment for a server in it.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be created.
+    pub(crate) fn below(&self, name: &str) -> Result<Self, String> {
+        let directory = self.directory.join(name);
+        std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        Ok(Self {
+            directory,
+            ..self.clone()
+        })
+    }
+
     /// Creates the directory of served files.
     fn files(&self) -> Result<PathBuf, String> {
         let files = self.directory.join("files");
@@ -163,6 +196,7 @@ impl ServerEnvironment {
             store,
             directories,
             headers: String::new(),
+            signer: None,
             archive: archive.map(str::to_owned),
             trust: self.trust.clone(),
         })
@@ -263,11 +297,9 @@ pub(crate) fn all() -> Vec<ServerKind> {
         miniserve::kind(),
         miniserve::tls(),
         rclone::webdav(),
-        ServerKind {
-            name: "SeaweedFS",
-            speaks: &[Service::Http],
-            ..PEER
-        },
+        minio::kind(),
+        garage::kind(),
+        seaweedfs::kind(),
         vsftpd::kind(),
         proftpd::kind(),
         pure_ftpd::kind(),

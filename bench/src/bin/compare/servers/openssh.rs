@@ -50,6 +50,7 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
         key: Some(user),
         host_keys: None,
         cipher: None,
+        depth: 1,
     });
     let door = Endpoint {
         // Another root for paths needs a chroot, which requires that root owns the directory and all its

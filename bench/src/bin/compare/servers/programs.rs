@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Directory of programs that `--install` provides.
 pub(super) const PEERS: &str = "target/peers";
+/// Directory below [`PEERS`] with an environment for each package of conda-forge.
+pub(super) const CONDA: &str = "conda";
 /// Maximum time for a program to print its version.
 const SAID_WITHIN: Duration = Duration::from_secs(5);
 
@@ -105,6 +107,22 @@ fn libraries(root: &Path) -> OsString {
         .flatten()
         .map(|entry| entry.path());
     std::env::join_paths(directories.filter(|path| path.is_dir())).unwrap_or_default()
+}
+
+/// Returns a command that runs a program of a package of conda-forge.
+pub(super) fn conda_command(package: &str, name: &str) -> Command {
+    Command::new(Path::new(PEERS).join(CONDA).join(package).join("bin").join(name))
+}
+
+/// Returns the version of an installed package of conda-forge. Some programs print only a commit.
+pub(super) fn conda_version(package: &str) -> Option<String> {
+    let records = Path::new(PEERS).join(CONDA).join(package).join("conda-meta");
+    std::fs::read_dir(records).ok()?.flatten().find_map(|record| {
+        // The name of a record is PACKAGE-VERSION-BUILD.json.
+        let name = record.file_name().into_string().ok()?;
+        let (name, version) = name.rsplit_once('-')?.0.rsplit_once('-')?;
+        (name == package).then(|| version.to_owned())
+    })
 }
 
 /// Returns the path of another program of this workspace, beside this one.

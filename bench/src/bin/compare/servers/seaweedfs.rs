@@ -1,0 +1,105 @@
+//! SeaweedFS with a master, a volume server and a filer in one process.
+//!
+//! Clients use the HTTP API of the filer, because the S3 gateway ignores the setting `fsync`. The volume server
+//! flushes the content before the reply, but the filer does not flush its database of names.
+
+use std::process::Stdio;
+
+use loadtest::run_config::{Directories, Store};
+
+use super::process::{Process, free_address};
+use super::programs::{conda_command, conda_version};
+use super::{Endpoint, FILES, Install, PEER, RunningServer, ServerEnvironment, ServerKind, Service, account};
+use crate::http::{Request, send_request};
+
+const PACKAGE: &str = "seaweedfs";
+/// Directory of the files on the filer.
+const BASE: &str = "/bench";
+
+pub(super) fn kind() -> ServerKind {
+    ServerKind {
+        name: "SeaweedFS",
+        speaks: &[Service::Http],
+        flushes_content_only: true,
+        deletes_directories: false,
+        divisor: 4,
+        install: Install::Conda(PACKAGE),
+        version: || conda_version(PACKAGE),
+        start,
+        ..PEER
+    }
+}
+
+fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
+    let (master, master_grpc, filer) = (free_address()?, free_address()?, free_address()?);
+    let ports = [
+        ("master.port", master),
+        ("master.port.grpc", master_grpc),
+        ("filer.port", filer),
+        ("filer.port.grpc", free_address()?),
+        ("volume.port", free_address()?),
+        ("volume.port.grpc", free_address()?),
+    ];
+    let mut command = conda_command(PACKAGE, "weed");
+    command
+        .args([
+            "-logtostderr",
+            "server",
+            "-filer",
+            "-ip=127.0.0.1",
+            "-master.peers=none",
+        ])
+        .args([
+            "-master.telemetry=false",
+            "-volume.max=100",
+            "-volume.preStopSeconds=0",
+        ])
+        .args(ports.map(|(name, address)| format!("-{name}={}", address.port())))
+        .arg("-dir")
+        .arg(place.files()?);
+    let mut process = Process::start(&mut command, &place.directory)?;
+    process.wait_for_port(filer)?;
+    let mut shell = conda_command(PACKAGE, "weed");
+    shell
+        .args(["shell", &format!("-master={master}.{}", master_grpc.port())])
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    account::run(
+        &mut shell,
+        &format!("fs.configure -locationPrefix={BASE}/ -fsync -apply\n"),
+    )?;
+    let access = place.http(Store::Put, Directories::Implied, None);
+    let door = Endpoint {
+        base: BASE.to_owned(),
+        ..Endpoint::new(Service::Http, &format!("http://{filer}"), access, FILES)?
+    };
+    let mut create = |route: &str, body: &[u8]| {
+        let request = Request {
+            method: "PUT",
+            route,
+            fields: "",
+            body,
+        };
+        process.wait_for("upload", || {
+            let head = send_request(&door, &request, &mut |_| {}).ok()?;
+            (head.status == 201).then_some(())
+        })
+    };
+    // A new master delays one of the first uploads by some seconds, which no round may include.
+    for number in 0..2 {
+        create(&format!("{BASE}/first-{number}"), &[0; 4096])?;
+    }
+    // The shell reports success also if its command has failed.
+    let mut rules = Vec::new();
+    let request = Request {
+        method: "GET",
+        route: "/etc/seaweedfs/filer.conf",
+        fields: "",
+        body: &[],
+    };
+    send_request(&door, &request, &mut |piece| rules.extend_from_slice(piece))?;
+    if !String::from_utf8_lossy(&rules).contains(BASE) {
+        return Err("cannot enable fsync: the filer has not stored the rule".to_owned());
+    }
+    Ok(RunningServer::new(process, vec![door], None))
+}
