@@ -2,7 +2,13 @@
 //!
 //! A route sends all packets for 127.0.0.1 into a TUN device. Threads read them, and write them back when they
 //! are due. So TCP sees the round trip and its windows count, and the kernel needs no `netem`.
-#![allow(unsafe_code, reason = "there is no safe wrapper for TUNSETIFF")]
+//!
+//! The MTU is that of Ethernet, because TCP tunes its buffers erratically with huge segments. To save CPU, the
+//! device passes up to 64 KiB as one packet (segmentation offload).
+#![allow(
+    unsafe_code,
+    reason = "there is no safe wrapper for the calls that configure a TUN device"
+)]
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -11,14 +17,16 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use loadtest::clock;
-use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
+use rustix::ioctl::{IntegerSetter, Opcode, Updater, ioctl, opcode};
 
 /// Delay of each direction.
 const DELAY: Duration = Duration::from_millis(25);
 /// Time to transmit one byte at 1 Gbit/s.
 const BYTE_TIME: Duration = Duration::from_nanos(8);
-/// Size of the largest packet. Smaller packets would cost more CPU than the servers.
-const MTU_BYTES: usize = 65_000;
+/// Size of `struct virtio_net_hdr`, which precedes each packet and describes its segments.
+const OFFLOAD_HEADER_BYTES: usize = 10;
+/// Size of the largest packet, with that header.
+const PACKET_MAX_BYTES: usize = OFFLOAD_HEADER_BYTES + (64 << 10);
 /// Name of the TUN device.
 const DEVICE: &str = "delay";
 /// Socket buffers while the link exists. The usual maximum of 4 MiB would limit every sender.
@@ -46,7 +54,7 @@ pub(crate) fn with<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, Str
     let mut directions = [Direction::start(&device)?, Direction::start(&device)?];
     // The threads end when the device is deleted.
     std::thread::spawn(move || {
-        let mut buffer = vec![0; MTU_BYTES];
+        let mut buffer = vec![0; PACKET_MAX_BYTES];
         while let Ok(length) = (&device).read(&mut buffer) {
             let packet = buffer.get(..length).unwrap_or_default();
             let [up, down] = &mut directions;
@@ -67,7 +75,7 @@ fn routes() -> String {
          echo 1 > conf/{DEVICE}/route_localnet; echo 1 > conf/{DEVICE}/accept_local\n\
          echo 0 > conf/{DEVICE}/rp_filter; echo 0 > conf/all/rp_filter\n\
          echo 1 > tcp_no_metrics_save; ip tcp_metrics flush all 2>/dev/null || true\n\
-         ip link set {DEVICE} mtu {MTU_BYTES} txqueuelen 10000 up\n\
+         ip link set {DEVICE} mtu 1500 txqueuelen 10000 up\n\
          if [ -z \"$(ip rule list pref 1)\" ]; then\n\
          ip rule add pref 2 lookup local; ip rule add pref 1 iif lo lookup 1; ip rule delete pref 0\n\
          fi\n\
@@ -96,22 +104,34 @@ struct InterfaceRequest {
 /// Creates the TUN device.
 fn open() -> std::io::Result<File> {
     const TUNSETIFF: Opcode = opcode::write::<i32>(b'T', 202);
+    const TUNSETOFFLOAD: Opcode = opcode::write::<u32>(b'T', 208);
+    const TUN_F_CSUM: usize = 0x01;
+    const TUN_F_TSO4: usize = 0x02;
+    const IFF_VNET_HDR: u16 = 0x4000;
     const IFF_TUN: u16 = 0x0001;
     const IFF_NO_PI: u16 = 0x1000;
     let device = File::options().read(true).write(true).open("/dev/net/tun")?;
     let mut request = InterfaceRequest {
         name: [0; 16],
-        flags: IFF_TUN | IFF_NO_PI,
+        flags: IFF_TUN | IFF_NO_PI | IFF_VNET_HDR,
         rest: [0; 22],
     };
     request.name.as_mut_slice().write_all(DEVICE.as_bytes())?;
     // SAFETY: TUNSETIFF reads and writes a `struct ifreq`, and `request` has its size and layout.
     unsafe { ioctl(&device, Updater::<TUNSETIFF, _>::new(&mut request)) }?;
+    // SAFETY: TUNSETOFFLOAD takes its flags by value and accesses no memory.
+    unsafe {
+        ioctl(
+            &device,
+            IntegerSetter::<TUNSETOFFLOAD>::new_usize(TUN_F_CSUM | TUN_F_TSO4),
+        )
+    }?;
     Ok(device)
 }
 
 /// Tells the two directions of a connection apart, whose addresses are equal.
 fn has_lower_source_port(packet: &[u8]) -> bool {
+    let packet = packet.get(OFFLOAD_HEADER_BYTES..).unwrap_or_default();
     let header = usize::from(packet.first().map_or(0, |first| first & 0x0f)) * 4;
     packet.get(header..header + 2) < packet.get(header + 2..header + 4)
 }
@@ -159,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_directions_of_a_connection_have_different_queues() {
-        let packet = |ports: [u8; 4]| [[0x45; 20].as_slice(), &ports].concat();
+        let packet = |ports: [u8; 4]| [[0; OFFLOAD_HEADER_BYTES].as_slice(), &[0x45; 20], &ports].concat();
         assert!(has_lower_source_port(&packet([1, 255, 2, 0])));
         assert!(!has_lower_source_port(&packet([2, 0, 1, 255])));
         assert!(!has_lower_source_port(&[]));

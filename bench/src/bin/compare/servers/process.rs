@@ -28,6 +28,8 @@ pub(super) struct Process {
     begun: Instant,
     /// Time from the start to the first accepted connection.
     opened_after: Option<Duration>,
+    /// Files outside the server's directory that are deleted after its end.
+    pub(super) leftovers: Vec<PathBuf>,
 }
 
 impl Process {
@@ -54,6 +56,7 @@ impl Process {
             log,
             begun,
             opened_after: None,
+            leftovers: Vec::new(),
         })
     }
 
@@ -158,6 +161,10 @@ impl Drop for Process {
             let _ = pidfd_send_signal(one, Signal::KILL);
         }
         let _ = self.child.wait();
+        for path in &self.leftovers {
+            // The server may have deleted it.
+            let _ = std::fs::remove_file(path);
+        }
     }
 }
 

@@ -58,6 +58,11 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
         .arg("-dir")
         .arg(place.files()?);
     let mut process = Process::start(&mut command, &place.directory)?;
+    // Each service has a Unix socket, and most of their paths cannot be configured.
+    process.leftovers.extend(ports.map(|(name, address)| {
+        let service = name.replace(".port", "").replace('.', "-");
+        format!("/tmp/seaweedfs-{service}-{}.sock", address.port()).into()
+    }));
     process.wait_for_port(filer)?;
     let mut shell = conda_command(PACKAGE, "weed");
     shell
@@ -85,7 +90,7 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
             (head.status == 201).then_some(())
         })
     };
-    // A new master delays one of the first uploads by some seconds, which no round may include.
+    // The first uploads create the volumes, which can take seconds that no round may include.
     for number in 0..2 {
         create(&format!("{BASE}/first-{number}"), &[0; 4096])?;
     }
