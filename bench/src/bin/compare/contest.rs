@@ -211,7 +211,7 @@ impl<'a> Contest<'a> {
         let mut entries: Vec<(&ServerKind, Entry, usize)> = kinds
             .iter()
             .filter(takes_part)
-            .map(|kind| (*kind, entry(kind), self.rounds))
+            .map(|kind| (*kind, entry(kind), self.rounds.min(kind.rounds_max)))
             .collect();
         for round in 0..=self.rounds {
             entries.retain_mut(|(kind, entry, rounds)| {

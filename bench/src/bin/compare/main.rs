@@ -200,6 +200,10 @@ fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
     if options.short {
         let is_listed = |kind: &ServerKind| SHORT_SERVERS.iter().any(|name| kind.name.starts_with(name));
         kinds.retain(|kind| kind.role == Role::Ours || is_listed(kind));
+        // Further rounds of the slow servers would take a quarter of the run.
+        for kind in kinds.iter_mut().filter(|kind| kind.divisor > 1) {
+            kind.rounds_max = 1;
+        }
         rows = rows::short();
     }
     if options.baseline.is_some() {
