@@ -22,10 +22,10 @@ pub(crate) const REGISTRY_BARRIER_MS: u64 = 1000;
 pub const TAKE_OVER_MAX_BYTES: usize = 1 << 20;
 /// Rejected changes kept for each log of a node: enough to find the cause, however many a node sends.
 pub(crate) const REJECTED_KEPT_MAX_COUNT: u64 = 1000;
-/// Block cache for the rows of a member.
-pub(crate) const STORE_CACHE_BYTES: u64 = 256 << 20;
+/// Block cache for the rows of a member on a machine with few cores.
+pub(crate) const STORE_CACHE_BYTES: u64 = 32 << 20;
 /// Rows kept in memory before they are written to a table file.
-pub(crate) const STORE_MEMTABLE_BYTES: u64 = 64 << 20;
+pub(crate) const STORE_MEMTABLE_BYTES: u64 = 32 << 20;
 /// One page of a tree listing: takes a shard or a member about a millisecond.
 pub(crate) const LIST_PAGE_MAX_BYTES: usize = 64 << 10;
 /// Maximum time that a listing waits for changes that it must include.

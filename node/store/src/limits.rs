@@ -35,10 +35,14 @@ const _: () = assert!(INLINE_MAX_BYTES < BATCH_TARGET_BYTES);
 
 /// Divisor for the share of file descriptors reserved for files and data connections: a quarter.
 pub const FILES_DESCRIPTORS_PART: u64 = 4;
-/// Block cache of the local tree.
-pub(crate) const TREE_CACHE_BYTES: u64 = 256 << 20;
-/// Size at which the local tree writes a memtable to disk.
-pub(crate) const TREE_MEMTABLE_BYTES: u64 = 64 << 20;
+/// Block cache of the local tree on a machine with few cores.
+pub(crate) const TREE_CACHE_BYTES: u64 = 64 << 20;
+/// Memory of a full table of the write buffer: some 50,000 small files. There are up to two.
+pub(crate) const TREE_TABLE_BYTES: usize = 32 << 20;
+/// Age at which a table is written although it is not full. This limits the replay after a kill.
+pub(crate) const TREE_TABLE_MAX_S: u64 = 5;
+/// Size at which a new local tree writes its memtable to disk. Only short tables pass through it.
+pub(crate) const TREE_MEMTABLE_BYTES: u64 = 16 << 20;
 /// Newest changes of a log that stay in memory for log shipping: some 10,000.
 ///
 /// A cursor that is further behind reads them from the log.

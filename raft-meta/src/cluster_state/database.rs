@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_common::fjall_cache::cache_bytes;
 use filegrid_common::fjall_journal::sync_journal;
 use filegrid_tree::{View, ViewError, Visit};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable as _, Snapshot};
@@ -47,7 +48,7 @@ impl Live {
         // the rest, which the Raft log then applies again.
         let database = Database::builder(path)
             .manual_journal_persist(true)
-            .cache_size(STORE_CACHE_BYTES)
+            .cache_size(cache_bytes(STORE_CACHE_BYTES))
             // A single worker would not flush a full memtable during a compaction, and the memtable would grow
             // without a limit.
             .worker_threads(2)

@@ -141,7 +141,7 @@ impl Committer {
         for (blob, place) in copies {
             applier.moved(*blob, *place)?;
         }
-        self.write_rows(applier, &self.applied.get())
+        self.write_rows(applier.finish(&self.applied_state(self.applied.get()))?)
     }
 
     fn note_copies(&self, places: &[(BlobId, RecordLocation)]) {

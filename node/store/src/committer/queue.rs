@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use filegrid_base::{clock, uring};
 use filegrid_tree::{BlobId, Change};
+use foldhash::HashMap;
 use futures::channel::oneshot;
 
-use super::apply::{AppliedState, Applier};
+use super::apply::{Applied, AppliedState, Applier};
 use super::commit::ChangePins;
 use super::consumer_rows::ConsumerRow;
 use super::events::EventRows;
@@ -211,12 +212,14 @@ impl Committer {
                 }
             }
         }
-        self.write_rows(applier, position)
+        let applied = applier.finish(&self.applied_state(*position))?;
+        // The store would keep the replaced rows for an open snapshot.
+        drop(view);
+        self.write_rows(applied)
     }
 
-    /// Writes the rows that an applier has collected, and the applied position.
-    pub(super) fn write_rows(&self, applier: Applier<'_>, position: &Position) -> Result<(), StoreError> {
-        let applied = applier.finish(&self.applied_state(*position))?;
+    /// Writes the rows that an applier has collected.
+    pub(super) fn write_rows(&self, applied: Applied) -> Result<(), StoreError> {
         self.note_background_work(&applied.rows);
         self.rows.write(applied.rows)?;
         for association in &applied.events {

@@ -1,31 +1,26 @@
-//! Key-value store on fjall, an LSM tree.
+//! Key-value store of a running node: a write buffer, an LSM tree of fjall, and its copy.
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_common::atomic_file::set_aside;
-use filegrid_common::fjall_journal::sync_journal;
 use filegrid_common::threads;
-use filegrid_tree::{View, ViewError, Visit};
-use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot};
-use futures::channel::oneshot;
+use filegrid_tree::{View, ViewError};
+use futures::executor::block_on;
 use futures::future::BoxFuture;
 
 use super::checkpoint::{self, CheckpointError};
 use super::checkpoint_schedule::Copies;
 use super::damage::Damage;
 use super::known_directories::SnapshotView;
+use super::lsm_tree::LsmTree;
+use super::write_buffer::WriteBuffer;
 use super::{KvBatch, KvError, KvStore, RowChanges};
-use crate::limits::{TREE_CACHE_BYTES, TREE_MEMTABLE_BYTES};
-
-/// Number of full memtables that may wait before the committers wait. fjall blocks at four.
-const MEMTABLES_WAITING_MAX_COUNT: u64 = 2;
-/// Number of table runs that may wait for compaction before the committers wait. fjall blocks at 30.
-const RUNS_WAITING_MAX_COUNT: usize = 20;
+use crate::limits::TREE_TABLE_BYTES;
 
 /// Slots of the record of changes, which take 512 KiB.
 const CHANGES_SLOTS_COUNT: usize = 1 << 16;
@@ -43,10 +38,7 @@ const REBUILD_STEP_ROWS: usize = 10_000;
 ///
 /// If it is damaged on the disk, the next start rebuilds it from the copy beside it and the logs.
 pub struct FjallStore {
-    directory: PathBuf,
-    memtable_bytes: u64,
-    database: Database,
-    keyspace: Keyspace,
+    buffer: WriteBuffer,
     damage: Arc<Damage>,
     copies: Arc<Copies>,
     changes: Arc<RowChanges>,
@@ -59,10 +51,22 @@ impl FjallStore {
     ///
     /// If the directory cannot be used, or its content is damaged and there is no intact copy.
     pub fn open(path: &Path) -> Result<Self, KvError> {
+        Self::open_with(path, TREE_TABLE_BYTES)
+    }
+
+    /// Opens a store whose write buffer has tables of a given size.
+    pub(super) fn open_with(path: &Path, table_bytes: usize) -> Result<Self, KvError> {
         let damage = Arc::new(Damage::of(path).map_err(|error| KvError(error.to_string()))?);
         damage.watch_panics();
         let copies = Arc::new(Copies::open(path.with_extension("copy")));
-        let open = || Self::open_with(path, TREE_MEMTABLE_BYTES, (&damage, &copies));
+        let open = || {
+            Ok::<_, KvError>(Self {
+                buffer: WriteBuffer::start(LsmTree::open(path, &damage)?, table_bytes)?,
+                damage: Arc::clone(&damage),
+                copies: Arc::clone(&copies),
+                changes: Arc::new(RowChanges::new(CHANGES_SLOTS_COUNT)),
+            })
+        };
         let is_new = !path.exists() && !copies.path().exists();
         if !damage.is_noted() {
             match open() {
@@ -72,18 +76,13 @@ impl FjallStore {
                     }
                     return Ok(rows);
                 }
-                Ok(_) => {}
-                Err(error) => {
-                    damage.look_at(&error);
-                    if !damage.is_noted() {
-                        return Err(broken(error));
-                    }
-                }
+                Err(error) if !damage.is_noted() => return Err(error),
+                Ok(_) | Err(_) => {}
             }
         }
         check_copy(&copies)?;
         set_aside(path).map_err(|error| cannot_rebuild(&error))?;
-        let rows = open().map_err(broken)?;
+        let rows = open()?;
         rows.fill_from_copy()?;
         damage.forget().map_err(|error| cannot_rebuild(&error))?;
         copies.want();
@@ -136,62 +135,18 @@ impl FjallStore {
             self.write(std::mem::take(&mut rows))
         })?;
         self.write(rows)?;
-        sync_journal(&self.database, &self.directory).map_err(broken)
-    }
-
-    fn open_with(
-        path: &Path,
-        memtable_bytes: u64,
-        (damage, copies): (&Arc<Damage>, &Arc<Copies>),
-    ) -> fjall::Result<Self> {
-        // fjall writes its journal only when the buffer is full or at `persist`. What a crash takes from it is
-        // replayed from the log.
-        let database = Database::builder(path)
-            .manual_journal_persist(true)
-            .cache_size(TREE_CACHE_BYTES)
-            // A single worker would not flush memtables while it compacts, and memory would grow without a
-            // limit.
-            .worker_threads(2)
-            .open()?;
-        let keyspace = database.keyspace("tree", || {
-            KeyspaceCreateOptions::default()
-                .manual_journal_persist(true)
-                .max_memtable_size(memtable_bytes)
-        })?;
-        Ok(Self {
-            directory: path.to_owned(),
-            memtable_bytes,
-            database,
-            keyspace,
-            damage: Arc::clone(damage),
-            copies: Arc::clone(copies),
-            changes: Arc::new(RowChanges::new(CHANGES_SLOTS_COUNT)),
-        })
+        block_on(self.buffer.sync())
     }
 }
 
 impl KvStore for FjallStore {
     fn snapshot(&self) -> Box<dyn View + Send> {
-        Box::new(SnapshotView::take(&self.changes, || FjallView {
-            snapshot: self.database.snapshot(),
-            keyspace: self.keyspace.clone(),
-            damage: Arc::clone(&self.damage),
-        }))
+        Box::new(SnapshotView::take(&self.changes, || self.buffer.snapshot()))
     }
 
     fn write(&self, batch: KvBatch) -> Result<(), KvError> {
         let _running = self.changes.begin(&batch);
-        let mut writes = self.database.batch();
-        for (key, value) in batch.entries {
-            match value {
-                Some(value) => writes.insert(&self.keyspace, key, value),
-                None => writes.remove(&self.keyspace, key),
-            }
-        }
-        writes.commit().map_err(|error| {
-            self.damage.look_at(&error);
-            broken(error)
-        })
+        self.buffer.write(batch)
     }
 
     fn changes(&self) -> &RowChanges {
@@ -199,8 +154,7 @@ impl KvStore for FjallStore {
     }
 
     fn is_behind(&self) -> bool {
-        self.database.write_buffer_size() > (1 + MEMTABLES_WAITING_MAX_COUNT) * self.memtable_bytes
-            || self.keyspace.tree.l0_run_count() > RUNS_WAITING_MAX_COUNT
+        self.buffer.is_behind()
     }
 
     fn first_needed_generation(&self, log: u8) -> u64 {
@@ -212,10 +166,9 @@ impl KvStore for FjallStore {
             return;
         }
         let (view, copies) = (self.snapshot(), Arc::clone(&self.copies));
-        let (database, directory) = (self.database.clone(), self.directory.clone());
+        let synced = self.buffer.sync();
         let started = threads::spawn("tree-copy", move || {
-            let persist = || sync_journal(&database, &directory).map_err(io::Error::other);
-            copies.write(view.as_ref(), persist);
+            copies.write(view.as_ref(), || block_on(synced).map_err(io::Error::other));
         });
         if let Err(error) = started {
             self.copies.not_started();
@@ -236,87 +189,8 @@ impl KvStore for FjallStore {
     }
 
     fn persist(&self) -> BoxFuture<'static, Result<(), KvError>> {
-        let (done, result) = oneshot::channel();
-        let damage = Arc::clone(&self.damage);
-        let (database, directory) = (self.database.clone(), self.directory.clone());
-        // Syncs are rare enough for one thread each.
-        let thread = threads::spawn("tree-sync", move || {
-            // The receiver may be gone; the sync still counts.
-            let _ = done.send(sync_journal(&database, &directory).map_err(|error| {
-                damage.look_at(&error);
-                broken(error)
-            }));
-        });
-        let gone = |error: &dyn std::fmt::Display| KvError(format!("the sync failed: {error}"));
-        Box::pin(async move {
-            thread.map_err(|error| gone(&error))?;
-            result.await.map_err(|error| gone(&error))?
-        })
+        Box::pin(self.buffer.sync())
     }
-}
-
-struct FjallView {
-    snapshot: Snapshot,
-    keyspace: Keyspace,
-    damage: Arc<Damage>,
-}
-
-impl FjallView {
-    fn unreadable(&self, error: &fjall::Error) -> ViewError {
-        self.damage.look_at(error);
-        ViewError(error.to_string())
-    }
-
-    fn visit_all(
-        &self,
-        rows: impl Iterator<Item = fjall::Guard>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), ViewError> {
-        for row in rows {
-            let (key, value) = row.into_inner().map_err(|error| self.unreadable(&error))?;
-            if visit(&key, &value).is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl View for FjallView {
-    fn get(&self, key: &[u8], with: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {
-        match self
-            .snapshot
-            .get(&self.keyspace, shortened(key))
-            .map_err(|error| self.unreadable(&error))?
-        {
-            Some(value) => {
-                with(&value);
-                Ok(true)
-            }
-            None => Ok(false),
-        }
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let range = shortened(from)..shortened(to);
-        self.visit_all(self.snapshot.range(&self.keyspace, range), visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        let range = shortened(from)..shortened(to);
-        self.visit_all(self.snapshot.range(&self.keyspace, range).rev(), visit)
-    }
-}
-
-/// Cuts a requested key to the length beyond which fjall panics.
-///
-/// Requests may contain any key. No row has one of nearly that length, so the result stays the same.
-fn shortened(key: &[u8]) -> &[u8] {
-    key.get(..usize::from(u16::MAX)).unwrap_or(key)
-}
-
-fn broken(error: fjall::Error) -> KvError {
-    KvError(error.to_string())
 }
 
 fn cannot_rebuild(error: &dyn std::fmt::Display) -> KvError {
@@ -339,43 +213,4 @@ fn check_copy(copies: &Copies) -> Result<(), KvError> {
         ));
     }
     checkpoint::read(copies.path(), |_, _| Ok(()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
-    fn rows_in_memory_have_a_limit() {
-        const MEMTABLE_BYTES: u64 = 1 << 20;
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("tree");
-        let parts = (
-            Damage::of(&path).unwrap(),
-            Copies::open(path.with_extension("copy")),
-        );
-        let parts = (&Arc::new(parts.0), &Arc::new(parts.1));
-        let rows = FjallStore::open_with(&path, MEMTABLE_BYTES, parts).unwrap();
-        let mut waits = 0;
-        for batch in 0..4000_u64 {
-            while rows.is_behind() {
-                waits += 1;
-                std::thread::sleep(std::time::Duration::from_millis(1));
-            }
-            let mut writes = KvBatch::default();
-            for row in 0..50_u64 {
-                // Use random keys, so that there is something to compact.
-                let key = (batch * 50 + row).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                writes.put(key.to_be_bytes().to_vec(), vec![1; 200]);
-            }
-            rows.write(writes).unwrap();
-            let in_memory = rows.database.write_buffer_size();
-            assert!(
-                in_memory < 5 * MEMTABLE_BYTES,
-                "{in_memory} bytes after {waits} waits"
-            );
-        }
-        futures::executor::block_on(rows.persist()).unwrap();
-    }
 }

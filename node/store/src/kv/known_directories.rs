@@ -3,11 +3,11 @@
 //! Nearly every request looks up a path, and most of its steps are the same as before.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use filegrid_tree::{View, ViewError, Visit};
+use foldhash::HashMap;
 
 use super::row_changes::{Moment, RowChanges, RowSlot, is_entry};
 

@@ -9,9 +9,14 @@ mod checkpoint_schedule;
 mod damage;
 mod fjall;
 mod known_directories;
+mod lsm_tree;
 mod row_changes;
+mod row_table;
 #[cfg(any(test, feature = "simulation"))]
 mod simulated;
+#[cfg(test)]
+mod tests;
+mod write_buffer;
 
 pub use self::damage::is_panic_of_damage;
 pub use self::fjall::FjallStore;

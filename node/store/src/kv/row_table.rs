@@ -1,0 +1,287 @@
+//! Table in memory with the newest rows, in front of older ones.
+//!
+//! A snapshot is a table and the number of a write. The table keeps a replaced value only while it has snapshots, so a
+//! row that changes a thousand times usually takes the memory of one.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::{Bound, ControlFlow};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use filegrid_tree::{View, ViewError, Visit};
+use fjall::Slice;
+use parking_lot::RwLock;
+use smallvec::SmallVec;
+
+use super::KvBatch;
+
+/// Rows that are written or scanned under one lock: some 50 microseconds.
+const STEP_MAX_ROWS: usize = 256;
+/// Rows of the first step of a scan. Many scans end after a few.
+const STEP_MIN_ROWS: usize = 8;
+/// Memory of a row besides its key and value, in a half-full node of the B-tree.
+const ROW_EXTRA_BYTES: usize = 200;
+
+/// A key. Most lie in the nodes of the B-tree, so that comparing them follows no pointer.
+type Key = SmallVec<[u8; 48]>;
+/// Rows that a table lies on. They never change.
+pub(super) type Base = Arc<dyn View + Send + Sync>;
+
+/// Value of a row from a write on; `None` if the write has removed it.
+struct Version {
+    write: u64,
+    value: Option<Slice>,
+}
+
+/// Changed rows, and the rows that they lie on.
+pub(super) struct RowTable {
+    state: RwLock<State>,
+    bytes: AtomicUsize,
+    /// Number of open snapshots.
+    snapshots: AtomicUsize,
+}
+
+struct State {
+    newest: BTreeMap<Key, Version>,
+    /// Replaced versions that snapshots may need, oldest first.
+    replaced: BTreeMap<Key, Vec<Version>>,
+    replaced_bytes: usize,
+    /// Number of complete writes.
+    writes: u64,
+    base: Base,
+}
+
+impl State {
+    /// Returns the version of a row after a number of writes; `None` if the base has it.
+    fn version_at<'s>(&'s self, key: &[u8], newest: &'s Version, writes: u64) -> Option<&'s Version> {
+        if newest.write <= writes {
+            return Some(newest);
+        }
+        let replaced = self.replaced.get(key)?;
+        let count = replaced.partition_point(|version| version.write <= writes);
+        replaced.get(count.checked_sub(1)?)
+    }
+}
+
+impl RowTable {
+    /// Creates a table without changes.
+    pub(super) fn over(base: Base) -> Arc<Self> {
+        Arc::new(Self {
+            state: RwLock::new(State {
+                newest: BTreeMap::new(),
+                replaced: BTreeMap::new(),
+                replaced_bytes: 0,
+                writes: 0,
+                base,
+            }),
+            bytes: AtomicUsize::new(0),
+            snapshots: AtomicUsize::new(0),
+        })
+    }
+
+    /// Replaces the base by one with equal rows.
+    pub(super) fn set_base(&self, base: Base) {
+        let old = std::mem::replace(&mut self.state.write().base, base);
+        // It may be a whole table, which takes too long to free under the lock.
+        drop(old);
+    }
+
+    /// Returns the memory of the changed rows, roughly; 0 if there are none.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Applies a batch, which a snapshot shows completely or not at all. Calls must not overlap.
+    pub(super) fn write(&self, batch: KvBatch) {
+        let (mut bytes, mut rows) = (self.bytes(), batch.entries.into_iter());
+        let mut state = self.state.write();
+        let write = state.writes + 1;
+        let has_snapshots = self.snapshots.load(Ordering::SeqCst) > 0;
+        if !has_snapshots {
+            state.replaced.clear();
+            bytes -= std::mem::take(&mut state.replaced_bytes);
+        }
+        // A snapshot may begin between two steps.
+        let keeps_replaced = has_snapshots || rows.len() > STEP_MAX_ROWS;
+        loop {
+            let state_now = &mut *state;
+            for (key, value) in rows.by_ref().take(STEP_MAX_ROWS) {
+                let value = value.as_deref().map(Slice::new);
+                let new = Version { write, value };
+                bytes += new.bytes(&key);
+                let old = match state_now.newest.entry(Key::from_slice(&key)) {
+                    Entry::Occupied(mut known) => known.insert(new),
+                    Entry::Vacant(unknown) => {
+                        unknown.insert(new);
+                        continue;
+                    }
+                };
+                if keeps_replaced && old.write < write {
+                    state_now.replaced_bytes += old.bytes(&key);
+                    let versions = state_now.replaced.entry(Key::from_slice(&key));
+                    versions.or_default().push(old);
+                } else {
+                    bytes -= old.bytes(&key);
+                }
+            }
+            if rows.len() == 0 {
+                break;
+            }
+            parking_lot::RwLockWriteGuard::bump(&mut state);
+        }
+        state.writes = write;
+        self.bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns a view of all complete writes.
+    pub(super) fn snapshot(self: Arc<Self>) -> TableSnapshot {
+        // In this order: a write that has not seen the snapshot is complete before the lock is free.
+        self.snapshots.fetch_add(1, Ordering::SeqCst);
+        let writes = self.state.read().writes;
+        TableSnapshot { table: self, writes }
+    }
+
+    /// Passes each changed row to `with` once, in the order of the keys. Writes wait meanwhile.
+    pub(super) fn each_changed<E>(
+        &self,
+        mut with: impl FnMut(&[u8], Option<Slice>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let state = self.state.read();
+        let mut rows = state.newest.iter();
+        rows.try_for_each(|(key, version)| with(key, version.value.clone()))
+    }
+}
+
+impl Version {
+    fn bytes(&self, key: &[u8]) -> usize {
+        ROW_EXTRA_BYTES + key.len() + self.value.as_ref().map_or(0, |value| value.len())
+    }
+}
+
+/// The rows after a number of writes. It calls no callback under the lock, so those may read and write.
+pub(super) struct TableSnapshot {
+    table: Arc<RowTable>,
+    writes: u64,
+}
+
+impl Drop for TableSnapshot {
+    fn drop(&mut self) {
+        self.table.snapshots.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl View for TableSnapshot {
+    fn get(&self, key: &[u8], with: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {
+        let state = self.table.state.read();
+        let newest = state.newest.get(key);
+        let Some(version) = newest.and_then(|newest| state.version_at(key, newest, self.writes)) else {
+            let base = Arc::clone(&state.base);
+            drop(state);
+            return base.get(key, with);
+        };
+        let value = version.value.clone();
+        drop(state);
+        Ok(value.map(|value| with(&value)).is_some())
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.merge(from, to, false, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.merge(from, to, true, visit)
+    }
+}
+
+impl TableSnapshot {
+    /// Visits the rows of the base and the changed ones, in the order of their keys.
+    fn merge(&self, from: &[u8], to: &[u8], is_back: bool, visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        if from >= to {
+            return Ok(());
+        }
+        let mut changed = ChangedRows {
+            snapshot: self,
+            rest: Some((Bound::Included(from.into()), Bound::Excluded(to.into()))),
+            is_back,
+            step_rows: STEP_MIN_ROWS,
+            step: Vec::new().into_iter(),
+        }
+        .peekable();
+        let mut flow = ControlFlow::Continue(());
+        let mut merge_row = |key: &[u8], value: &[u8]| {
+            let is_due = |other: &[u8]| if is_back { other >= key } else { other <= key };
+            let mut is_replaced = false;
+            while let Some((other, new)) = changed.next_if(|(other, _)| is_due(other)) {
+                is_replaced = other.as_slice() == key;
+                new.map_or(ControlFlow::Continue(()), |new| visit(&other, &new))?;
+            }
+            if is_replaced {
+                ControlFlow::Continue(())
+            } else {
+                visit(key, value)
+            }
+        };
+        let visit_base: &mut Visit<'_> = &mut |key, value| {
+            flow = merge_row(key, value);
+            flow
+        };
+        let base = Arc::clone(&self.table.state.read().base);
+        if is_back {
+            base.scan_back(from, to, visit_base)?;
+        } else {
+            base.scan(from, to, visit_base)?;
+        }
+        if flow.is_continue() {
+            let _ = changed
+                .try_for_each(|(key, new)| new.map_or(ControlFlow::Continue(()), |new| visit(&key, &new)));
+        }
+        Ok(())
+    }
+}
+
+/// Iterator over the changed rows of a snapshot in a range. It copies them in steps.
+struct ChangedRows<'s> {
+    snapshot: &'s TableSnapshot,
+    /// Range that no step has copied yet.
+    rest: Option<(Bound<Key>, Bound<Key>)>,
+    is_back: bool,
+    step_rows: usize,
+    step: std::vec::IntoIter<(Key, Option<Slice>)>,
+}
+
+impl Iterator for ChangedRows<'_> {
+    type Item = (Key, Option<Slice>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some(row) = self.step.next() {
+                return Some(row);
+            }
+            let (from, to) = self.rest.take()?;
+            let state = self.snapshot.table.state.read();
+            let mut range = state.newest.range::<Key, _>((from.as_ref(), to.as_ref()));
+            let mut next = || {
+                if self.is_back {
+                    range.next_back()
+                } else {
+                    range.next()
+                }
+            };
+            let (mut step, mut count) = (Vec::new(), 0);
+            while let Some((key, newest)) = next() {
+                if let Some(version) = state.version_at(key, newest, self.snapshot.writes) {
+                    step.push((Key::from_slice(key), version.value.clone()));
+                }
+                count += 1;
+                if count == self.step_rows {
+                    let last = Bound::Excluded(Key::from_slice(key));
+                    self.rest = Some(if self.is_back { (from, last) } else { (last, to) });
+                    break;
+                }
+            }
+            self.step = step.into_iter();
+            self.step_rows = (2 * self.step_rows).min(STEP_MAX_ROWS);
+        }
+    }
+}
