@@ -6,12 +6,12 @@ pub const PATH_MAX_BYTES: usize = 4096;
 /// Alignment of `O_DIRECT` for offset, length and memory: 4 KiB suits every disk in use.
 pub use filegrid_journal::BLOCK_BYTES;
 
-/// Largest buffer of one transfer. Measured: a larger one does not raise throughput.
-pub const TRANSFER_BUFFER_MAX_BYTES: usize = 1 << 20;
+/// Largest buffer of one transfer: the four of an upload fill one huge page.
+pub const TRANSFER_BUFFER_MAX_BYTES: usize = 512 << 10;
 
 const _: () = assert!(TRANSFER_BUFFER_MAX_BYTES.is_multiple_of(BLOCK_BYTES));
 
-/// Aligned memory that a thread keeps for reuse: two fast uploads, or a burst of small ones.
+/// Aligned memory that a thread keeps for reuse besides huge pages: a burst of small uploads.
 pub(crate) const SPARE_BUFFERS_MAX_BYTES: usize = 4 << 20;
 /// Maximum number of buffers kept for reuse: they are searched linearly.
 pub(crate) const SPARE_BUFFERS_MAX_COUNT: usize = 64;

@@ -18,8 +18,8 @@ use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
 
 /// Writes of a blob that may run while its next buffer is filled.
 ///
-/// With that one, an upload has three buffers, which stays below its 4 MiB.
-const WRITES_BEHIND_MAX_COUNT: usize = 2;
+/// With that one, an upload has four buffers.
+const WRITES_BEHIND_MAX_COUNT: usize = 3;
 
 /// A write that has begun, with its buffer.
 type StartedWrite = MaybeDone<LocalBoxFuture<'static, (io::Result<()>, AlignedBuf)>>;

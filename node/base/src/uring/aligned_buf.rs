@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
+use super::huge_page::{PART_BYTES, PagePart};
 use crate::limits::{BLOCK_BYTES, SPARE_BUFFERS_MAX_BYTES, SPARE_BUFFERS_MAX_COUNT};
 
 /// Size from which memory is mapped directly.
@@ -30,6 +31,8 @@ pub struct AlignedBuf {
 struct Memory {
     at: NonNull<u8>,
     capacity: usize,
+    /// Owner of the memory, if that lies in a huge page.
+    part: Option<PagePart>,
 }
 
 // SAFETY: it owns its memory as a `Vec<u8>` does; nothing is shared.
@@ -62,12 +65,19 @@ impl Memory {
         let Some(at) = NonNull::new(at) else {
             handle_alloc_error(layout)
         };
-        Self { at, capacity }
+        Self {
+            at,
+            capacity,
+            part: None,
+        }
     }
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
+        if self.part.is_some() {
+            return;
+        }
         let at = self.at.as_ptr();
         if self.capacity >= MAPPED_MIN_BYTES {
             // SAFETY: mapped with this very length.
@@ -103,7 +113,7 @@ impl Spare {
 
     /// Keeps memory for reuse. Frees the oldest if there is too much, since rare sizes would stay for ever.
     fn give(&mut self, memory: Memory) {
-        if memory.capacity > SPARE_BUFFERS_MAX_BYTES {
+        if memory.capacity > SPARE_BUFFERS_MAX_BYTES || memory.part.is_some() {
             return;
         }
         self.bytes += memory.capacity;
@@ -116,8 +126,17 @@ impl Spare {
 
 impl AlignedBuf {
     /// Creates an empty buffer for `capacity` bytes, rounded up to at least one whole block.
+    ///
+    /// The largest buffer of a transfer lies in a huge page.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
+        if capacity == PART_BYTES
+            && let Some(part) = PagePart::borrow()
+        {
+            let (at, part) = (part.at(), Some(part));
+            let memory = Memory { at, capacity, part };
+            return Self { memory, len: 0 };
+        }
         let capacity = capacity.max(1).next_multiple_of(BLOCK_BYTES);
         let spare = SPARE.try_with(|spare| spare.borrow_mut().take(capacity));
         Self {
@@ -237,6 +256,7 @@ impl Drop for AlignedBuf {
         let none = Memory {
             at: NonNull::dangling(),
             capacity: 0,
+            part: None,
         };
         let memory = std::mem::replace(&mut self.memory, none);
         // Fails while the thread ends; the memory is then freed.

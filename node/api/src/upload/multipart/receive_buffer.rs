@@ -18,7 +18,7 @@ const TINY_BYTES: usize = BUFFER_MIN_BYTES;
 /// Size for a transfer whose speed is not known yet.
 const FIRST_BYTES: usize = TRANSFER_BUFFER_MIN_BYTES + BLOCK_BYTES;
 /// Size for a fast transfer.
-const FAST_BYTES: usize = TRANSFER_BUFFER_MAX_BYTES + BLOCK_BYTES;
+const FAST_BYTES: usize = TRANSFER_BUFFER_MAX_BYTES;
 /// Number of received bytes after which a transfer can count as fast.
 ///
 /// Earlier bytes may have waited in network buffers.
@@ -27,7 +27,7 @@ const FAST_AFTER_BYTES: u64 = 1 << 20;
 const SIZES: [usize; 3] = [TINY_BYTES, FIRST_BYTES, FAST_BYTES];
 /// Time in which a buffer must fill up for the next one to be larger.
 const GROW_WITHIN: Duration = Duration::from_millis(100);
-/// Time after which a buffer that is not full shrinks. A transfer of 2 MiB/s keeps the largest size.
+/// Time after which a buffer that is not full shrinks. A transfer of 1 MiB/s keeps the largest size.
 const SHRINK_AFTER: Duration = Duration::from_millis(500);
 
 /// Receive buffer for a body.
