@@ -183,3 +183,24 @@ fn files_that_are_read_often_have_their_latest_content() {
     server.call("/api/move", json!({"Movelist": [{"from": "/d", "to": "/e"}]}));
     download(&[]).is_problem(404);
 }
+
+#[test]
+fn many_files_that_are_read_often_keep_their_own_bytes() {
+    let server = Server::start();
+    // Together they fill more than one of the pages that such files share.
+    let contents: Vec<_> = (0..24).map(|seed| random_bytes(100_001, seed + 1)).collect();
+    for (number, content) in contents.iter().enumerate() {
+        server.put(&format!("/{number}"), content);
+    }
+    let mut connection = server.connect();
+    for from in [0, 0, 0, 70_000] {
+        for (number, content) in contents.iter().enumerate() {
+            let (target, range) = (
+                format!("/api/download/single?path=/{number}"),
+                format!("bytes={from}-200000"),
+            );
+            connection.send(&request(&server.token, "GET", &target, &[("Range", &range)], b""));
+            assert!(connection.reply("GET").body == content[from..], "{number}");
+        }
+    }
+}

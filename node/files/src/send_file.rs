@@ -74,10 +74,10 @@ pub(crate) async fn send(
             slice_bytes = user.admit(Direction::Download, slice_bytes).await?;
         }
         if sink.takes_files()
-            && let Some(fd) = content.memory_file()
+            && let Some((fd, offset)) = content.memory_file(at..at + slice_bytes)
         {
             count(user, sink, slice_bytes);
-            sink.send_file(fd, at, slice_bytes).await?;
+            sink.send_file(fd, offset, slice_bytes).await?;
             at += slice_bytes;
             continue;
         }

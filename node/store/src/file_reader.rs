@@ -201,9 +201,13 @@ impl FileReader {
     }
 
     /// Returns a file with the whole verified content, if that is in memory and worth `sendfile`.
+    ///
+    /// The number is the offset of the first byte of `range` in it. Returns `None` if the range exceeds the content,
+    /// since the file has bytes of other associations too.
     #[must_use]
-    pub fn memory_file(&self) -> Option<BorrowedFd<'_>> {
-        self.hot_file.as_ref()?.memory_file()
+    pub fn memory_file(&self, range: std::ops::Range<u64>) -> Option<(BorrowedFd<'_>, u64)> {
+        let (file, offset, length) = self.hot_file.as_ref()?.memory_file()?;
+        (range.end <= length).then_some((file, offset + range.start))
     }
 
     /// Returns what [`FileReader::set_notes`] has stored for the same state of the file.

@@ -6,7 +6,7 @@
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
-use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -18,7 +18,7 @@ use quick_cache::{Equivalent, Weighter};
 use super::blob_index::BlobLocation;
 use super::file_reader::Located;
 use super::kv::{Moment, RowChanges, RowSlot};
-use super::memory_file::MemoryFile;
+use super::memory_file::{MemoryFiles, MemoryRange};
 
 /// Part of the process's memory that the files of all shards may take.
 const MEMORY_PART: u64 = 64;
@@ -26,7 +26,7 @@ const MEMORY_PART: u64 = 64;
 const ALL_FILES_MAX_BYTES: u64 = 1 << 30;
 /// Largest file whose bytes are copied. The buffer of a longer one is kept as it was read.
 const COPIED_MAX_BYTES: usize = 16 << 10;
-/// Smallest file that gets a [`MemoryFile`]. Copying a shorter one costs less than a system call.
+/// Smallest file that gets a [`MemoryRange`]. Copying a shorter one costs less than a system call.
 const MEMORY_FILE_MIN_BYTES: usize = 24 << 10;
 /// Memory that a file takes besides its bytes, at most.
 const FILE_EXTRA_BYTES: u64 = 4 << 10;
@@ -40,6 +40,7 @@ pub(super) struct HotFiles {
     ///
     /// Only the second read of a file puts it into the cache, so files that are read once cost nothing.
     seen: Box<[Cell<u32>]>,
+    memory_files: Rc<MemoryFiles>,
 }
 
 /// A file with its content.
@@ -52,7 +53,8 @@ pub(super) struct HotFile {
     /// See [`FileReader::set_notes`](super::FileReader::set_notes).
     pub notes: OnceCell<Rc<dyn Any>>,
     /// Content, once a connection without encryption has needed it.
-    memory_file: OnceCell<Option<MemoryFile>>,
+    memory_file: OnceCell<Option<MemoryRange>>,
+    memory_files: Rc<MemoryFiles>,
     lookup: Lookup,
 }
 
@@ -66,17 +68,17 @@ impl HotFile {
     }
 
     /// See [`FileReader::memory_file`](super::FileReader::memory_file).
-    pub(super) fn memory_file(&self) -> Option<BorrowedFd<'_>> {
+    pub(super) fn memory_file(&self) -> Option<(BorrowedFd<'_>, u64, u64)> {
         let create = || {
             let mut bytes = self.bytes.borrow_mut();
-            let file = (bytes.len() >= MEMORY_FILE_MIN_BYTES).then(|| MemoryFile::create(&bytes))??;
+            let file = (bytes.len() >= MEMORY_FILE_MIN_BYTES).then(|| self.memory_files.store(&bytes))??;
             *bytes = Bytes::new();
             Some(file)
         };
         self.memory_file
             .get_or_init(create)
             .as_ref()
-            .map(MemoryFile::as_fd)
+            .map(MemoryRange::descriptor)
     }
 }
 
@@ -136,6 +138,7 @@ impl HotFiles {
         Rc::new(Self {
             files: RefCell::new(Cache::with_weighter(files, bytes, FileWeighter)),
             seen: (0..SEEN_FILES_COUNT).map(|_| Cell::new(0)).collect(),
+            memory_files: Rc::new(MemoryFiles::new(bytes / 2)),
         })
     }
 
@@ -204,6 +207,7 @@ impl NewHotFile {
             bytes: RefCell::new(bytes),
             notes: OnceCell::new(),
             memory_file: OnceCell::new(),
+            memory_files: Rc::clone(&self.hot_files.memory_files),
             lookup: self.lookup,
         };
         self.hot_files.files.borrow_mut().insert(self.key, Rc::new(file));

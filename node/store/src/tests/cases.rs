@@ -375,7 +375,8 @@ fn a_hot_file_is_read_from_its_file_in_memory() {
         published.await.unwrap();
         for round in 0..4 {
             let content = store.open_to_read(key, &path).unwrap().content;
-            assert_eq!(content.memory_file().is_some(), round >= 2);
+            assert_eq!(content.memory_file(0..1).is_some(), round >= 2);
+            assert!(content.memory_file(0..1 << 20).is_none());
             let (bytes, _) = crate::simulation::life::piece(&content, 7, u64::MAX)
                 .await
                 .unwrap();
