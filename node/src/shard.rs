@@ -10,7 +10,7 @@ use std::time::Duration;
 use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
 use filegrid_auth::Authenticator;
 use filegrid_base::mailbox::Mailbox;
-use filegrid_base::uring::{self};
+use filegrid_base::{shard_load, uring};
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_cluster::shipping::LogShipper;
@@ -25,6 +25,7 @@ use filegrid_sftp::{SessionStart, SftpService};
 use filegrid_store::disk::Disk;
 use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
+use futures::FutureExt as _;
 use futures::channel::{mpsc, oneshot};
 
 use crate::background::{Background, Committers};
@@ -106,6 +107,7 @@ async fn live(
         tasks: RefCell::default(),
     });
     background.measure_space().await;
+    uring::spawn(shard_load::measure(number).map(|_| ()));
     let services = Services::start(context, number, &store, ssh_sessions);
     services.listen(context, sockets)?;
     let _ = ready.send(Ok(ShardReady));

@@ -405,3 +405,34 @@ fn limit_files() -> std::io::Result<()> {
         Err(std::io::Error::last_os_error())
     }
 }
+
+#[test]
+fn connections_that_keep_a_shard_busy_lose_no_request_when_they_move() {
+    let mut server = Server::start();
+    let (connections, requests) = (8, 150);
+    std::thread::scope(|scope| {
+        for client in 0..connections {
+            let (mut connection, token) = (server.connect(), &server.token);
+            scope.spawn(move || {
+                // A connection that moves takes the requests along that it has received.
+                for first in (0..requests).step_by(3) {
+                    let put = |number| {
+                        let target = format!("/dav/{client}-{number}");
+                        request(token, "PUT", &target, &[], target.as_bytes())
+                    };
+                    connection.send(&[put(first), put(first + 1), put(first + 2)].concat());
+                    (0..3).for_each(|_| assert_eq!(connection.reply("PUT").status, 201));
+                }
+            });
+        }
+    });
+    server.kill_and_restart();
+    let listed = server.call("/api/list/files", json!({"Params": "/"})).to_string();
+    for (client, number) in (0..connections).flat_map(|client| (0..requests).map(move |n| (client, n))) {
+        assert!(
+            listed.contains(&format!("{client}-{number}\"")),
+            "{client}-{number}"
+        );
+    }
+    assert_eq!(server.get("/7-149").text(), "/dav/7-149");
+}

@@ -5,6 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `uring`, `mailbox` | the runtime of shards, with sockets and files; channels between threads |
+//! | `shard_load` | the load of each shard, by which connections move |
 //! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
 //! | `error` | the error of a request |
 //! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
@@ -25,6 +26,7 @@ pub mod open_sessions;
 pub mod page;
 pub mod rate_limit;
 pub mod runtime_thread;
+pub mod shard_load;
 pub mod ssh_packets;
 pub mod stop_signal;
 pub mod uring;

@@ -251,9 +251,7 @@ impl DavRequest<'_> {
         head: ResponseHead,
         change: &ChangeId,
     ) -> Result<(), Error> {
-        if let Some(shard) = self.files.preferred_shard() {
-            exchange.prefer_shard(shard);
-        }
+        exchange.note_committer(self.files.committer_shard());
         reply(exchange, head.field("Filegrid-Event", &change.to_string())).await
     }
 }

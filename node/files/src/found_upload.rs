@@ -98,9 +98,9 @@ impl FoundUpload {
         Some((&info.creator, &info.path))
     }
 
-    /// Returns the shard that would serve changes with less work, if it is not this one.
+    /// Returns the shard that commits the changes.
     #[must_use]
-    pub fn preferred_shard(&self) -> Option<usize> {
+    pub fn committer_shard(&self) -> usize {
         self.gate.store().shard_of(self.association)
     }
 

@@ -38,7 +38,7 @@ pub(crate) const UNREAD_BODY_MAX_BYTES: u64 = 256 << 10;
 ///
 /// Closing at once would reset the connection before a client that still sends can read the response.
 pub(crate) const LINGER_MAX: Duration = Duration::from_secs(30);
-/// Consecutive small changes for another shard after which the connection moves there.
+/// Consecutive changes after which a connection may move to another shard.
 pub(crate) const HANDOFF_AFTER_COUNT: u32 = 4;
 
 /// Buffer between a connection to another node and the relayed session.

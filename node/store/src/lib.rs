@@ -384,11 +384,10 @@ impl Store {
         &self.0.shared.uploads
     }
 
-    /// Returns the shard that runs an association's committer, if it is not this one.
+    /// Returns the shard that runs the committer of an association.
     #[must_use]
-    pub fn shard_of(&self, association: AssociationId) -> Option<usize> {
-        let log = usize::from(self.log_of(association));
-        (!self.owns(association)).then(|| log % self.0.shared.shards.max(1))
+    pub fn shard_of(&self, association: AssociationId) -> usize {
+        usize::from(self.log_of(association)) % self.0.shared.shards.max(1)
     }
 
     fn is_unreadable(&self, version: u64) -> bool {

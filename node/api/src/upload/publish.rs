@@ -18,9 +18,7 @@ impl Api {
         exchange.log().set_paths(files.iter().map(|file| &file.path));
         exchange.log().bytes = files.iter().map(|file| file.content.size).sum();
         let change = batch.publish(files, true).await?;
-        if let Some(shard) = exchange.files()?.preferred_shard() {
-            exchange.prefer_shard(shard);
-        }
+        exchange.note_committer(exchange.files()?.committer_shard());
         self.done(exchange, &change).await
     }
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
+use filegrid_base::{clock, shard_load};
 use filegrid_net::tls::{self, Tls};
 use filegrid_net::{
     Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeError,
@@ -220,7 +220,7 @@ async fn serve<S: Service>(
     mut relay: Option<Relay>,
     mut permit: ConnectionPermit,
 ) {
-    let mut moves = Moves::default();
+    let mut changes = Changes::default();
     loop {
         let mut origin = None;
         if let Some(relay) = &mut relay {
@@ -268,7 +268,9 @@ async fn serve<S: Service>(
             }
             return;
         }
-        if let Some(target) = moves.count(exchange.preferred, shard.number) {
+        if let Some(committer) = changes.count(exchange.committer)
+            && let Some(target) = shard_load::better_shard(shard.number, committer, shard.peers.len())
+        {
             return hand_over(connection, relay, permit, &shard, target);
         }
     }
@@ -312,23 +314,19 @@ pub(crate) async fn next_relay_header(connection: &mut Connection) -> Option<Rel
     }
 }
 
-/// Counts consecutive requests that another shard would have served with less work.
+/// Counts consecutive requests whose changes the same shard has committed.
 #[derive(Default)]
-struct Moves {
-    target: Option<usize>,
+struct Changes {
+    committer: Option<usize>,
     count: u32,
 }
 
-impl Moves {
-    fn count(&mut self, preferred: Option<usize>, here: usize) -> Option<usize> {
-        let preferred = preferred.filter(|&shard| shard != here);
-        self.count = if preferred.is_some() && preferred == self.target {
-            self.count + 1
-        } else {
-            1
-        };
-        self.target = preferred;
-        preferred.filter(|_| self.count >= HANDOFF_AFTER_COUNT)
+impl Changes {
+    /// Counts a request. Returns the shard of the committer if the requests are enough to consider a move.
+    fn count(&mut self, committer: Option<usize>) -> Option<usize> {
+        let is_same = std::mem::replace(&mut self.committer, committer) == committer;
+        self.count = if is_same { self.count.saturating_add(1) } else { 1 };
+        committer.filter(|_| self.count >= HANDOFF_AFTER_COUNT)
     }
 }
 
@@ -390,7 +388,7 @@ fn exchange(
         body,
         state: ResponseState::Unstarted,
         keep,
-        preferred: None,
+        committer: None,
         status: None,
         log: RequestLog::new(request_id(origin.as_ref())),
         client,

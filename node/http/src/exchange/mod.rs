@@ -80,7 +80,8 @@ pub struct Exchange {
     body: Body,
     state: ResponseState,
     keep: bool,
-    preferred: Option<usize>,
+    /// Shard that has committed the change of the request.
+    committer: Option<usize>,
     status: Option<u16>,
     log: RequestLog,
     /// Address of the client.
@@ -199,9 +200,9 @@ impl Exchange {
         self.keep = false;
     }
 
-    /// Reports that another shard would have served this request with less work.
-    pub fn prefer_shard(&mut self, shard: usize) {
-        self.preferred = Some(shard);
+    /// Reports the shard that has committed the change of this request. The connection may move then.
+    pub fn note_committer(&mut self, shard: usize) {
+        self.committer = Some(shard);
     }
 
     /// Returns a writer for interim responses (1xx), which can be sent while the body is read.

@@ -128,12 +128,12 @@ fn a_body_over_the_limit_is_not_read() {
     assert!(talk(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999\r\n\r\n").is_empty());
 }
 
-/// Replies with the number of its shard, and prefers shard 1.
+/// Replies with the number of its shard, whose changes shard 1 commits.
 struct Named(usize);
 
 impl Service for Named {
     async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        exchange.prefer_shard(1);
+        exchange.note_committer(1);
         let body = format!("shard {}\n", self.0).into_bytes();
         exchange
             .reply(Response {

@@ -85,9 +85,7 @@ impl Api {
         let facts = [*files.association().as_bytes(), status.id.0].concat();
         let url = format!("{base}{URL_PATH}{}", self.secrets.seal(CONTEXT, &facts)?);
         let head = self.head(exchange, 201).field("Location", &url);
-        if let Some(shard) = files.preferred_shard() {
-            exchange.prefer_shard(shard);
-        }
+        exchange.note_committer(files.committer_shard());
         let head = with_progress(exchange, head, &status);
         exchange.reply(empty(head)).await
     }

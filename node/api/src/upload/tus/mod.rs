@@ -70,7 +70,7 @@ impl Api {
             exchange.log().fail(&error);
             return Err(unknown_upload());
         }
-        let shard = found.preferred_shard();
+        let shard = found.committer_shard();
         let head = match exchange.head().method() {
             "DELETE" => {
                 found.cancel().await?;
@@ -87,9 +87,7 @@ impl Api {
         };
         // The client may read the response slowly.
         drop(lock);
-        if let Some(shard) = shard {
-            exchange.prefer_shard(shard);
-        }
+        exchange.note_committer(shard);
         exchange.reply(empty(head)).await
     }
 
