@@ -152,7 +152,8 @@ impl<K: JobKind> Supervisor<K> {
     /// Must run in a `LocalSet`, once all logs are recovered.
     pub async fn run(self: &Arc<Self>, mut stop: StopSignal) {
         // A job finds earlier events itself, because it first reads from its stored position.
-        let mut changes = pin!(stream::iter(K::READS_EVENTS.then(|| self.events.subscribe())).flatten());
+        let (interests, changes) = K::READS_EVENTS.then(|| self.events.subscribe()).unzip();
+        let mut changes = pin!(stream::iter(changes).flatten());
         let mut chores = pin!(async { tokio::join!(self.measure(), self.clean()) });
         let (mut tasks, mut synced, mut notice_position) = (JoinSet::new(), None, 0);
         let mut ticks = interval(TICK);
@@ -164,6 +165,7 @@ impl<K: JobKind> Supervisor<K> {
                 _ = ticks.tick() => self.sync(&mut synced),
                 () = self.created.notified() => {
                     for job in std::mem::take(&mut self.table.lock().created) {
+                        interests.iter().for_each(|interests| interests.add(job.key.association));
                         tasks.spawn_local(Arc::clone(self).supervise(job));
                     }
                 }
@@ -171,7 +173,12 @@ impl<K: JobKind> Supervisor<K> {
                 Some(_) = tasks.join_next() => synced = None,
                 _ = &mut chores => {}
                 Some(association) = changes.next() => {
-                    self.jobs_of(association).iter().for_each(|job| job.wake());
+                    let jobs = self.jobs_of(association);
+                    jobs.iter().for_each(|job| job.wake());
+                    if jobs.is_empty() {
+                        // Each batch of its uploads would wake this thread for nothing.
+                        interests.iter().for_each(|interests| interests.remove(association));
+                    }
                     self.post_notices(&mut notice_position, &mut synced);
                 }
             }

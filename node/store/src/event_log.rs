@@ -100,10 +100,10 @@ impl StoredEvent {
     /// Returns a SHA-256 as events have it.
     #[must_use]
     pub fn checksum_text(sha256: &[u8; 32]) -> String {
-        let digits = sha256.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        digits
-            .filter_map(|digit| char::from_digit(digit.into(), 16))
-            .collect()
+        let mut text = [0; 64];
+        // The lengths match.
+        let _ = hex::encode_to_slice(sha256, &mut text);
+        String::from_utf8_lossy(&text).into_owned()
     }
 
     /// Returns the SHA-256 of a version of a file that was computed after its stored events.
@@ -218,26 +218,14 @@ pub struct EventSignal {
     pub(super) notices: NoticeLog,
 }
 
-/// Consumer of the events of some or all associations.
+/// Consumer of the events of some associations.
 #[derive(Debug, Default)]
 struct Subscriber {
-    /// Associations whose events it reads; `None` for all.
-    interests: Option<HashSet<AssociationId>>,
+    /// Associations whose events it reads.
+    interests: HashSet<AssociationId>,
     /// Associations with new events that it has not noticed yet.
     changed: HashSet<AssociationId>,
     waker: Option<Waker>,
-}
-
-impl Subscriber {
-    /// Notes new events of an association. Returns the waker if the consumer is waiting for them.
-    fn note(&mut self, association: AssociationId) -> Option<Waker> {
-        let interests = self.interests.as_ref();
-        if interests.is_some_and(|interests| !interests.contains(&association)) {
-            return None;
-        }
-        self.changed.insert(association);
-        self.waker.take()
-    }
 }
 
 /// Stream of the associations with new stored events.
@@ -274,18 +262,12 @@ pub struct EventInterests(Arc<Mutex<Subscriber>>);
 impl EventInterests {
     /// Adds an association. Its events are missed unless they are read after that.
     pub fn add(&self, association: AssociationId) {
-        let mut subscriber = lock(&self.0);
-        subscriber
-            .interests
-            .get_or_insert_with(HashSet::new)
-            .insert(association);
+        lock(&self.0).interests.insert(association);
     }
 
     /// Removes an association.
     pub fn remove(&self, association: AssociationId) {
-        if let Some(interests) = &mut lock(&self.0).interests {
-            interests.remove(&association);
-        }
+        lock(&self.0).interests.remove(&association);
     }
 }
 
@@ -294,30 +276,30 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl EventSignal {
-    /// Reports new events of an association.
+    /// Reports new stored events of an association.
     pub(super) fn notify(&self, association: AssociationId) {
+        self.wake(association, |interests| interests.contains(&association));
+    }
+
+    /// Reports a notice to all consumers: one may have to begin a job for it.
+    pub(super) fn notify_all(&self, association: AssociationId) {
+        self.wake(association, |_| true);
+    }
+
+    fn wake(&self, association: AssociationId, is_wanted: impl Fn(&HashSet<AssociationId>) -> bool) {
         lock(&self.subscribers).retain(|subscriber| {
             let Some(subscriber) = subscriber.upgrade() else {
                 return false;
             };
-            let waker = lock(&subscriber).note(association);
-            if let Some(waker) = waker {
-                waker.wake();
+            let mut subscriber = lock(&subscriber);
+            if is_wanted(&subscriber.interests) {
+                subscriber.changed.insert(association);
+                let waker = subscriber.waker.take();
+                drop(subscriber);
+                waker.into_iter().for_each(Waker::wake);
             }
             true
         });
-    }
-
-    fn subscribe(&self, interests: Option<HashSet<AssociationId>>) -> EventSubscription {
-        let subscriber = Arc::new(Mutex::new(Subscriber {
-            interests,
-            ..Subscriber::default()
-        }));
-        lock(&self.subscribers).push(Arc::downgrade(&subscriber));
-        EventSubscription {
-            subscriber,
-            taken: Vec::new(),
-        }
     }
 }
 
@@ -397,17 +379,15 @@ impl EventLog {
         Ok(page)
     }
 
-    /// Returns a stream of the associations with new stored events.
+    /// Returns a stream of the associations with new events, among those added to the first value.
+    ///
+    /// An association with a [notice](super::Notice) is returned in any case.
     #[must_use]
-    pub fn subscribe(&self) -> EventSubscription {
-        self.signal.subscribe(None)
-    }
-
-    /// Works like [`EventLog::subscribe`] for the associations that are added to the first value.
-    #[must_use]
-    pub fn subscribe_to_some(&self) -> (EventInterests, EventSubscription) {
-        let subscription = self.signal.subscribe(Some(HashSet::new()));
-        (EventInterests(Arc::clone(&subscription.subscriber)), subscription)
+    pub fn subscribe(&self) -> (EventInterests, EventSubscription) {
+        let subscriber = Arc::default();
+        lock(&self.signal.subscribers).push(Arc::downgrade(&subscriber));
+        let (interests, taken) = (EventInterests(Arc::clone(&subscriber)), Vec::new());
+        (interests, EventSubscription { subscriber, taken })
     }
 
     /// Returns a snapshot of the tree and of the rows of consumers.

@@ -68,7 +68,7 @@ impl EventLog {
     pub fn publish(&self, notice: Notice) {
         let association = notice.association;
         self.signal.notices.add(notice);
-        self.signal.notify(association);
+        self.signal.notify_all(association);
     }
 
     /// Returns the events without a sequence after a position, of all associations, and the next position.

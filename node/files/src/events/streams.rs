@@ -164,7 +164,7 @@ impl EventStreams {
 impl Gate {
     /// Starts to wake the open requests for events of the shard. Call it once, before any request.
     pub fn wake_streams(&self) {
-        let (interests, mut changes) = self.store().event_log().subscribe_to_some();
+        let (interests, mut changes) = self.store().event_log().subscribe();
         let streams = Rc::clone(self.streams());
         let _ = streams.interests.set(interests);
         uring::spawn(EventStreams::end_revoked(Rc::downgrade(&streams)));

@@ -310,7 +310,8 @@ fn a_consumer_wakes_once_for_all_new_events() {
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, log) = (association(0), life.stores[0].event_log());
     life.pool.run_until(log.enable(key)).unwrap();
-    let (mut all, (interests, mut some)) = (log.subscribe(), log.subscribe_to_some());
+    let ((always, mut all), (interests, mut some)) = (log.subscribe(), log.subscribe());
+    always.add(key);
     upload(&mut life, "/a");
     upload(&mut life, "/b");
     assert_eq!(all.next().now_or_never(), Some(Some(key)));
