@@ -488,6 +488,7 @@ fn open_store(
         low_water_bytes: config.low_water_bytes,
         remote: Arc::default(),
         damaged: Arc::default(),
+        early_checksums: Arc::default(),
     })
 }
 

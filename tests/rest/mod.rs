@@ -7,6 +7,7 @@ mod archives;
 mod auth;
 mod bin;
 mod browsers;
+mod checksums;
 mod commands;
 mod connections;
 mod copies;

@@ -5,14 +5,16 @@ use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{BlobId, Extent};
 use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
 
-use super::StoreError;
+use super::early_checksums::{EarlyChecksums, PartialSum};
 use super::pins::PinSet;
+use super::{Shared, StoreError};
 use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
 
@@ -45,14 +47,16 @@ pub(super) struct BlobFiles {
     durable: RefCell<HashSet<(u8, u8, u8)>>,
     /// Free bytes that uploads must leave on the disk.
     low_water_bytes: u64,
+    early_checksums: Arc<EarlyChecksums>,
 }
 
 impl BlobFiles {
-    pub(super) fn new(disk: Rc<dyn Disk>, low_water_bytes: u64) -> Self {
+    pub(super) fn new(disk: Rc<dyn Disk>, shared: &Shared) -> Self {
         Self {
             disk,
             durable: RefCell::default(),
-            low_water_bytes,
+            low_water_bytes: shared.low_water_bytes,
+            early_checksums: Arc::clone(&shared.early_checksums),
         }
     }
 
@@ -93,6 +97,12 @@ pub struct BlobWriter {
     /// True once the name of the file is durable.
     has_durable_name: bool,
     sum: crc32fast::Hasher,
+    /// Checksums of the first bytes, as far as the shard had time for them.
+    early: Box<PartialSum>,
+    /// Number of bytes whose writes are known to have succeeded.
+    confirmed: u64,
+    /// True if a row may refer to a part of the bytes. Another writer could then replace the rest.
+    was_synced: bool,
     /// Writes that are not known to have succeeded, oldest first.
     writes: VecDeque<StartedWrite>,
     pin: PinSet,
@@ -163,6 +173,9 @@ impl BlobWriter {
             announced: 0,
             has_durable_name: false,
             sum: crc32fast::Hasher::new(),
+            early: Box::default(),
+            confirmed: 0,
+            was_synced: false,
             writes: VecDeque::new(),
             pin,
         }
@@ -199,8 +212,11 @@ impl BlobWriter {
         }
         self.pin.begin_write(self.blob);
         let (file, offset) = (Rc::clone(&self.file), self.end);
-        let mut write: StartedWrite =
-            maybe_done(Box::pin(async move { file.write_at(buffer, offset).await }));
+        let mut write: StartedWrite = maybe_done(Box::pin(async move {
+            let (written, mut buffer) = file.write_at(buffer, offset).await;
+            buffer.truncate(bytes);
+            (written, buffer)
+        }));
         // The first poll passes it to the disk.
         poll_immediate(&mut write).await;
         self.writes.push_back(write);
@@ -217,23 +233,40 @@ impl BlobWriter {
         self.wait_for_writes(0).await
     }
 
-    /// Waits until at most `max_count` writes are left.
+    /// Waits until at most `max_count` writes are left, and hashes the others if there is time.
+    async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
+        while self.writes.len() > max_count {
+            let has_all = self.has_hashed_all();
+            if let Some(buffer) = self.next_written().await?.filter(|_| has_all) {
+                self.early.update_while_free(&buffer).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the early checksums lack no written byte, and may be of use.
+    fn has_hashed_all(&self) -> bool {
+        self.early.length == self.confirmed && self.start == 0 && !self.was_synced
+    }
+
+    /// Waits for the oldest write, and returns its bytes; `None` if there is none.
     ///
     /// One that has failed stays, so the blob can never be synced.
-    async fn wait_for_writes(&mut self, max_count: usize) -> Result<(), StoreError> {
-        while self.writes.len() > max_count
-            && let Some(oldest) = self.writes.front_mut()
-        {
+    async fn next_written(&mut self) -> Result<Option<AlignedBuf>, StoreError> {
+        if let Some(oldest) = self.writes.front_mut() {
             (&mut *oldest).await;
             if let MaybeDone::Done((Err(error), _)) = oldest {
                 return Err(StoreError::disk("write", &self.path, error));
             }
-            self.writes.pop_front();
-            if self.writes.is_empty() {
-                self.pin.end_write(self.blob);
-            }
         }
-        Ok(())
+        let Some(MaybeDone::Done((_, buffer))) = self.writes.pop_front() else {
+            return Ok(None);
+        };
+        if self.writes.is_empty() {
+            self.pin.end_write(self.blob);
+        }
+        self.confirmed += buffer.len() as u64;
+        Ok(Some(buffer))
     }
 
     async fn allocate(&mut self, more: u64) -> Result<(), StoreError> {
@@ -259,7 +292,11 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn finish(mut self) -> Result<(Extent, PinSet), StoreError> {
-        self.settle().await?;
+        // The reply must not wait until the last buffers are hashed.
+        let (has_all, mut rest) = (self.has_hashed_all(), Vec::new());
+        while let Some(buffer) = self.next_written().await? {
+            rest.extend(has_all.then_some(buffer));
+        }
         let padded = self.end.next_multiple_of(BLOCK_BYTES as u64);
         if padded < self.allocated {
             self.file
@@ -267,7 +304,11 @@ impl BlobWriter {
                 .await
                 .map_err(|error| self.failed("truncate", &error))?;
         }
-        let extent = self.sync().await?;
+        let (is_new, extent) = (!self.was_synced, self.sync().await?);
+        if is_new {
+            let early = &self.files.early_checksums;
+            early.finish_later(&extent, *self.early, rest);
+        }
         Ok((extent, self.pin))
     }
 
@@ -277,6 +318,7 @@ impl BlobWriter {
     ///
     /// If the disk fails.
     pub async fn sync(&mut self) -> Result<Extent, StoreError> {
+        self.was_synced = true;
         self.settle().await?;
         self.pin.begin_write(self.blob);
         self.file

@@ -3,7 +3,7 @@
 //! SHA-256 is slower than ingest, so it must not delay uploads. Files without a checksum are an index of the
 //! tree, which this job works off in small slices. Many results make one change, which applies only to the
 //! versions that were read. Large blobs are read with direct I/O, so that they do not push files in use out of
-//! the page cache.
+//! the page cache. Bytes that were [hashed during the upload](crate::EarlyChecksums) are not read.
 //!
 //! Associations take turns of equal bytes, also in the middle of a file. Copies share their extents, so they get
 //! the checksum of the first one without a read.
@@ -16,6 +16,7 @@ use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{AssociationId, Command, DirId, FileChecksum, FileRow, Protocol, Row, keys};
 
+use super::early_checksums::PartialSum;
 use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
     CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES,
@@ -53,18 +54,15 @@ struct AssociationQueue {
     /// Directories and names, by the versions of the files.
     files: BTreeMap<u64, (DirId, String)>,
     /// File in which the last turn has ended.
-    unfinished: Option<PartialSum>,
+    unfinished: Option<FileSum>,
     /// Number of files that the present call of [`Store::hash_some_files`] still has to finish.
     due: usize,
 }
 
 /// Checksums of the beginning of a file.
-struct PartialSum {
+struct FileSum {
     version: u64,
-    /// Number of bytes that were read.
-    at: u64,
-    sha256: digest::Context,
-    crc32: crc32fast::Hasher,
+    sum: PartialSum,
 }
 
 /// Result of the work on a file in one turn.
@@ -195,17 +193,15 @@ impl Store {
             let Some((version, (directory, name))) = next else {
                 break;
             };
-            let mut sum = queue.unfinished.take().unwrap_or_else(|| PartialSum {
+            let mut sum = queue.unfinished.take().unwrap_or_else(|| FileSum {
                 version,
-                at: 0,
-                sha256: digest::Context::new(&digest::SHA256),
-                crc32: crc32fast::Hasher::new(),
+                sum: PartialSum::default(),
             });
-            let before = sum.at;
+            let before = sum.sum.length;
             let progress = self
                 .hash_file(association, (directory, &name), &mut sum, left, known)
                 .await;
-            left = left.saturating_sub((sum.at - before).max(FILE_MIN_BYTES));
+            left = left.saturating_sub((sum.sum.length - before).max(FILE_MIN_BYTES));
             match progress {
                 Ok(FileProgress::Unfinished) => {
                     queue.files.insert(version, (directory, name));
@@ -238,7 +234,7 @@ impl Store {
         &self,
         association: AssociationId,
         (directory, name): (DirId, &str),
-        sum: &mut PartialSum,
+        sum: &mut FileSum,
         max_bytes: u64,
         known: &mut HashMap<[u8; 32], [u8; 32]>,
     ) -> Result<FileProgress, StoreError> {
@@ -252,7 +248,14 @@ impl Store {
         if let Some(sha256) = known.get(&key) {
             return Ok(FileProgress::Hashed(*sha256));
         }
+        let first = row.extents.first().filter(|_| sum.sum.length == 0);
+        if let Some(early) = first.and_then(|first| self.0.shared.early_checksums.take(first)) {
+            sum.sum = early;
+        }
         let hashed = async {
+            if let Some(sha256) = sum.sum.finish(row.size, row.crc32) {
+                return Ok(FileProgress::Hashed(sha256));
+            }
             match self.open_row(association, row)? {
                 Some(file) => sum.add(&file, max_bytes).await,
                 None => Ok(FileProgress::Skipped),
@@ -295,17 +298,16 @@ impl Store {
     }
 }
 
-impl PartialSum {
+impl FileSum {
     /// Reads further slices of the file, until they have `max_bytes` or the file ends.
     async fn add(&mut self, file: &OpenFile, max_bytes: u64) -> Result<FileProgress, StoreError> {
-        let end = self.at + max_bytes;
+        let end = self.sum.length + max_bytes;
         let mut buffer = AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);
         while let Some(piece) = file
             .content
-            .read_chunk(self.at, CHECKSUM_SLICE_BYTES as u64)
+            .read_chunk(self.sum.length, CHECKSUM_SLICE_BYTES as u64)
             .await?
         {
-            self.at += piece.length();
             let bytes: &[u8] = match &piece {
                 FileChunk::Bytes(bytes) => bytes,
                 FileChunk::File(chunk) => {
@@ -314,22 +316,17 @@ impl PartialSum {
                     buffer.get(range).unwrap_or_default()
                 }
             };
-            self.sha256.update(bytes);
-            self.crc32.update(bytes);
-            if (end..file.row.size).contains(&self.at) {
+            self.sum.update(bytes);
+            if (end..file.row.size).contains(&self.sum.length) {
                 return Ok(FileProgress::Unfinished);
             }
         }
-        if self.at != file.row.size || self.crc32.clone().finalize() != file.row.crc32 {
-            return Err(StoreError::Damaged(format!(
+        let sha256 = self.sum.finish(file.row.size, file.row.crc32);
+        sha256.map(FileProgress::Hashed).ok_or_else(|| {
+            StoreError::Damaged(format!(
                 "cannot read version {} of a file: it does not match its checksum",
                 self.version
-            )));
-        }
-        let sha256 = self.sha256.clone().finish();
-        Ok(sha256
-            .as_ref()
-            .try_into()
-            .map_or(FileProgress::Skipped, FileProgress::Hashed))
+            ))
+        })
     }
 }

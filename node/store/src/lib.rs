@@ -20,7 +20,8 @@
 //! | `client`, `staged_content`, `file_stream`, `chunk_buffers` | access from threads that are no shards |
 //! | `event_log`, `notices`, `consumer` | stored events; events without a sequence; keys of the rows of consumers |
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
-//! | `checksums`, `scrub`, `orphan_gc` | background work on files and blobs |
+//! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
+//! | `scrub`, `orphan_gc` | background work on blobs |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod blob;
@@ -33,6 +34,7 @@ mod committer_requests;
 mod consumer;
 mod damaged_content;
 pub mod disk;
+mod early_checksums;
 mod error;
 mod event_log;
 mod file_reader;
@@ -72,6 +74,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_tree::{AssociationId, BlobId, Extent, IdGenerator, View};
+use foldhash::{HashMap, HashSet};
 
 use self::blob::BlobFiles;
 use self::chunk_buffers::ChunkBuffers;
@@ -95,6 +98,7 @@ pub use self::committer::{
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
 pub use self::damaged_content::{DamagedContent, Recheck};
+pub use self::early_checksums::EarlyChecksums;
 pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
@@ -161,6 +165,8 @@ pub struct Shared {
     pub remote: Arc<OnceLock<Arc<dyn RemoteStore>>>,
     /// Content in which readers have found damage.
     pub damaged: Arc<DamagedContent>,
+    /// Checksums that were computed during uploads.
+    pub early_checksums: Arc<EarlyChecksums>,
 }
 
 impl Shared {
@@ -230,7 +236,7 @@ impl Store {
             Arc::clone(&shared.damaged),
         ));
         let pins = shared.pins.of(usize::from(shard));
-        let files = Rc::new(BlobFiles::new(Rc::clone(&disk), shared.low_water_bytes));
+        let files = Rc::new(BlobFiles::new(Rc::clone(&disk), &shared));
         let hot_files = HotFiles::new(shared.shards);
         Self(Rc::new(Inner {
             shared,

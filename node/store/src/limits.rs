@@ -70,6 +70,10 @@ pub(crate) const BLOB_ALLOCATE_MAX_BYTES: u64 = 64 << 20;
 pub(crate) const CHECKSUM_AT_UPLOAD_MAX_BYTES: usize = 8 << 10;
 /// Bytes of a file hashed before the job yields: some 150 microseconds of CPU.
 pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
+/// Checksums of new blobs that wait for the job: 10 MiB.
+pub(crate) const EARLY_CHECKSUMS_MAX_COUNT: usize = 1 << 15;
+/// Bytes of stored uploads that a shard keeps until it has hashed them: some milliseconds of CPU.
+pub(crate) const EARLY_CHECKSUMS_WAITING_MAX_BYTES: usize = 4 << 20;
 /// Checksums written in one change: some 100 KiB of record.
 pub(crate) const CHECKSUMS_PER_CHANGE_MAX_COUNT: usize = 512;
 /// Entries of the index of files without SHA-256 that are read in one step: a few milliseconds.

@@ -14,6 +14,7 @@ use super::chunk_buffers::ChunkBuffers;
 use super::{
     FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, Store, StoreError, sha256_of,
 };
+use crate::early_checksums::{EarlyChecksums, PartialSum};
 use crate::limits::{CHECKSUM_AT_UPLOAD_MAX_BYTES, INLINE_MAX_BYTES, SEND_SLICE_BYTES};
 
 /// Content for a command of another thread. Its blobs are removed unless a command refers to them.
@@ -80,6 +81,10 @@ impl Store {
             length: bytes.len() as u64,
             crc32: crc32fast::hash(&bytes),
         };
+        if sha256.is_none() && EarlyChecksums::has_time_for(bytes.len()) {
+            let early = &self.0.shared.early_checksums;
+            early.finish_later(&extent, PartialSum::default(), vec![bytes.clone()]);
+        }
         Ok((content_of(extent, sha256), Some(InlineBlob { id, bytes })))
     }
 

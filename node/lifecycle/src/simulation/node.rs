@@ -95,6 +95,7 @@ impl Node {
             low_water_bytes: 0,
             remote: Arc::default(),
             damaged: Arc::default(),
+            early_checksums: Arc::default(),
         };
         let mut first_sequence = 0;
         if std::mem::take(&mut data.is_without_logs) {

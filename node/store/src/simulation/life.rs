@@ -102,6 +102,7 @@ impl Life {
             low_water_bytes: 0,
             remote: Arc::default(),
             damaged: Arc::default(),
+            early_checksums: Arc::default(),
         };
         let (mut stores, mut committers) = (Vec::new(), Vec::new());
         for log in 0..LOGS {

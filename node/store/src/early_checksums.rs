@@ -1,0 +1,136 @@
+//! Hashes uploads while their bytes are in memory, if the shard has time for it.
+//!
+//! The [checksum job](crate::ChecksumJob) takes the result instead of reading the blob, or continues where the hashing
+//! has stopped. So a result may be missing or dropped at any time.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use filegrid_base::{shard_load, uring};
+use filegrid_tree::{BlobId, Extent};
+use parking_lot::Mutex;
+
+use crate::limits::{CHECKSUM_SLICE_BYTES, EARLY_CHECKSUMS_MAX_COUNT, EARLY_CHECKSUMS_WAITING_MAX_BYTES};
+
+thread_local! {
+    /// Bytes that tasks of this shard still have to hash.
+    static WAITING_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Checksums of the beginning of some content.
+#[derive(Clone)]
+pub(crate) struct PartialSum {
+    /// Number of bytes that were added.
+    pub length: u64,
+    sha256: digest::Context,
+    crc32: crc32fast::Hasher,
+}
+
+impl Default for PartialSum {
+    fn default() -> Self {
+        Self {
+            length: 0,
+            sha256: digest::Context::new(&digest::SHA256),
+            crc32: crc32fast::Hasher::new(),
+        }
+    }
+}
+
+impl PartialSum {
+    /// Adds the next bytes.
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.length += bytes.len() as u64;
+        self.sha256.update(bytes);
+        self.crc32.update(bytes);
+    }
+
+    /// Adds the next bytes in slices, while the shard is free. Returns false if some are left.
+    pub(crate) async fn update_while_free(&mut self, bytes: &[u8]) -> bool {
+        for slice in bytes.chunks(CHECKSUM_SLICE_BYTES) {
+            if !shard_load::is_free() {
+                return false;
+            }
+            // Replies and writes to the disk go first.
+            uring::yield_now().await;
+            self.update(slice);
+        }
+        true
+    }
+
+    /// Returns the SHA-256 if the added bytes have this length and CRC32.
+    pub(crate) fn finish(&self, length: u64, crc32: u32) -> Option<[u8; 32]> {
+        let is_whole = self.length == length && self.crc32.clone().finalize() == crc32;
+        is_whole.then(|| self.sha256.clone().finish().as_ref().try_into().ok())?
+    }
+}
+
+/// Blob, offset, length and CRC32 of an extent.
+type ExtentKey = (BlobId, u64, u64, u32);
+
+fn key_of(extent: &Extent) -> ExtentKey {
+    (extent.blob, extent.offset, extent.length, extent.crc32)
+}
+
+/// Checksums of the beginnings of new extents. All shards share them.
+#[derive(Default)]
+pub struct EarlyChecksums {
+    /// Newer and older results. Nobody takes those of aborted uploads, so the older ones make room.
+    sums: Mutex<[HashMap<ExtentKey, Box<PartialSum>>; 2]>,
+}
+
+impl EarlyChecksums {
+    /// Removes and returns the checksums of the beginning of an extent.
+    pub(crate) fn take(&self, extent: &Extent) -> Option<PartialSum> {
+        let sum = self
+            .sums
+            .lock()
+            .iter_mut()
+            .find_map(|sums| sums.remove(&key_of(extent)))?;
+        Some(*sum)
+    }
+
+    /// Adds the last bytes of an extent to its checksums in a task of its own, and keeps the result.
+    pub(crate) fn finish_later<B: AsRef<[u8]> + 'static>(
+        self: &Arc<Self>,
+        extent: &Extent,
+        mut sum: PartialSum,
+        rest: Vec<B>,
+    ) {
+        let key = key_of(extent);
+        let bytes: usize = rest.iter().map(|bytes| bytes.as_ref().len()).sum();
+        if !Self::has_time_for(bytes) {
+            return self.keep(key, sum);
+        }
+        WAITING_BYTES.set(WAITING_BYTES.get() + bytes);
+        let sums = Arc::clone(self);
+        uring::spawn(async move {
+            for bytes in rest {
+                if !sum.update_while_free(bytes.as_ref()).await {
+                    break;
+                }
+            }
+            WAITING_BYTES.set(WAITING_BYTES.get() - bytes);
+            sums.keep(key, sum);
+        });
+    }
+
+    /// Returns true if [`EarlyChecksums::finish_later`] would hash so many bytes.
+    pub(crate) fn has_time_for(bytes: usize) -> bool {
+        shard_load::is_free() && WAITING_BYTES.get() + bytes <= EARLY_CHECKSUMS_WAITING_MAX_BYTES
+    }
+
+    fn keep(&self, key: ExtentKey, sum: PartialSum) {
+        if sum.length == 0 {
+            return;
+        }
+        let mut sums = self.sums.lock();
+        let [newer, older] = &mut *sums;
+        let is_full = newer.len() >= EARLY_CHECKSUMS_MAX_COUNT / 2;
+        let dropped = is_full.then(|| std::mem::replace(older, std::mem::take(newer)));
+        newer.insert(key, Box::new(sum));
+        drop(sums);
+        drop(dropped);
+    }
+}

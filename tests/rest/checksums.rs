@@ -1,0 +1,39 @@
+//! Tests that each file gets its SHA-256, whether the node hashes it during the upload or later.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_harness::{Server, poll, random_bytes, request};
+use serde_json::json;
+
+#[test]
+fn files_of_all_sizes_get_their_checksum() {
+    let server = Server::start();
+    let mut expected = BTreeMap::new();
+    let sizes = [8193, 128 << 10, (128 << 10) + 1, 512 << 10, 1_600_001, 12 << 20];
+    for (seed, size) in (1..).zip(sizes) {
+        let (form, put) = (format!("/form-{size}"), format!("/put-{size}"));
+        let contents = [random_bytes(size, seed), random_bytes(size, 100 + seed)];
+        // The checksum of the replaced content must not be taken for that of the new one.
+        server.put(&form, &contents[1]);
+        server.put(&form, &contents[0]);
+        let (mut connection, target) = (server.connect(), format!("/dav{put}"));
+        connection.send(&request(&server.token, "PUT", &target, &[], &contents[1]));
+        assert_eq!(connection.reply("PUT").status, 201);
+        for (path, content) in [form, put].into_iter().zip(contents) {
+            let sum = digest(&SHA256, &content);
+            let digits: Vec<_> = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+            expected.insert(path, digits.concat());
+        }
+    }
+    let mut found = Vec::new();
+    poll(|| {
+        let tree = server.call("/api/list/tree", json!({}));
+        let files = tree.as_array().unwrap().iter().skip(1);
+        found = files
+            .map(|file| file["checksum"].as_str().unwrap().to_owned())
+            .collect();
+        found.len() == expected.len() && !found.contains(&String::new())
+    });
+    assert_eq!(found, expected.into_values().collect::<Vec<_>>());
+}
