@@ -126,11 +126,12 @@ impl Service for Api {
         fair_queue::turn(party).await;
         let handled = if is_dav_request(exchange.head()) {
             let cors = |exchange: &Exchange, head| self.with_cors(exchange, head);
-            self.dav.call(exchange, principal, &cors).await
+            // Each request allocates and copies this future, so rarer branches have their own.
+            Box::pin(self.dav.call(exchange, principal, &cors)).await
         } else {
             match self.route(exchange, principal).await {
                 Ok(()) => Ok(()),
-                Err(error) => self.send_error(exchange, error).await,
+                Err(error) => Box::pin(self.send_error(exchange, error)).await,
             }
         };
         if let Some(status) = exchange.status() {
@@ -152,7 +153,7 @@ impl Api {
     ) -> Result<(), Error> {
         if exchange.head().method() == "OPTIONS" {
             exchange.log().operation = "preflight";
-            return self.preflight(exchange).await;
+            return Box::pin(self.preflight(exchange)).await;
         }
         let route = router::find(&ROUTES, exchange)?;
         let rules = &route.rules;
@@ -171,9 +172,9 @@ impl Api {
             && let Some(node) = self.remote_home(exchange, &principal)?
         {
             if rules.relay == Relay::Stream {
-                return self.relay_events(exchange, node).await;
+                return Box::pin(self.relay_events(exchange, node)).await;
             }
-            return self.relay(exchange, node).await;
+            return Box::pin(self.relay(exchange, node)).await;
         }
         let protocol = if session::has_session(exchange.head()) {
             Protocol::Web

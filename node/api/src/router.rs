@@ -163,7 +163,7 @@ impl RouteRules {
         Route {
             methods,
             path: path.to_owned(),
-            has_parameters: path.contains('{'),
+            parameters_at: path.find('{'),
             rules: self,
             handler,
         }
@@ -211,7 +211,8 @@ pub(crate) struct Route<S> {
     pub(crate) methods: &'static str,
     /// Path, without a slash at its end. A segment in braces is a [parameter](Exchange::parameter).
     pub(crate) path: String,
-    has_parameters: bool,
+    /// Offset of the first parameter in the path.
+    parameters_at: Option<usize>,
     pub(crate) rules: RouteRules,
     pub(crate) handler: Handler<S>,
 }
@@ -230,8 +231,11 @@ impl<S> Route<S> {
 
     /// Returns the parameters of a path if the route has it.
     fn matches(&self, path: &str) -> Option<Vec<String>> {
-        if !self.has_parameters {
+        let Some(parameters_at) = self.parameters_at else {
             return (self.path == path).then(Vec::new);
+        };
+        if !path.starts_with(self.path.get(..parameters_at)?) {
+            return None;
         }
         let (mut segments, mut parameters) = (path.split('/'), Vec::new());
         for expected in self.path.split('/') {

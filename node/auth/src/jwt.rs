@@ -1,7 +1,6 @@
 //! Access tokens: JWTs signed with EdDSA. Each shard verifies a token once and caches the result.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use filegrid_base::error::Error;
 use filegrid_common::credentials::random_text;
 use filegrid_common::registry::{Access, Account, ApiUser, Registry, Scope, Scopes};
 use filegrid_tree::{Actor, AssociationId, TreePath};
+use foldhash::HashMap;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

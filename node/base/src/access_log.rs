@@ -9,7 +9,7 @@ mod failures;
 mod transfers;
 
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::{self, Display};
 use std::io::Write as _;
 use std::net::IpAddr;
@@ -215,7 +215,7 @@ impl Entry<'_> {
         }
         if let Some(writer) = WRITER.get().filter(|writer| writer.is_enabled) {
             writer.append(|line| match writer.format {
-                Format::Text => entry.write_text(line, &Now, self.duration()),
+                Format::Text => entry.write_text(line, clock::now_us(), self.duration()),
                 Format::Json => entry.write_json(line, self.duration()),
             });
         }
@@ -228,9 +228,10 @@ impl Entry<'_> {
     /// Writes a line of text. Clients cannot add lines or fields, since their texts are escaped.
     ///
     /// Each request has a line, and the macros for formatting would take most of its time.
-    fn write_text(&self, line: &mut Vec<u8>, time: &impl Display, duration: Duration) -> std::io::Result<()> {
+    fn write_text(&self, line: &mut Vec<u8>, time_us: u64, duration: Duration) -> std::io::Result<()> {
         let mut number = itoa::Buffer::new();
-        write!(line, "{time}  INFO {TARGET}: ")?;
+        push_time(line, time_us);
+        push(line, ["  INFO ", TARGET, ": "]);
         let (protocol, operation) = (self.protocol.name(), self.operation);
         push(
             line,
@@ -241,7 +242,15 @@ impl Entry<'_> {
         }
         push(line, [" user="]);
         push_quoted(line, self.user)?;
-        write!(line, " client={} path=", self.client)?;
+        match self.client {
+            IpAddr::V4(address) => {
+                for (before, octet) in [" client=", ".", ".", "."].into_iter().zip(address.octets()) {
+                    push(line, [before, number.format(octet)]);
+                }
+            }
+            IpAddr::V6(address) => write!(line, " client={address}")?,
+        }
+        push(line, [" path="]);
         push_quoted(line, self.path)?;
         if !self.to.is_empty() {
             push(line, [" to="]);
@@ -302,10 +311,27 @@ impl Entry<'_> {
 }
 
 /// Appends texts to a line.
+#[inline]
 fn push<const N: usize>(line: &mut Vec<u8>, texts: [&str; N]) {
     for text in texts {
         line.extend_from_slice(text.as_bytes());
     }
+}
+
+/// Appends a time in Unix microseconds as [`Now`] shows it. Formats each second only once.
+fn push_time(line: &mut Vec<u8>, time_us: u64) {
+    const SECOND_US: u64 = 1_000_000;
+    thread_local!(static LAST: RefCell<(Option<u64>, String)> = RefCell::default());
+    LAST.with_borrow_mut(|(second, text)| {
+        if second.replace(time_us / SECOND_US) != *second {
+            *text = calendar::rfc3339_us(time_us).to_string();
+            text.truncate(text.len().saturating_sub("123456Z".len()));
+        }
+        // The leading 1 keeps the zeros after it.
+        let mut number = itoa::Buffer::new();
+        let fraction = number.format(SECOND_US + time_us % SECOND_US).get(1..);
+        push(line, [text, fraction.unwrap_or_default(), "Z"]);
+    });
 }
 
 /// Appends a text of a client in quotes, and escapes it if necessary.
@@ -319,8 +345,9 @@ fn push_quoted(line: &mut Vec<u8>, text: &str) -> std::io::Result<()> {
 
 /// Returns true for a text that no format has to escape.
 fn is_plain(text: &str) -> bool {
-    text.bytes()
-        .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\'))
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_plain = |byte| (b' '..=b'~').contains(&byte) & (byte != b'"') & (byte != b'\\');
+    text.bytes().fold(true, |all, byte| all & is_plain(byte))
 }
 
 /// Cuts a text of a client to `ACCESS_LOG_TEXT_MAX_BYTES`, and hides its secrets.
@@ -478,15 +505,32 @@ mod tests {
     fn text_of_clients_stays_in_its_field() {
         let mut line = Vec::new();
         entry()
-            .write_text(&mut line, &"now", Duration::from_micros(1500))
+            .write_text(&mut line, 1_000_042, Duration::from_micros(1500))
             .unwrap();
         assert_eq!(
             String::from_utf8(line).unwrap(),
-            "now  INFO access: protocol=\"FTP\" operation=\"move\" \
+            "1970-01-01T00:00:01.000042Z  INFO access: protocol=\"FTP\" operation=\"move\" \
              association=01010101-0101-0101-0101-010101010101 user=\"anna\" client=127.0.0.1 path=\"/in/a\\nb\\\"c\" \
              to=\"/d\" more=2 bytes=5 ms=1.5 status=550 result=\"failed\" reason=\"the disk is full\" \
              request=00000000000000ab\n"
         );
+    }
+
+    #[test]
+    fn times_are_those_of_other_lines() {
+        for time_us in [
+            0,
+            7,
+            999_999,
+            1_000_000,
+            1_798_308_570_123_456,
+            1_798_308_570_000_000,
+            5,
+        ] {
+            let mut line = Vec::new();
+            push_time(&mut line, time_us);
+            assert_eq!(line, calendar::rfc3339_us(time_us).to_string().as_bytes());
+        }
     }
 
     #[test]

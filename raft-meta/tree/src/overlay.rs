@@ -1,8 +1,9 @@
 //! Overlay of queued changes, which are resolved but not applied yet.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::ops::ControlFlow;
+
+use foldhash::HashMap;
 
 use crate::{Change, DirId, Op, PurgedEntry, Row, RowRef, View, ViewError, Visit, keys};
 

@@ -52,12 +52,13 @@ impl Span {
 #[derive(Debug)]
 pub struct RequestHead {
     bytes: Box<[u8]>,
-    method: Span,
-    /// Method in the request line, which decides the framing of the response.
-    received_method: Span,
-    target: Span,
-    /// Normalised target, if it differs from the received one.
-    rewritten: Option<String>,
+    /// Method in the request line, which decides the framing of the response, and the normalised target.
+    line: String,
+    /// Offsets in `line` of the target, and of the end of its path.
+    target_at: usize,
+    path_end: usize,
+    /// Method that replaces the one in the request line.
+    overriding_method: Option<String>,
     fields: Vec<(Span, Span)>,
     http11: bool,
     framing: Framing,
@@ -71,36 +72,38 @@ impl RequestHead {
     /// A `POST` to `/api/uploads` may name another one, for clients that cannot send `PATCH`.
     #[must_use]
     pub fn method(&self) -> &str {
-        self.text(self.method)
+        self.overriding_method
+            .as_deref()
+            .unwrap_or_else(|| self.received_method())
     }
 
     /// Returns the method in the request line.
     pub(crate) fn received_method(&self) -> &str {
-        self.text(self.received_method)
+        self.line.get(..self.target_at).unwrap_or_default()
     }
 
     /// Returns the method in `X-HTTP-Method-Override`, where that counts.
-    fn overriding_method(&self) -> Option<Span> {
-        if self.slice(self.received_method) != b"POST" {
+    fn read_overriding_method(&self) -> Option<String> {
+        if self.received_method() != "POST" {
             return None;
         }
         let below = self.path().strip_prefix("/api/uploads")?;
         let named = self.header("x-http-method-override")?.trim_ascii();
         let is_method = !named.is_empty() && named.iter().all(u8::is_ascii_alphabetic);
-        (is_method && (below.is_empty() || below.starts_with('/'))).then(|| Span::of(named, &self.bytes))
+        (is_method && (below.is_empty() || below.starts_with('/')))
+            .then(|| String::from_utf8_lossy(named).into_owned())
     }
 
     /// Returns the path, in which only reserved characters are percent-encoded.
     #[must_use]
     pub fn path(&self) -> &str {
-        let target = self.target();
-        target.split_once('?').map_or(target, |(path, _)| path)
+        self.line.get(self.target_at..self.path_end).unwrap_or_default()
     }
 
     /// Returns the query without its `?`.
     #[must_use]
     pub fn query(&self) -> Option<&str> {
-        self.target().split_once('?').map(|(_, query)| query)
+        self.line.get(self.path_end + 1..)
     }
 
     /// Returns the value of the first field with this name, ignoring case.
@@ -113,6 +116,7 @@ impl RequestHead {
     pub fn headers<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a [u8]> {
         self.fields
             .iter()
+            .filter(move |(field, _)| usize::from(field.to - field.from) == name.len())
             .filter(move |(field, _)| self.slice(*field).eq_ignore_ascii_case(name.as_bytes()))
             .map(|(_, value)| self.slice(*value))
     }
@@ -133,20 +137,13 @@ impl RequestHead {
     /// Returns path and query, with the path as in [`RequestHead::path`].
     #[must_use]
     pub fn target(&self) -> &str {
-        self.rewritten
-            .as_deref()
-            .unwrap_or_else(|| self.text(self.target))
+        self.line.get(self.target_at..).unwrap_or_default()
     }
 
     fn slice(&self, span: Span) -> &[u8] {
         self.bytes
             .get(usize::from(span.from)..usize::from(span.to))
             .unwrap_or_default()
-    }
-
-    /// Returns the text of the method or target, which the parser has checked to be UTF-8.
-    fn text(&self, span: Span) -> &str {
-        std::str::from_utf8(self.slice(span)).unwrap_or_default()
     }
 
     /// Returns the framing of the body.
@@ -259,11 +256,13 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Error> {
     let whole = bytes.get(..consumed).unwrap_or_default();
     let span = |part: &[u8]| Span::of(part, whole);
     let method = request.method.unwrap_or_default();
+    let normalized = request_target::normalize(method, target)?;
+    let target = normalized.as_deref().unwrap_or(target);
     let mut head = RequestHead {
-        method: span(method.as_bytes()),
-        received_method: span(method.as_bytes()),
-        target: span(target.as_bytes()),
-        rewritten: request_target::normalize(method, target)?,
+        line: [method, target].concat(),
+        target_at: method.len(),
+        path_end: method.len() + target.find('?').unwrap_or(target.len()),
+        overriding_method: None,
         fields: request
             .headers
             .iter()
@@ -276,7 +275,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, Error> {
         expect_continue: false,
     };
     head.check_host()?;
-    head.method = head.overriding_method().unwrap_or(head.method);
+    head.overriding_method = head.read_overriding_method();
     head.framing = head.read_framing()?;
     let close = head.has_token("connection", "close");
     head.keep_alive = !close && (head.http11 || head.has_token("connection", "keep-alive"));

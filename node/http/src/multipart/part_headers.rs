@@ -54,7 +54,7 @@ pub(super) fn parse(head: &[u8]) -> Result<PartHead, MultipartError> {
     let mut found = None;
     for line in unfolded(head).split("\r\n") {
         // Other software may take these for the end of the line or of the name.
-        if line.contains(['\r', '\n', '\0']) {
+        if memchr::memchr3(b'\r', b'\n', 0, line.as_bytes()).is_some() {
             return Err(MultipartError::Head);
         }
         let (name, value) = line.split_once(':').ok_or(MultipartError::Head)?;
@@ -70,7 +70,8 @@ pub(super) fn parse(head: &[u8]) -> Result<PartHead, MultipartError> {
 
 /// Joins folded lines: one that begins with white space continues the previous one (RFC 5322 §2.2.3).
 fn unfolded(head: &str) -> Cow<'_, str> {
-    if head.contains("\r\n ") || head.contains("\r\n\t") {
+    let is_folded = |at: usize| matches!(head.as_bytes().get(at..), Some([b'\r', b'\n', b' ' | b'\t', ..]));
+    if memchr::memchr_iter(b'\r', head.as_bytes()).any(is_folded) {
         Cow::Owned(head.replace("\r\n ", " ").replace("\r\n\t", "\t"))
     } else {
         Cow::Borrowed(head)
@@ -180,7 +181,7 @@ impl Iterator for Parameters<'_> {
 fn unquote(quoted: &str) -> Option<(String, &str)> {
     let mut value = String::with_capacity(quoted.len());
     let mut rest = quoted;
-    while let Some(at) = rest.find(['"', '\\']) {
+    while let Some(at) = memchr::memchr2(b'"', b'\\', rest.as_bytes()) {
         let (plain, from) = rest.split_at(at);
         value.push_str(plain);
         if let Some(after) = from.strip_prefix('"') {

@@ -1,10 +1,11 @@
 //! Turns durable changes into rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use filegrid_tree::{
     AssociationId, BlobId, Change, DirId, EventKind, Op, PathSize, RowRef, Sink, View, apply, keys,
 };
+use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::events::EventRows;
@@ -113,7 +114,7 @@ impl<'a> Applier<'a> {
             uploads,
             places,
             out: KvBatch::default(),
-            blobs: HashMap::new(),
+            blobs: HashMap::default(),
             usage: BTreeMap::new(),
             bounds: BTreeMap::new(),
             touched: Vec::new(),
@@ -272,6 +273,7 @@ impl<'a> Applier<'a> {
             self.out
                 .put(keys::last_event(*association), sequence.to_le_bytes().to_vec());
         }
+        self.events.end();
         note(self.log, noted, &mut self.out)?;
         Ok(Applied {
             events: self.events.changed.into_iter().collect(),

@@ -228,7 +228,8 @@ impl Committer {
             let Err(StoreError::Quota(exceeded)) = &attempted else {
                 return attempted;
             };
-            if !self.make_room(association, exceeded, kept).await? {
+            // On the heap, since each commit has this future and few need room.
+            if !Box::pin(self.make_room(association, exceeded, kept)).await? {
                 return attempted;
             }
         }

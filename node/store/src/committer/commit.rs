@@ -131,9 +131,7 @@ impl Committer {
         } = &command
             && matches!(applied, Err(StoreError::Tree(TreeError::TooLarge)))
         {
-            applied = self
-                .submit_large_copy(association, &source, copies, *replace)
-                .await;
+            applied = Box::pin(self.submit_large_copy(association, &source, copies, *replace)).await;
         }
         if matches!(applied, Err(StoreError::Tree(_) | StoreError::Quota(_))) {
             // The cause may be a change that no reader sees yet, such as a directory that another client

@@ -1,11 +1,11 @@
 //! Stamps and stores the events of changes.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use filegrid_base::metrics;
 use filegrid_tree::{AssociationId, Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
+use foldhash::{HashMap, HashSet};
 
 use super::{ChangeId, Committer};
 use crate::StoreError;
@@ -14,12 +14,24 @@ use crate::event_log::{
 };
 use crate::kv::KvBatch;
 
+/// Directories whose paths stay known after a batch: 4 MiB with the longest ones.
+const KNOWN_PATHS_MAX_COUNT: usize = 1024;
+
 /// Key and value of a stored event.
 type EventRow = (Vec<u8>, Vec<u8>);
 
 /// Associations whose events are stored.
 #[derive(Debug, Default)]
-pub(super) struct StoredAssociations(pub(super) HashMap<AssociationId, StoredEvents>);
+pub(super) struct StoredAssociations(pub(super) HashMap<AssociationId, StoredEvents>, KnownPaths);
+
+/// Directories of recent events. Each change of a directory passes [`EventRows::set_parent`].
+#[derive(Debug, Default)]
+struct KnownPaths {
+    /// Parents of the directories that were looked up, or that a batch has created or moved.
+    parents: HashMap<DirId, Vec<u8>>,
+    /// Paths of directories that were looked up.
+    paths: HashMap<DirId, String>,
+}
 
 /// Extent of the stored events of an association.
 #[derive(Debug, Default)]
@@ -35,7 +47,7 @@ pub(super) struct StoredEvents {
 impl StoredAssociations {
     /// Reads the associations that `is_own` accepts.
     pub(super) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
-        let mut stored: HashMap<AssociationId, StoredEvents> = HashMap::new();
+        let mut stored: HashMap<AssociationId, StoredEvents> = HashMap::default();
         let (from, to) = keys::all(b'f');
         view.scan(&from, &to, &mut |key, _| {
             let association = key.get(1..).and_then(AssociationId::from_slice);
@@ -54,7 +66,7 @@ impl StoredAssociations {
                 events.end_bytes = EventHeader::read(&last, value).end_bytes;
             })?;
         }
-        Ok(Self(stored))
+        Ok(Self(stored, KnownPaths::default()))
     }
 }
 
@@ -63,7 +75,7 @@ pub(super) fn read_last_events(
     view: &dyn View,
     is_own: &dyn Fn(AssociationId) -> bool,
 ) -> Result<HashMap<AssociationId, u64>, StoreError> {
-    let mut last = HashMap::new();
+    let mut last = HashMap::default();
     let (from, to) = keys::all(b'e');
     view.scan(&from, &to, &mut |key, value| {
         let association = key.get(1..).and_then(AssociationId::from_slice);
@@ -97,10 +109,6 @@ pub(super) struct EventRows<'a> {
     /// True if the events of the present change's association are stored. For others nothing is collected.
     is_stored: bool,
     source: Option<EventSource>,
-    /// Parents of the directories that were looked up, or that this batch has created or moved.
-    parents: HashMap<DirId, Vec<u8>>,
-    /// Paths of directories that were looked up.
-    paths: HashMap<DirId, String>,
     /// Sequence of the last event of each association.
     pub(super) last: HashMap<AssociationId, u64>,
     /// Associations with new stored events.
@@ -114,10 +122,8 @@ impl<'a> EventRows<'a> {
             stored,
             is_stored: false,
             source: None,
-            parents: HashMap::new(),
-            paths: HashMap::new(),
-            last: HashMap::new(),
-            changed: HashSet::new(),
+            last: HashMap::default(),
+            changed: HashSet::default(),
         }
     }
 
@@ -155,6 +161,13 @@ impl<'a> EventRows<'a> {
             count: u32::try_from(events.count()).unwrap_or(u32::MAX),
         });
         Ok(())
+    }
+
+    /// Ends the batch, and limits the known directories. Before that the tree lacks some of them.
+    pub(super) fn end(&mut self) {
+        if self.stored.1.parents.len() > KNOWN_PATHS_MAX_COUNT {
+            self.stored.1 = KnownPaths::default();
+        }
     }
 
     /// Stores the checksums that a change adds to files, so that their events have them after a move.
@@ -213,17 +226,17 @@ impl<'a> EventRows<'a> {
 
     /// Notes the parent of a directory that this batch creates or moves.
     pub(super) fn set_parent(&mut self, key: &[u8], value: &[u8]) {
-        if self.is_stored
-            && let Some((directory, _)) = keys::split(key)
-            && self.parents.insert(directory, value.to_vec()).is_some()
+        if let Some((directory, _)) = keys::split(key)
+            && (self.is_stored || self.stored.1.parents.contains_key(&directory))
+            && self.stored.1.parents.insert(directory, value.to_vec()).is_some()
         {
             // A known path leads only through directories whose parents are known.
-            self.paths.clear();
+            self.stored.1.paths.clear();
         }
     }
 
     fn parent(&mut self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
-        if let Entry::Vacant(unknown) = self.parents.entry(directory) {
+        if let Entry::Vacant(unknown) = self.stored.1.parents.entry(directory) {
             let mut stored = None;
             view.get(&keys::parent(directory), &mut |value| {
                 stored = Some(value.to_vec())
@@ -232,7 +245,7 @@ impl<'a> EventRows<'a> {
                 unknown.insert(stored);
             }
         }
-        let parent = self.parents.get(&directory).map(Vec::as_slice);
+        let parent = self.stored.1.parents.get(&directory).map(Vec::as_slice);
         let split = |value: &[u8]| {
             let (above, name) = value.split_first_chunk()?;
             Some((Id(*above), std::str::from_utf8(name).ok()?.to_owned()))
@@ -249,9 +262,9 @@ impl<'a> EventRows<'a> {
         if directory == ROOTS {
             return Ok("/".to_owned());
         }
-        if !self.paths.contains_key(&directory) {
+        if !self.stored.1.paths.contains_key(&directory) {
             let (mut names, mut at) = (Vec::new(), directory);
-            while at != ROOTS && !self.paths.contains_key(&at) {
+            while at != ROOTS && !self.stored.1.paths.contains_key(&at) {
                 let (above, name) = self.parent(view, at)?;
                 names.push(name);
                 at = above;
@@ -260,12 +273,12 @@ impl<'a> EventRows<'a> {
                 // The last name is that of the association's root.
                 names.pop();
             }
-            let top = self.paths.get(&at).cloned().unwrap_or_default();
+            let top = self.stored.1.paths.get(&at).cloned().unwrap_or_default();
             let path = names.iter().rev().fold(top, |path, name| path + "/" + name);
-            self.paths.insert(directory, path);
+            self.stored.1.paths.insert(directory, path);
         }
-        let above = self.paths.get(&directory).map_or("", String::as_str);
-        Ok(format!("{above}/{name}"))
+        let above = self.stored.1.paths.get(&directory).map_or("", String::as_str);
+        Ok([above, name].join("/"))
     }
 
     /// Returns the row of an event, before its operation is applied. Nothing if the events are not stored.

@@ -1,10 +1,10 @@
 //! Garbage collection: removes files of unused large blobs, and recycles segments without live bytes.
 
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use filegrid_base::clock;
+use foldhash::HashMap;
 
 use super::Committer;
 use super::apply::{note, read_row};

@@ -29,7 +29,7 @@ mod shares;
 mod upload_resource;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,6 +38,7 @@ use filegrid_tree::{
     AssociationId, BinPolicy, BlobId, Condition, FileDigests, IdGenerator, Origin, Overlay, Protocol,
     PurgeCursor,
 };
+use foldhash::{HashMap, HashSet};
 
 use self::anchors::AnchorIndex;
 use self::apply::Live;

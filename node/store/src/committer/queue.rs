@@ -2,7 +2,6 @@
 //!
 //! They are applied to the tree in order, and then the clients get their replies.
 
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 

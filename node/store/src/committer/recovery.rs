@@ -1,12 +1,13 @@
 //! Recovery: brings the tree up to the end of the log.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_tree::{AssociationId, BlobId, Change, Id, IdGenerator, Op, Overlay, Row, View};
+use foldhash::HashMap;
 
 use super::Committer;
 use super::anchors::AnchorIndex;
@@ -182,7 +183,7 @@ impl Start {
         let what = format_args!("the applied position of log {log}");
         let decode = |bytes: &[u8]| serde_json::from_slice(bytes).ok();
         let noted = read_decoded(view, &position_key(log), what, decode)?;
-        let mut live = Live::new();
+        let mut live = Live::default();
         let (from, to) = (live_key(log, 0), live_key(log, u32::MAX));
         view.scan(&from, &to, &mut |key, value| {
             if let (Some((_, segment)), Ok(bytes)) = (key.split_last_chunk::<4>(), value.try_into()) {
@@ -249,7 +250,7 @@ impl Replay {
                 .map(|_| ReplayedUsage::default()),
             has_references: start.noted.is_none_or(|noted| noted.has_references),
             dead: Vec::new(),
-            places: HashMap::new(),
+            places: HashMap::default(),
             steps: Vec::new(),
             reached: None,
         }

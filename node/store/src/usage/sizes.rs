@@ -1,9 +1,9 @@
 //! Sizes that files had before a change.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 
 use filegrid_tree::{DirId, RowRef, View, ViewError, Visit, keys};
+use foldhash::HashMap;
 
 use super::Usage;
 use crate::StoreError;

@@ -1,10 +1,11 @@
 //! Calculates the totals of directories after a change.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
 use filegrid_tree::{
     AssociationId, Change, DirId, Id, Op, Overlay, PathSize, PurgedEntry, ROOTS, Row, View, keys,
 };
+use foldhash::{HashMap, HashSet};
 
 use super::Usage;
 use super::path_bounds::read_bound;
@@ -75,9 +76,9 @@ impl UsageTable {
             rows,
             files,
             association: change.association,
-            written: HashMap::new(),
+            written: HashMap::default(),
             last: None,
-            earlier: HashMap::new(),
+            earlier: HashMap::default(),
             changed: UsageChange::default(),
         };
         for (index, op) in change.ops.iter().enumerate() {
@@ -357,7 +358,7 @@ impl<'a> Calculation<'a> {
 
     /// Returns some directories and all above them, each after its parent. Leaves out detached ones.
     fn parents_first(&self, directories: impl Iterator<Item = DirId>) -> Result<Vec<DirId>, StoreError> {
-        let (mut order, mut seen, mut chain) = (Vec::new(), HashSet::new(), Vec::new());
+        let (mut order, mut seen, mut chain) = (Vec::new(), HashSet::default(), Vec::new());
         for mut at in directories {
             while seen.insert(at)
                 && let Some(counted) = self.find(at)?

@@ -174,7 +174,7 @@ impl MultipartUpload {
                 }
                 self.batch.add_small(bytes).await?
             }
-            PartContent::Large(writer) => self.batch.add_large(writer).await?,
+            PartContent::Large(writer) => Box::pin(self.batch.add_large(writer)).await?,
         };
         let path = path_below(&head)?;
         if path.is_root() {

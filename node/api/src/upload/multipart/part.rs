@@ -121,7 +121,7 @@ impl OpenPart {
                 Ok(())
             }
             Target::Gathered(gathered) => {
-                let mut writer = batch.blob_writer().await?;
+                let mut writer = Box::pin(batch.blob_writer()).await?;
                 // A whole number of blocks goes first, so that later payload is aligned in the receive buffer.
                 let mut first = AlignedBuf::with_capacity(max_bytes);
                 first.append(gathered);
