@@ -25,7 +25,7 @@ pub(crate) const REJECTED_KEPT_MAX_COUNT: u64 = 1000;
 /// Block cache for the rows of a member on a machine with few cores.
 pub(crate) const STORE_CACHE_BYTES: u64 = 32 << 20;
 /// Rows kept in memory before they are written to a table file.
-pub(crate) const STORE_MEMTABLE_BYTES: u64 = 32 << 20;
+pub(crate) const STORE_MEMTABLE_BYTES: u64 = 24 << 20;
 /// One page of a tree listing: takes a shard or a member about a millisecond.
 pub(crate) const LIST_PAGE_MAX_BYTES: usize = 64 << 10;
 /// Maximum time that a listing waits for changes that it must include.
@@ -61,7 +61,7 @@ pub(crate) const LOG_SEGMENT_BYTES: u32 = 8 << 20;
 /// Length of a batch of the log at which it takes no further record: one disk write of some 0.4 ms.
 pub(crate) const LOG_BATCH_MAX_BYTES: usize = 1 << 20;
 /// Payloads of entries kept in memory, for followers and for the state machine.
-pub(crate) const LOG_CACHE_MAX_BYTES: usize = 32 << 20;
+pub(crate) const LOG_CACHE_MAX_BYTES: usize = 16 << 20;
 
 /// Longest command: the longest change of a node and its envelope.
 pub(crate) const COMMAND_MAX_BYTES: usize = filegrid_tree::CHANGE_MAX_BYTES + (64 << 10);

@@ -37,8 +37,8 @@ const _: () = assert!(INLINE_MAX_BYTES < BATCH_TARGET_BYTES);
 pub const FILES_DESCRIPTORS_PART: u64 = 4;
 /// Block cache of the local tree on a machine with few cores.
 pub(crate) const TREE_CACHE_BYTES: u64 = 64 << 20;
-/// Memory of a full table of the write buffer: some 50,000 small files. There are up to two.
-pub(crate) const TREE_TABLE_BYTES: usize = 32 << 20;
+/// Memory of a full table of the write buffer: some 40,000 small files. There are up to two.
+pub(crate) const TREE_TABLE_BYTES: usize = 24 << 20;
 /// Age at which a table is written although it is not full. This limits the replay after a kill.
 pub(crate) const TREE_TABLE_MAX_S: u64 = 5;
 /// Size at which a new local tree writes its memtable to disk. Only short tables pass through it.
