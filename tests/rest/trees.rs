@@ -92,7 +92,6 @@ fn a_directory_as_deep_as_paths_go_is_a_directory() {
 #[test]
 fn a_directory_of_a_hundred_thousand_files_is_listed_and_its_pages_add_up() {
     let server = Server::start();
-    let mut connection = server.connect();
     fill(&server, "/wide", 20);
     let files = server.call("/api/list/files", json!({"Params": "/wide"}));
     let files = files.as_array().unwrap();
@@ -107,7 +106,7 @@ fn a_directory_of_a_hundred_thousand_files_is_listed_and_its_pages_add_up() {
     assert_eq!(paths(&server.call("/api/list/dirs", json!({}))), ["/wide"]);
     let tree = server.tree();
     assert_eq!(tree.len(), 100_002);
-    assert!(paged(&server, &mut connection, "/", 9973) == tree);
+    assert!(paged(&server, &mut server.connect(), "/", 9973) == tree);
     let kind = [
         ("Accept", "application/x-ndjson"),
         ("Content-Type", "application/json"),
