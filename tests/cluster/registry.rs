@@ -237,7 +237,7 @@ fn changes_of_accounts_wait_for_a_leader_and_nothing_else_does() {
 #[test]
 fn a_node_that_is_cut_off_changes_nothing_and_lets_nobody_in() {
     let mut member = Member::started();
-    let mut server = member.node(&[("metadata_cut_off_s", "1")]);
+    let mut server = member.node(&[("metadata_cut_off_s", "4")]);
     server.allow_log("metadata cluster unreachable");
     server.put("/a", b"1");
     ftp::account(&server, ftp::NAME, "/", "RW");

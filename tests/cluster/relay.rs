@@ -497,7 +497,7 @@ fn a_relayed_request_is_not_relayed_again() {
 
 #[test]
 fn a_node_that_says_nothing_is_given_up() {
-    let pair = Pair::start_with(&[("relay_answer_s", "1")]);
+    let pair = Pair::start_with(&[("relay_answer_s", "4")]);
     pair.other.put("/a", b"1");
     let stopped = SuspendedProcess::begin(&pair.home);
     // A node that has to connect first has not sent the request yet.

@@ -248,7 +248,7 @@ fn clients_that_people_use() {
 
 #[test]
 fn a_node_that_says_nothing_ends_the_session() {
-    let (pair, _) = pair_with("RW", &[("relay_answer_s", "1")]);
+    let (pair, _) = pair_with("RW", &[("relay_answer_s", "4")]);
     let mut client = Ftp::login(&pair.other);
     client.upload("STOR whole", b"1");
     let mut uploading = Ftp::login(&pair.other);

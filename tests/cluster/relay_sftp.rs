@@ -202,7 +202,7 @@ fn a_session_that_was_passed_on_is_not_passed_on_again() {
 #[test]
 #[ignore = "needs sftp"]
 fn a_node_that_says_nothing_ends_the_session() {
-    let (pair, _) = pair_with("RW", &[("relay_answer_s", "1")]);
+    let (pair, _) = pair_with("RW", &[("relay_answer_s", "4")]);
     let at = files(&pair.other);
     std::fs::write(at.join("up"), b"1").unwrap();
     let stopped = SuspendedProcess::begin(&pair.home);

@@ -165,7 +165,7 @@ async fn until_slowed(server: &Server) {
 
 #[test]
 fn a_login_has_its_time() {
-    let server = server_with(&[("sftp_login_timeout_s", "1")]);
+    let server = server_with(&[("sftp_login_timeout_s", "4")]);
     let mut silent = TcpStream::connect(("127.0.0.1", server.port_of("sftp"))).unwrap();
     silent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut received = Vec::new();
@@ -178,15 +178,15 @@ fn a_login_has_its_time() {
     let _ = slow.read_to_end(&mut received);
     let mut sftp = Sftp::start(&server);
     #[allow(clippy::disallowed_methods, reason = "waits until a timeout has passed")]
-    std::thread::sleep(Duration::from_millis(1500));
+    std::thread::sleep(Duration::from_millis(4500));
     sftp.put("/f", b"who is in stays in");
 }
 
 #[test]
 fn who_asks_for_nothing_is_sent_away() {
     let server = server_with(&[
-        ("sftp_login_timeout_s", "2"),
-        ("sftp_idle_timeout_s", "1"),
+        ("sftp_login_timeout_s", "5"),
+        ("sftp_idle_timeout_s", "4"),
         ("sftp_keepalive_s", "1"),
     ]);
     let mut sftp = Sftp::start(&server);

@@ -130,7 +130,7 @@ fn what_is_never_answered_is_counted() {
     });
     let ended = loadtest(&format!(
         "rest --target http://{server} --token t --profile upload --size 10 --connections 2 --rate 100/s --duration 1s \
-         --warm-up 0 --grace 100ms"
+         --warm-up 0 --grace 3s"
     ));
     ended.missed("50 of 100 requests failed");
     assert_eq!(

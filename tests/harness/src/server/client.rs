@@ -55,8 +55,9 @@ impl Server {
         fields: &[(&str, &str)],
         body: &[u8],
     ) -> Response {
+        let bytes = request(token, method, target, fields, body);
         let mut connection = self.connect();
-        connection.send(&request(token, method, target, fields, body));
+        connection.send(&bytes);
         connection.reply(method)
     }
 
