@@ -1,7 +1,8 @@
 //! State that all shards of the node share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
 use filegrid_base::mailbox::Sender;
@@ -10,6 +11,7 @@ use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::RelayedSshSession;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
+use filegrid_http::relay::GroupRouter;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::tls::{NodeTls, Tls};
 use filegrid_net::{ConnectionLimiter, Handoff};
@@ -21,11 +23,16 @@ use filegrid_webhooks::WebhookService;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::config::Config;
+use crate::node::Role;
 
 /// State of a running node. `node.rs` creates it once, and every shard has a reference to it.
 pub(crate) struct NodeContext {
     /// Configuration of the node.
     pub config: Arc<Config>,
+    /// Part of the node in its process.
+    pub role: Role,
+    /// Takes the connections of other nodes that are not for this group.
+    pub router: Option<GroupRouter>,
     /// Disk with `DATA`.
     pub disk: RealDisk,
     /// State of the store.
@@ -74,6 +81,8 @@ pub(crate) struct NodeContext {
     pub health: Arc<Health>,
     /// Set when the node stops.
     pub stop: Arc<AtomicBool>,
+    /// Time that running requests get when the node stops.
+    pub drain: OnceLock<Duration>,
     /// Number of shards that have closed all connections.
     pub drained: AtomicUsize,
     /// Set by each shard once a second, to show that its tasks run.

@@ -7,6 +7,7 @@ mod background;
 pub mod cli;
 pub mod config;
 mod context;
+pub mod host;
 mod limits;
-pub mod node;
+mod node;
 mod shard;

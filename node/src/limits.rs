@@ -28,3 +28,6 @@ pub(crate) const SCRUB_LOOK_PAUSE_MS: u64 = 10;
 pub(crate) const OPERATORS_MAX_COUNT: usize = 64;
 /// Minimum bytes of a body per stall window, in either direction; a slower transfer is aborted.
 pub(crate) const STALL_MIN_BYTES: u64 = 1024;
+
+/// Time that a new primary waits for its admission. It covers an election of the members.
+pub(crate) const PRIMARY_ADMISSION_TIMEOUT_MS: u64 = 10_000;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Parser as _;
 use filegrid::cli::{self, Cli, Command, Signals};
 use filegrid::config::Config;
-use filegrid::node::Node;
+use filegrid::host::Host;
 use filegrid_base::access_log;
 use filegrid_common::report_exit;
 use filegrid_common::service_manager::ServiceManager;
@@ -40,7 +40,7 @@ fn serve(mut config: Config) -> Result<(), String> {
     let signals = Signals::handle()?;
     cli::raise_open_files(&mut config);
     let (mut manager, drain) = (ServiceManager::start(), Duration::from_secs(config.raw.drain_s));
-    let node = Node::start(config, cli::print_first)?;
+    let node = Host::start(config, cli::print_first)?;
     cli::print_first_upload(&node);
     node.announce();
     manager.ready();

@@ -1,53 +1,99 @@
 //! Node: starts and stops the shards and everything that they share.
 
-mod data_dir;
-mod ports;
+pub(crate) mod data_dir;
+mod parts;
+pub(crate) mod ports;
 
-use std::fs::File;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use filegrid_auth::{self as auth, BootstrapCredentials, Login, RegistryCache, RegistryWriter, SecretBox};
-use filegrid_base::mailbox::{Mailbox, mailbox};
-use filegrid_base::metrics::{Health, NO_RELAY};
-use filegrid_base::{clock, uring};
-use filegrid_cluster::metadata::{self, Announcement, MetadataClient, MetadataConfig, SessionContext};
-use filegrid_cluster::relay::NodeDialer;
-use filegrid_common::credentials::random_node;
+use filegrid_auth::{self as auth, BootstrapCredentials};
+use filegrid_base::clock;
+use filegrid_base::mailbox::Sender;
+use filegrid_cluster::metadata::{Announcement, MetadataConfig};
+use filegrid_common::registry::NO_NODE;
 use filegrid_common::threads::spawn;
-use filegrid_files::SharedGate;
-use filegrid_ftp::PublicAddresses;
-use filegrid_ftp::session_state::TlsPolicy;
-use filegrid_lifecycle::Lifecycle;
-use filegrid_meta::cluster_state::Start;
-use filegrid_net::tls::{NodeTls, Tls};
-use filegrid_net::{ConnectionLimiter, Handoff};
+use filegrid_http::relay::GroupRouter;
+use filegrid_net::Handoff;
 use filegrid_outbound::acme::CertificateRenewal;
-use filegrid_outbound::{AllowedNetworks, Connector};
-use filegrid_sftp::{self as sftp, HostKeys, SessionStart};
+use filegrid_replication::Term;
+use filegrid_sftp::{self as sftp, HostKeys};
+use filegrid_store::NodeState;
 use filegrid_store::disk::RealDisk;
-use filegrid_store::kv::FjallStore;
 use filegrid_store::log::Position;
-use filegrid_store::{
-    AllPins, CommitterRequest, CommitterSender, NodeState, Shared, StartNumbers, UploadLocks,
-};
-use filegrid_targets::{TargetOptions, Targets};
-use filegrid_webhooks::{WebhookOptions, WebhookService};
-use futures::channel::{mpsc as asynchronous, oneshot};
+use futures::channel::oneshot;
 
+use self::parts::{Assembled, create_context, open_registry, start_renewal};
+pub(crate) use self::ports::Listeners;
 use crate::config::{Addresses, Config};
 use crate::context::NodeContext;
-use crate::limits::OPERATORS_MAX_COUNT;
 use crate::shard::{self, ShardParts, ShardReady};
+
+/// Part of a node in its process.
+#[derive(Clone)]
+pub(crate) enum Role {
+    /// The only node of a process that can have no replicas.
+    Alone,
+    /// Primary of the group in `DATA`.
+    Own(Term),
+    /// Primary of another node's group. It has no listeners, and gets its clients by relay.
+    Guest(Term),
+    /// Node without files, while another node serves the group in `DATA`.
+    Standby,
+}
+
+impl Role {
+    pub(crate) fn term(&self) -> Option<&Term> {
+        match self {
+            Self::Own(term) | Self::Guest(term) => Some(term),
+            Self::Alone | Self::Standby => None,
+        }
+    }
+}
+
+/// Everything that a node gets from its process.
+pub(crate) struct Seat<'a> {
+    pub role: Role,
+    /// ID in the certificate; `None` if it is that of the store.
+    pub host: Option<u64>,
+    pub disk: RealDisk,
+    pub listeners: &'a Listeners,
+    pub router: Option<GroupRouter>,
+}
+
+impl Seat<'_> {
+    /// Returns the directory of the store, with the state of this start.
+    fn open_state(&self, config: &Config) -> Result<(PathBuf, NodeState), String> {
+        let (directory, logs, node) = match (&self.role, &config.metadata) {
+            (Role::Standby, _) => {
+                let directory = config.data.join("standby");
+                // The last one may be damaged, and has nothing worth keeping.
+                let _ = std::fs::remove_dir_all(&directory);
+                let created = std::fs::create_dir_all(&directory);
+                created.map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
+                (directory, 1, Some(NO_NODE))
+            }
+            (Role::Own(term) | Role::Guest(term), _) => {
+                (config.data.clone(), config.shards, Some(term.group))
+            }
+            (Role::Alone, MetadataConfig::Members { node, .. }) => {
+                (config.data.clone(), config.shards, *node)
+            }
+            (Role::Alone, MetadataConfig::Embedded(_)) => (config.data.clone(), config.shards, None),
+        };
+        data_dir::next_state(&directory, logs, node).map(|state| (directory, state))
+    }
+}
 
 /// Thread of a shard. Returns the ends of its logs.
 type ShardThread = JoinHandle<Result<Vec<(u8, Position)>, String>>;
 
 /// A running node.
-pub struct Node {
+pub(crate) struct Node {
     context: Arc<NodeContext>,
     shards: Vec<ShardThread>,
     /// Listening addresses.
@@ -57,7 +103,8 @@ pub struct Node {
     renewal: Option<CertificateRenewal>,
     /// Credentials that the first start has created.
     pub first: Option<BootstrapCredentials>,
-    _lock: File,
+    /// Sends connections of other nodes to each shard.
+    relay_shards: Vec<Sender<Handoff>>,
 }
 
 impl Node {
@@ -68,15 +115,15 @@ impl Node {
     /// # Errors
     ///
     /// Describes what failed, and what to do about it.
-    pub fn start(config: Config, show: impl FnOnce(&BootstrapCredentials)) -> Result<Self, String> {
+    pub(crate) fn start(
+        config: Config,
+        seat: Seat<'_>,
+        show: fn(&BootstrapCredentials),
+    ) -> Result<Self, String> {
         let config = Arc::new(config);
-        // A node that cannot listen must not create `DATA`.
-        ports::check(config.addresses)?;
-        let lock = data_dir::open(&config.data)?;
-        let disk = data_dir::reserve_space(&config)?;
-        let state = data_dir::next_state(&config)?;
+        let (store, state) = seat.open_state(&config)?;
         let secrets = data_dir::open_secrets(&config)?;
-        let (registry, first) = open_registry(&config, &secrets, state.node)?;
+        let (registry, first) = open_registry(&config, &secrets, &seat, state.node)?;
         if let Some(first) = &first {
             show(first);
             if let Some(token) = &first.operator_token {
@@ -86,17 +133,25 @@ impl Node {
         registry
             .start_saving()
             .map_err(|error| format!("cannot save the registry: {error}"))?;
-        let is_rebuilt = data_dir::begin_rebuild_from_logs(&config.data, state.logs)?;
-        let (context, parts, ssh) = create_context(Arc::clone(&config), disk, state, registry, secrets)?;
+        let is_rebuilt = data_dir::begin_rebuild_from_logs(&store, state.logs)?;
+        let Assembled {
+            context,
+            shards: parts,
+            ssh,
+            relay_shards,
+        } = create_context(Arc::clone(&config), &seat, (&store, state), registry, secrets)?;
         data_dir::agree_on_secrets_key(&context)?;
         let context = Arc::new(context);
         let mut shards = match Shards::start(&context, parts) {
-            Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&config.data, &cause)),
+            Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&store, &cause)),
             started => started?,
         };
+        if let Some(term) = seat.role.term() {
+            open_term(term, &context, &shards.sequences)?;
+        }
         // All logs are recovered, and from here on they are written. After an earlier failure the next start finds
         // them as they were.
-        data_dir::save(&config.data, &context.shared.state)?;
+        data_dir::save(&store, &context.shared.state)?;
         let visits = context
             .gate
             .load_visits(context.shared.rows.snapshot().as_ref(), clock::now_ms());
@@ -107,22 +162,25 @@ impl Node {
             context.webhooks.thread.begin();
             context.lifecycle.thread.begin();
         }
-        let (addresses, mut sockets) = ports::listen(config.addresses, config.shards)?;
+        let is_guest = matches!(seat.role, Role::Guest(_));
+        let (addresses, mut sockets) = if is_guest {
+            (
+                Addresses::default(),
+                (0..config.shards).map(|_| Addresses::default()).collect(),
+            )
+        } else {
+            seat.listeners.open()?
+        };
         let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
+        let mut stop_after_error = StopOnDrop(Some(Arc::clone(&context.stop)));
         shards.serve(sockets)?;
         let host_keys = ssh.host_keys.clone();
         let sftp = sftp::Server::start(ssh, ssh_socket)?;
-        context.cluster.announce(Announcement {
-            relay: match (addresses.relay, &config.raw.relay_address) {
-                (Some(bound), address) if address.is_empty() => bound.to_string(),
-                (Some(_), address) => address.clone(),
-                (None, _) => String::new(),
-            },
-            public_url: config.raw.public_url.trim_end_matches('/').to_owned(),
-        });
-        filegrid_auth::warn_of_missing_file_scopes(&context.registry.current());
-        ports::write(&config.data, addresses)?;
+        if !is_guest {
+            publish_addresses(&context, addresses)?;
+        }
         let renewal = start_renewal(&config, context.tls.as_ref())?;
+        stop_after_error.0 = None;
         Ok(Self {
             context,
             shards: shards.threads,
@@ -131,27 +189,44 @@ impl Node {
             host_keys,
             renewal,
             first,
-            _lock: lock,
+            relay_shards,
         })
     }
 
-    /// Accepts nothing new, lets running transfers finish until the deadline, and closes the logs.
+    /// Returns true for a node without files.
+    pub(crate) fn is_standby(&self) -> bool {
+        matches!(self.context.role, Role::Standby)
+    }
+
+    /// Returns the senders by which each shard gets connections of other nodes.
+    pub(crate) fn relay_shards(&self) -> Vec<Sender<Handoff>> {
+        self.relay_shards.clone()
+    }
+
+    /// Accepts nothing new, lets running transfers finish for `drain`, and closes the logs.
     ///
     /// # Errors
     ///
     /// If the data cannot be closed cleanly. The next start recovers it.
-    pub fn stop(mut self) -> Result<(), String> {
+    pub(crate) fn stop(mut self, drain: Duration) -> Result<(), String> {
         let context = self.context;
         // These store their state in the logs, which the shards close.
         context.webhooks.thread.stop();
         context.webhooks.thread.close();
         context.lifecycle.thread.stop();
+        let _ = context.drain.set(drain);
         context.stop.store(true, Ordering::Release);
         self.sftp.stop_listening();
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];
+        let mut failure = None;
         for shard in self.shards {
-            let ends = shard.join().map_err(|_| "a shard has panicked".to_owned())??;
-            for (log, end) in ends {
+            let ends = shard
+                .join()
+                .unwrap_or_else(|_| Err("a shard has panicked".to_owned()));
+            for (log, end) in ends
+                .map_err(|error| failure.get_or_insert(error))
+                .unwrap_or_default()
+            {
                 if let Some(position) = closed.get_mut(usize::from(log)) {
                     *position = end;
                 }
@@ -160,13 +235,14 @@ impl Node {
         context.lifecycle.thread.close();
         drop(self.sftp);
         let starts = &context.shared.starts;
-        data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await })?;
-        context.cluster.stop()?;
+        let close = || data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await });
+        // Also after a failure: the next node of this process must not share the files of the registry.
+        failure.map_or_else(close, Err).and(context.cluster.stop())?;
         context.registry.save()
     }
 
     /// Logs the listening addresses, and the fingerprints that clients need.
-    pub fn announce(&self) {
+    pub(crate) fn announce(&self) {
         let addresses = self.addresses;
         for (service, scheme, address) in [
             ("REST", "http", addresses.http),
@@ -197,7 +273,7 @@ impl Node {
     /// Reloads the certificates, the only files that can change while the node runs.
     ///
     /// Also repeats a failed order of a certificate.
-    pub fn reload(&self) {
+    pub(crate) fn reload(&self) {
         if let Some(tls) = &self.context.tls {
             tls.certificates().reload_and_log();
         }
@@ -211,7 +287,7 @@ impl Node {
     /// # Errors
     ///
     /// Names the part that has stopped by itself.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.context.shared.rows.is_damaged() {
             return Err("the local tree is damaged".to_owned());
         }
@@ -235,7 +311,7 @@ impl Node {
 
     /// Returns true if all shards have shown that they run since the last call that returned true.
     #[must_use]
-    pub fn take_heartbeats(&self) -> bool {
+    pub(crate) fn take_heartbeats(&self) -> bool {
         let beats = &self.context.heartbeats;
         let has_all = beats.iter().all(|beat| beat.load(Ordering::Acquire));
         if has_all {
@@ -246,8 +322,43 @@ impl Node {
 
     /// Returns true if the next start repairs the failure that [`Node::check`] has found.
     #[must_use]
-    pub fn is_repaired_by_start(&self) -> bool {
+    pub(crate) fn is_repaired_by_start(&self) -> bool {
         self.context.shared.rows.is_damaged() || self.context.cluster.is_set_aside()
+    }
+}
+
+/// Waits until a primary whose logs end at `sequences` may serve, unless it has lost changes.
+fn open_term(term: &Term, context: &NodeContext, sequences: &[(u8, u64)]) -> Result<(), String> {
+    for (log, sequence) in sequences.iter().filter(|_| term.is_claimed) {
+        let granted = futures::executor::block_on(context.cluster.wait_until_admitted(*log));
+        if granted.is_some_and(|granted| granted.applied > *sequence) {
+            term.note_loss()?;
+        }
+    }
+    term.open()
+}
+
+/// Makes the addresses known to other nodes and to local programs.
+fn publish_addresses(context: &NodeContext, addresses: Addresses) -> Result<(), String> {
+    let config = &context.config;
+    context.cluster.announce(Announcement {
+        relay: match (addresses.relay, &config.raw.relay_address) {
+            (Some(bound), address) if address.is_empty() => bound.to_string(),
+            (Some(_), address) => address.clone(),
+            (None, _) => String::new(),
+        },
+        public_url: config.raw.public_url.trim_end_matches('/').to_owned(),
+    });
+    filegrid_auth::warn_of_missing_file_scopes(&context.registry.current());
+    ports::write(&config.data, addresses)
+}
+
+/// Stops the shards of a start that fails, so that they close the tree and the listeners.
+struct StopOnDrop(Option<Arc<AtomicBool>>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|stop| stop.store(true, Ordering::Release));
     }
 }
 
@@ -257,6 +368,8 @@ struct Shards {
     /// Each shard waits for its listening sockets.
     sockets: Vec<oneshot::Sender<Addresses<OwnedFd>>>,
     ready: mpsc::Receiver<Result<ShardReady, String>>,
+    /// Last sequence of each log after its recovery.
+    sequences: Vec<(u8, u64)>,
 }
 
 impl Shards {
@@ -273,10 +386,11 @@ impl Shards {
             threads.push(thread.map_err(|error| format!("cannot start the thread of a shard: {error}"))?);
         }
         drop(ready);
-        let shards = Self {
+        let mut shards = Self {
             threads,
             sockets,
             ready: all_ready,
+            sequences: Vec::new(),
         };
         shards.wait()?;
         Ok(shards)
@@ -292,283 +406,13 @@ impl Shards {
     }
 
     /// Waits for one message of each shard.
-    fn wait(&self) -> Result<(), String> {
+    fn wait(&mut self) -> Result<(), String> {
         for _ in &self.threads {
             let ready = self.ready.recv();
-            ready.map_err(|_| "a shard has panicked during the start".to_owned())??;
+            let ShardReady(sequences) =
+                ready.map_err(|_| "a shard has panicked during the start".to_owned())??;
+            self.sequences.extend(sequences);
         }
         Ok(())
     }
-}
-
-/// Starts everything that the shards share.
-///
-/// Also returns the parts of each shard, and those of the SFTP server.
-fn create_context(
-    config: Arc<Config>,
-    disk: RealDisk,
-    state: NodeState,
-    registry: Arc<RegistryCache>,
-    secrets: Arc<SecretBox>,
-) -> Result<(NodeContext, Vec<ShardParts>, sftp::ServerParts), String> {
-    let raw = &config.raw;
-    let login = Login::start(
-        Arc::clone(&registry),
-        Arc::clone(&secrets),
-        raw.login_threads as usize,
-        raw.logins_waiting_max as usize,
-        raw.token_lifetime_s,
-    )?;
-    let is_without_logs = data_dir::is_without_logs(&config, state.logs);
-    let cluster = start_metadata_client(&config, &state, &registry, &secrets, &login, is_without_logs)?;
-    let (state, is_confirmed) = data_dir::confirm_start_number(&config.data, &cluster, state)?;
-    let registrar = RegistryWriter::start(
-        Arc::clone(&registry),
-        Arc::clone(&cluster) as _,
-        Arc::clone(&secrets),
-    )?;
-    let (closed, node, logs) = (state.closed.clone(), state.node, state.logs);
-    let (committers, requests): (_, Vec<_>) = (0..logs).map(|_| asynchronous::unbounded()).unzip();
-    let shared = open_store(&config, state, is_confirmed, committers)?;
-    let first_sequences = data_dir::first_sequences(&config.data, &cluster, &shared, is_without_logs)?;
-    let (handoffs, handoff_mailboxes): (_, Vec<_>) = (0..config.shards).map(|_| mailbox()).unzip();
-    let (ssh_shards, ssh_mailboxes): (_, Vec<_>) = (0..config.shards).map(|_| mailbox()).unzip();
-    let (relayed_ssh, arriving) = tokio::sync::mpsc::unbounded_channel();
-    let stop = Arc::new(AtomicBool::new(false));
-    let health = Health::new(raw.durability.clone(), uring::driver().name(), Arc::clone(&stop));
-    let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
-    let targets = open_targets(&config, &registry, &secrets)?;
-    let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &cluster, &health)?;
-    if !cluster.is_embedded() && config.addresses.relay.is_none() {
-        tracing::warn!("{NO_RELAY}");
-        health.note_no_relay();
-    }
-    let connections_max = raw.connections_max as usize;
-    let clients = ConnectionLimiter::new(connections_max, raw.connections_per_address_max as usize);
-    let tls = open_tls(&config)?;
-    let ftp_public = PublicAddresses::start(config.ftp_public.clone())
-        .map_err(|error| format!("cannot resolve ftp_public_addresses: {error}"))?;
-    let open_host_keys = |_| HostKeys::open(&raw.sftp_host_keys, &config.data).map(Arc::new);
-    let host_keys = config.addresses.sftp.map(open_host_keys).transpose()?;
-    let security = config.metadata.security(node)?;
-    let node_tls = security.as_ref().and_then(NodeTls::of).map(Arc::new);
-    let ssh = sftp::ServerParts {
-        host_keys,
-        settings: config.sftp.clone(),
-        data: config.data.clone(),
-        login: Arc::clone(&login),
-        admission: Arc::clone(&clients),
-        shards: ssh_shards,
-        logs,
-        peers: security.map(|security| NodeDialer::new(security, Arc::clone(&registry))),
-        arriving,
-    };
-    let context = NodeContext {
-        disk,
-        gate: SharedGate::new(Arc::clone(&registry)),
-        shared,
-        closed,
-        first_sequences,
-        registry,
-        registrar,
-        secrets,
-        webhooks,
-        targets,
-        lifecycle,
-        login,
-        cluster,
-        tls,
-        node_tls,
-        ftp_public,
-        clients,
-        operators: ConnectionLimiter::new(OPERATORS_MAX_COUNT, OPERATORS_MAX_COUNT),
-        nodes: ConnectionLimiter::new(connections_max, connections_max),
-        handoffs,
-        relayed_ssh,
-        health,
-        stop,
-        drained: AtomicUsize::new(0),
-        heartbeats: (0..config.shards).map(|_| AtomicBool::new(false)).collect(),
-        config,
-    };
-    Ok((
-        context,
-        shard_parts(requests, handoff_mailboxes, ssh_mailboxes),
-        ssh,
-    ))
-}
-
-fn start_webhooks(
-    config: &Config,
-    shared: &Shared,
-    registrar: &Arc<RegistryWriter>,
-    health: &Arc<Health>,
-) -> Result<Arc<WebhookService>, String> {
-    let ca = &config.raw.outbound_ca;
-    WebhookService::start(WebhookOptions {
-        registrar: Arc::clone(registrar),
-        events: shared.event_log(),
-        health: Arc::clone(health),
-        node: shared.state.node,
-        allowed: config.webhook_networks.clone(),
-        proxy: config.outbound_proxy.clone(),
-        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
-        external_url: config.external_url.clone(),
-    })
-}
-
-/// Prepares the storage targets, which use the same proxy and authorities as webhooks.
-fn open_targets(
-    config: &Config,
-    registry: &Arc<RegistryCache>,
-    secrets: &Arc<SecretBox>,
-) -> Result<Arc<Targets>, String> {
-    let ca = &config.raw.outbound_ca;
-    Targets::new(TargetOptions {
-        registry: Arc::clone(registry),
-        secrets: Arc::clone(secrets),
-        networks: config.target_networks.clone(),
-        proxy: config.outbound_proxy.clone(),
-        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
-        directories: config.raw.target_directories.clone(),
-        is_read_only: config.is_passive,
-    })
-}
-
-fn start_metadata_client(
-    config: &Config,
-    state: &NodeState,
-    registry: &Arc<RegistryCache>,
-    secrets: &Arc<SecretBox>,
-    login: &Login,
-    is_without_logs: bool,
-) -> Result<Arc<MetadataClient>, String> {
-    let session = SessionContext {
-        node: state.node,
-        logs: state.logs,
-        start: Start {
-            number: state.starts,
-            nonce: random_node()?,
-        },
-        registry: Arc::clone(registry),
-        secrets: Arc::clone(secrets),
-        login_throttle: Arc::clone(login.throttle()),
-        data: config.data.clone(),
-        is_without_logs,
-    };
-    MetadataClient::start(config.metadata.clone(), session)
-}
-
-/// Opens the local tree. `is_confirmed` is false if another start may have the same start number.
-fn open_store(
-    config: &Config,
-    state: NodeState,
-    is_confirmed: bool,
-    committers: Vec<CommitterSender>,
-) -> Result<Shared, String> {
-    let rows = FjallStore::open(&config.data.join("tree")).map_err(|error| error.to_string())?;
-    // The upper half of a random number.
-    let chance = (random_node()? >> 32) as u32;
-    let shards = usize::from(config.shards);
-    let state = NodeState {
-        closed: None,
-        ..state
-    };
-    Ok(Shared {
-        starts: Arc::new(StartNumbers::new(config.data.clone(), state.clone())),
-        state,
-        chance: (!is_confirmed).then_some(chance),
-        data: config.data.clone(),
-        rows: Arc::new(rows),
-        pins: AllPins::new(shards),
-        events: Arc::default(),
-        uploads: UploadLocks::default(),
-        committers,
-        shards,
-        low_water_bytes: config.low_water_bytes,
-        remote: Arc::default(),
-        damaged: Arc::default(),
-        early_checksums: Arc::default(),
-    })
-}
-
-/// Opens the certificates for clients, if a listener uses TLS.
-fn open_tls(config: &Config) -> Result<Option<Arc<Tls>>, String> {
-    let addresses = config.addresses;
-    let is_explicit = addresses.ftp.is_some() && config.ftp.policy.tls != TlsPolicy::Off;
-    let is_remote = addresses.admin.is_some_and(|admin| !admin.ip().is_loopback());
-    if addresses.https.is_none() && addresses.ftps.is_none() && !is_explicit && !is_remote {
-        return Ok(None);
-    }
-    let tls = match &config.acme {
-        Some(acme) => Tls::open_issued(&acme.certificate(&config.data), &config.data),
-        None => Tls::open(&config.certificates, &config.data),
-    };
-    tls.map(Some)
-}
-
-/// Starts to order and renew the certificate for clients, if an authority issues it.
-fn start_renewal(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Option<CertificateRenewal>, String> {
-    let (Some(settings), Some(tls)) = (&config.acme, tls) else {
-        return Ok(None);
-    };
-    let ca = Some(config.raw.outbound_ca.as_path()).filter(|ca| !ca.as_os_str().is_empty());
-    let connector = Connector::new(AllowedNetworks::all(), config.outbound_proxy.clone(), ca)
-        .map_err(|error| format!("outbound_ca: {error}"))?;
-    CertificateRenewal::start(settings.clone(), &config.data, connector, Arc::clone(tls)).map(Some)
-}
-
-/// Distributes the receiving ends of all queues. Log `n` belongs to shard `n % shards`.
-fn shard_parts(
-    requests: Vec<asynchronous::UnboundedReceiver<CommitterRequest>>,
-    handoffs: Vec<Mailbox<Handoff>>,
-    ssh_sessions: Vec<Mailbox<SessionStart>>,
-) -> Vec<ShardParts> {
-    let mailboxes = handoffs.into_iter().zip(ssh_sessions).zip(0..);
-    let shard = |((handoffs, ssh_sessions), number)| ShardParts {
-        number,
-        logs: Vec::new(),
-        handoffs,
-        ssh_sessions,
-    };
-    let mut shards: Vec<_> = mailboxes.map(shard).collect();
-    let count = shards.len().max(1);
-    for (requests, log) in requests.into_iter().zip(0_u8..) {
-        if let Some(shard) = shards.get_mut(usize::from(log) % count) {
-            shard.logs.push((log, requests));
-        }
-    }
-    shards
-}
-
-/// Opens the registry that this node has stored, or copies that of the cluster.
-///
-/// If there is none either, creates one and also returns its credentials.
-fn open_registry(
-    config: &Config,
-    secrets: &SecretBox,
-    node: u64,
-) -> Result<(Arc<RegistryCache>, Option<BootstrapCredentials>), String> {
-    let (is_external, is_new) = match &config.metadata {
-        MetadataConfig::Embedded(meta) => (false, !meta.exists()),
-        MetadataConfig::Members { .. } => (true, false),
-    };
-    let mut first = None;
-    let registry = RegistryCache::open(&config.data, || {
-        let create = || auth::first_registry(secrets, clock::now_s());
-        let (registry, credentials) = if is_new {
-            create().map(|(registry, credentials)| (registry, Some(credentials)))?
-        } else {
-            metadata::join(&config.metadata, node, create)?
-        };
-        first = credentials;
-        Ok(registry)
-    })?;
-    let cut_off = Duration::from_secs(config.raw.metadata_cut_off_s);
-    registry.set_node(node, is_external.then_some(cut_off));
-    // A node with an embedded member replaces keys that it cannot use. In a cluster, another node has the right file.
-    if is_external {
-        auth::check_signing(&registry.current(), secrets, clock::now_s())?;
-    }
-    Ok((registry, first))
 }

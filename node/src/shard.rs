@@ -31,6 +31,7 @@ use futures::channel::{mpsc, oneshot};
 use crate::background::{Background, Committers};
 use crate::config::Addresses;
 use crate::context::NodeContext;
+use crate::node::Role;
 
 /// Interval at which a drained shard checks if the others are drained too.
 const DRAINED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -45,10 +46,14 @@ pub(crate) struct ShardParts {
     pub handoffs: Mailbox<Handoff>,
     /// New SFTP and SCP sessions.
     pub ssh_sessions: Mailbox<SessionStart>,
+    /// Connections of other nodes that the front has accepted.
+    pub relayed: Mailbox<Handoff>,
 }
 
 /// Message of a shard to the node: first when its logs are recovered, then when it listens.
-pub(crate) struct ShardReady;
+///
+/// The first one has the last sequence of each log.
+pub(crate) struct ShardReady(pub Vec<(u8, u64)>);
 
 /// Runs a shard until the node stops, and returns the ends of its logs.
 ///
@@ -65,7 +70,15 @@ pub(crate) fn run(
 ) -> Result<Vec<(u8, Position)>, String> {
     let number = usize::from(parts.number);
     let core = uring::cores().map(|cores| cores.get(number).copied());
-    let ended = core.and_then(|core| uring::run(core, || live(context, parts, ready, started)));
+    let run = async || {
+        let live = Box::pin(live(context, parts, ready, started));
+        // The process of a node with a role outlives it.
+        match context.role {
+            Role::Alone => live.await,
+            Role::Own(_) | Role::Guest(_) | Role::Standby => uring::task_scope(live).await,
+        }
+    };
+    let ended = core.and_then(|core| uring::run(core, run));
     let ended = ended.unwrap_or_else(|error| Err(format!("cannot start the runtime of a shard: {error}")));
     if let Err(error) = &ended {
         // Nobody receives it once the node has started.
@@ -85,12 +98,19 @@ async fn live(
         logs,
         handoffs,
         ssh_sessions,
+        relayed,
     } = parts;
-    let disk: Rc<dyn Disk> = Rc::new(context.disk.clone());
+    let mut disk: Rc<dyn Disk> = Rc::new(context.disk.clone());
+    if let Some(term) = context.role.term() {
+        disk = term.disk(disk);
+    }
     let store = Store::new(context.shared.clone(), number, Rc::clone(&disk));
     let numbers = logs.iter().map(|(log, _)| *log);
     let committers = open_logs(context, number, numbers, &store, &disk).await?;
-    let _ = ready.send(Ok(ShardReady));
+    let sequences = committers
+        .iter()
+        .map(|(log, committer)| (*log, committer.progress().applied()));
+    let _ = ready.send(Ok(ShardReady(sequences.collect())));
     let sockets = started.await.map_err(|_| "the node did not start".to_owned())?;
     let drained = Drained(&context.drained);
     serve_logs(context, &committers, logs, &store).await?;
@@ -107,10 +127,13 @@ async fn live(
         tasks: RefCell::default(),
     });
     background.measure_space().await;
-    uring::spawn(shard_load::measure(number).map(|_| ()));
+    // The loads are those of the front, which shares the cores with guests.
+    if !matches!(context.role, Role::Guest(_)) {
+        uring::spawn(shard_load::measure(number).map(|_| ()));
+    }
     let services = Services::start(context, number, &store, ssh_sessions);
-    services.listen(context, sockets)?;
-    let _ = ready.send(Ok(ShardReady));
+    services.listen(context, sockets, relayed)?;
+    let _ = ready.send(Ok(ShardReady(Vec::new())));
     services.http.take_over(Rc::clone(&services.clients), handoffs);
     background.run().await.map_err(|error| error.to_string())?;
     services.drain(context).await;
@@ -174,7 +197,10 @@ async fn serve_logs(
     let compare_s = context.config.raw.metadata_compare_s;
     let compare_every = (compare_s > 0).then_some(Duration::from_secs(compare_s));
     // From now on the logs keep their changes for the shippers.
-    let shippers = committers.iter().map(|(log, committer)| {
+    let shipped = committers
+        .iter()
+        .filter(|_| !matches!(context.role, Role::Standby));
+    let shippers = shipped.map(|(log, committer)| {
         let (committer, cluster) = (Rc::clone(committer), Arc::clone(&context.cluster));
         LogShipper::new(committer, *log, store.clone(), cluster, compare_every)
     });
@@ -314,7 +340,12 @@ impl Services {
         }
     }
 
-    fn listen(&self, context: &NodeContext, sockets: Addresses<OwnedFd>) -> Result<(), String> {
+    fn listen(
+        &self,
+        context: &NodeContext,
+        sockets: Addresses<OwnedFd>,
+        relayed: Mailbox<Handoff>,
+    ) -> Result<(), String> {
         self.listen_for_probes(context, sockets.metrics)?;
         let acceptor = |admission, proxies| {
             Rc::new(Acceptor {
@@ -332,8 +363,15 @@ impl Services {
             ssh: context.relayed_ssh.clone(),
             tls: context.node_tls.clone(),
             clients: Arc::clone(&context.clients),
+            group: context.shared.state.node,
+            others: context.router.clone(),
         };
-        HttpServer::listen_for_nodes(relay, &acceptor(&context.nodes, Arc::default()), sockets.relay)?;
+        HttpServer::listen_for_nodes(
+            relay,
+            &acceptor(&context.nodes, Arc::default()),
+            sockets.relay,
+            relayed,
+        )?;
         Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftp, false)?;
         Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftps, true)?;
         self.http.listen(&self.clients, sockets.http, sockets.https)
@@ -365,7 +403,7 @@ impl Services {
     /// Accepts nothing new, and lets running transfers finish until the deadline.
     async fn drain(&self, context: &NodeContext) {
         let sweepers = [Rc::clone(&self.http.shard.sweeper), Rc::clone(&self.ftp.sweeper)];
-        let deadline = Duration::from_secs(context.config.raw.drain_s);
+        let deadline = context.drain.get().copied().unwrap_or_default();
         let aborted = self.http.shard.drain.drain(&sweepers, deadline).await;
         if aborted > 0 {
             tracing::warn!(aborted, "aborted connections that did not finish in time");

@@ -2,6 +2,7 @@
 
 mod account;
 mod bin;
+mod group;
 mod import;
 mod limits;
 mod named_operator;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use self::account::Account;
 use self::bin::Bin;
+use self::group::{ClusterSetting, Group};
 use self::import::Import;
 use self::limits::{LimitArgs, number};
 use self::named_operator::NamedOperator;
@@ -34,7 +36,7 @@ use crate::{backup, init, settings, user};
 
 /// Manages a filegrid node or cluster.
 ///
-/// The commands cluster, backup and fsck connect to the members of the metadata cluster, with an operator's
+/// The commands cluster, group, backup and fsck connect to the members of the metadata cluster, with an operator's
 /// certificate. All others that need a server use the operator's API of a node. Set its address in admin
 /// (FILEGRIDCTL_ADMIN), by default 127.0.0.1:8081, and the operator's token in operator_token
 /// (FILEGRIDCTL_OPERATOR_TOKEN). Without the token or the node, association, api-user, node, lost and account list
@@ -61,6 +63,9 @@ enum Topic {
     /// Manage the storage nodes.
     #[command(subcommand)]
     Node(Node),
+    /// Manage the groups: the data of each node, with its copies on others.
+    #[command(subcommand)]
+    Group(Group),
     /// Write the state of the cluster to a file: accounts, tree and positions of the nodes.
     Backup {
         /// New file; an existing one is not replaced.
@@ -338,6 +343,11 @@ enum Cluster {
     Certificate(Certificate),
     /// Show the leader, the state of each member, and the positions of the nodes' logs.
     Status,
+    /// Keep copies of all files on several nodes from now on. Versions before 0.3.0 cannot run afterwards.
+    EnableGroups,
+    /// Change a setting of the groups.
+    #[command(subcommand)]
+    Set(ClusterSetting),
     /// List changes of nodes that the cluster has rejected, with the reasons.
     Rejected,
     /// Add a running member, and make it a voter once it has caught up.
@@ -400,7 +410,8 @@ impl Cli {
                 let patience = Duration::from_secs(*wait);
                 self.with_client(async |operator| operator.fsck(node, patience).await)
             }
-            Topic::Node(command) => command.run(&node_or_members()?),
+            Topic::Node(command) => command.run(self),
+            Topic::Group(command) => self.with_client(async |operator| command.run(operator).await),
             Topic::Lost => node_or_members()?.list_lost(),
             Topic::Association(command) => association(&node_or_members()?, command),
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
@@ -450,6 +461,8 @@ impl Cli {
                 };
                 init::node(&AuthorityDirectory::open(directory)?, directory, &id, *address)
             }
+            Cluster::EnableGroups => self.with_client(async |operator| operator.enable_groups().await),
+            Cluster::Set(setting) => self.with_client(async |operator| setting.run(operator).await),
             Cluster::Rejected => self.with_client(async |operator| operator.rejected().await),
             Cluster::Status => self.with_client(async |operator| operator.status().await),
             Cluster::Add { id, address } => {

@@ -10,6 +10,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod fsck;
+mod groups;
 pub mod import;
 pub mod init;
 mod limits;

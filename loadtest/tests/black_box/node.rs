@@ -7,7 +7,7 @@ use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use filegrid::config::{self, Overrides};
-use filegrid::node;
+use filegrid::host;
 use filegrid_auth::UserKeys;
 use serde_json::{Value, json};
 
@@ -34,7 +34,7 @@ pub(crate) const LOGIN: &str = "--user anna --password horse";
 
 /// A running node with its data, and an account for FTP and SFTP.
 pub(crate) struct Node {
-    node: Option<node::Node>,
+    node: Option<host::Host>,
     keys: UserKeys,
     token: String,
     directory: tempfile::TempDir,
@@ -66,7 +66,7 @@ impl Node {
         let variables = [("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let config = config::load(None, variables.into_iter(), options).unwrap();
-        let node = node::Node::start(config, |_| {}).unwrap();
+        let node = host::Host::start(config, |_| {}).unwrap();
         let keys = node.first.clone().unwrap().keys;
         let mut started = Self {
             node: Some(node),

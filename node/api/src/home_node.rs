@@ -35,7 +35,12 @@ impl Api {
     /// Relays a request to another node, or redirects the client to it if the configuration says so.
     pub(super) async fn relay(&self, exchange: &mut Exchange, node: u64) -> Result<(), Error> {
         let registry = self.registrar.current();
-        let url = registry.node(node).map(|node| node.public_url.as_str());
+        // A redirect to this node would never end.
+        let serving =
+            Some(registry.serving_node(node)).filter(|node| *node != self.registrar.registry().host());
+        let url = serving
+            .and_then(|node| registry.node(node))
+            .map(|node| node.public_url.as_str());
         // Clients of tus do not follow redirects, and pages use signed links from other origins.
         let head = exchange.head();
         let redirects = self.settings.redirects && !is_tus(head) && !is_secret_url(head);

@@ -69,12 +69,18 @@ impl HttpServer {
     }
 
     /// Accepts other nodes, which relay the requests and sessions of their clients.
+    ///
+    /// `passed` has the connections that the listener of another group has accepted.
     pub fn listen_for_nodes(
         relay: RelayServer<Api>,
         nodes: &Rc<Acceptor>,
         fd: Option<OwnedFd>,
+        passed: Mailbox<Handoff>,
     ) -> Result<(), String> {
         let relay = Rc::new(relay);
+        let (acceptor, server) = (Rc::clone(nodes), Rc::clone(&relay));
+        let resume = move |handoff| Rc::clone(&server).resume(handoff);
+        uring::spawn(async move { acceptor.take_over(passed, resume).await });
         nodes.spawn(fd, b"", move |socket, permit| {
             Rc::clone(&relay).serve(socket, permit)
         })

@@ -39,3 +39,6 @@ pub(crate) const OWN_UPLOADS_MAX_COUNT: usize = 10_000;
 
 /// Longest path of a signed link: common proxies accept request lines of 8 KiB.
 pub const LINK_MAX_BYTES: usize = 8000;
+
+/// `Retry-After` of a primary that has lost its backups: about the rest of a failover.
+pub(crate) const FAILOVER_RETRY_S: u64 = 2;

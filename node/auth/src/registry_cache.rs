@@ -4,13 +4,14 @@
 //! cluster, this is its own registry.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::primary::Primary;
 use filegrid_common::registry::{Registry, RowChange};
 use filegrid_common::threads;
 use filegrid_tree::AssociationId;
@@ -18,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::registry_file::{self, StoredRegistry};
 use super::user_limits::UserLimits;
-use crate::limits::{CONTACT_LOST_RETRY_S, REGISTRY_CONFIRMED_SAVE_MS};
+use crate::limits::{CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, REGISTRY_CONFIRMED_SAVE_MS};
 
 /// Interval at which the thread checks if the copy on disk has to be rewritten.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,6 +34,10 @@ pub struct RegistryCache {
     confirmed_ms: AtomicI64,
     /// ID of this node.
     node: AtomicU64,
+    /// ID of the node in its certificate, if that differs: it serves the group of another node, or none.
+    host: OnceLock<u64>,
+    /// Right to serve the group, if that may have other replicas.
+    primary: OnceLock<Arc<dyn Primary>>,
     /// Maximum time without contact to the cluster in which the node accepts changes and logins.
     contact_timeout_ms: AtomicI64,
     /// Held during a rewrite of the copy on disk. Lock it before `saved`.
@@ -61,6 +66,8 @@ impl RegistryCache {
             version: AtomicU64::new(1),
             confirmed_ms: AtomicI64::new(confirmed_ms),
             node: AtomicU64::new(0),
+            host: OnceLock::new(),
+            primary: OnceLock::new(),
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
             saved: Mutex::new(Saved { copy, confirmed_ms }),
@@ -76,6 +83,50 @@ impl RegistryCache {
         });
         self.node.store(node, Ordering::Release);
         self.contact_timeout_ms.store(patience_ms, Ordering::Release);
+    }
+
+    /// Sets the ID in the certificate of this node, and its right to serve a group. Acts only once.
+    pub fn set_host(&self, host: u64, primary: Option<Arc<dyn Primary>>) {
+        let _ = self.host.set(host);
+        let _ = primary.map(|primary| self.primary.set(primary));
+    }
+
+    /// Returns the ID by which operators know this node, whichever group it serves.
+    #[must_use]
+    pub fn host(&self) -> u64 {
+        let host = self.host.get().copied();
+        host.unwrap_or_else(|| self.node.load(Ordering::Acquire))
+    }
+
+    /// Checks that no other replica can have become primary, as far as the monotonic clock tells.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`].
+    pub fn check_lease(&self) -> Result<(), Error> {
+        match self.primary.get() {
+            Some(primary) if !primary.has_lease() => Err(not_primary()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that no other replica has become primary before the call, so that the tree is current.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`].
+    pub async fn confirm_primary(&self) -> Result<(), Error> {
+        self.check_lease()?;
+        match self.primary.get() {
+            Some(primary) if !primary.confirm().await => Err(not_primary()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns true if another node may run the jobs of this one by now.
+    #[must_use]
+    pub fn may_be_replaced(&self) -> bool {
+        self.is_cut_off() || self.check_lease().is_err()
     }
 
     /// Returns the current registry.
@@ -151,8 +202,10 @@ impl RegistryCache {
     /// Returns true if the operator has drained this node, so that clients use other nodes.
     #[must_use]
     pub fn is_drained(&self) -> bool {
-        let node = self.node.load(Ordering::Acquire);
-        self.current.load().node(node).is_some_and(|node| node.drained)
+        self.current
+            .load()
+            .node(self.host())
+            .is_some_and(|node| node.drained)
     }
 
     /// Returns the home node of an association; `None` if it is this node.
@@ -248,6 +301,13 @@ impl RegistryCache {
                 logged = failed;
             }
         })
+    }
+}
+
+fn not_primary() -> Error {
+    Error::Unavailable {
+        detail: "another node may serve these files by now: try again".to_owned(),
+        retry_after: Duration::from_secs(FAILOVER_RETRY_S),
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `uring`, `mailbox` | the runtime of shards, with sockets and files; channels between threads |
 //! | `shard_load` | the load of each shard, by which connections move |
 //! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
+//! | `primary` | the right to serve a group that has other replicas |
 //! | `error` | the error of a request |
 //! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
 //! | `fair_queue`, `budget`, `rate_limit` | fair shares of time, memory and bandwidth |
@@ -24,6 +25,7 @@ pub mod mailbox;
 pub mod metrics;
 pub mod open_sessions;
 pub mod page;
+pub mod primary;
 pub mod rate_limit;
 pub mod runtime_thread;
 pub mod shard_load;

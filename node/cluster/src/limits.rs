@@ -68,6 +68,12 @@ pub(crate) const ANNOUNCE_RETRY_MS: u64 = 500;
 pub(crate) const RELAY_CONNECT_MS: u64 = 3000;
 /// Pause before an unreachable node is tried again; its clients get an error at once meanwhile.
 pub(crate) const RELAY_UNREACHABLE_PAUSE_MS: u64 = 1000;
+/// Time for which a request waits for a primary: longer than a failover takes.
+pub(crate) const FAILOVER_WAIT: Duration = Duration::from_secs(10);
+
+/// Interval of its attempts to connect, and of the closing of connections to a former primary.
+pub(crate) const FAILOVER_POLL: Duration = Duration::from_millis(200);
+
 /// `Retry-After` while the home node cannot be reached.
 pub const RELAY_RETRY_S: u64 = 2;
 /// Time that an idle connection to another node is kept: less than nodes wait for a request.

@@ -1,7 +1,7 @@
 //! One job: the right to run it, its signals and its status.
 //!
 //! The right is that of the association's home node, in the generation in which the job has started. It is suspended
-//! while the node is cut off from the cluster, because another node may have become the home node.
+//! while the node is cut off from the cluster or from its backups, because another node may have taken its place.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -132,7 +132,7 @@ impl<K: JobKind> Job<K> {
     /// Locks the control, with the right and the settings of the present registry.
     fn control(&self) -> MutexGuard<'_, Control<K>> {
         let mut control = self.control.lock();
-        let (version, is_cut_off) = (self.registry.version(), self.registry.is_cut_off());
+        let (version, is_cut_off) = (self.registry.version(), self.registry.may_be_replaced());
         let checked = Some((version, is_cut_off, clock::now_ms() / SETTINGS_MAX_AGE_MS));
         if control.right == Right::Lost || std::mem::replace(&mut control.checked, checked) == checked {
             return control;

@@ -131,6 +131,7 @@ impl<K: JobKind> Supervisor<K> {
                 "this node cannot use the {name} {id}; its log has the reason"
             )));
         }
+        self.registry.check_lease()?;
         let detail = if self.registry.is_cut_off() {
             "this node has lost contact to the metadata cluster"
         } else {
@@ -190,7 +191,7 @@ impl<K: JobKind> Supervisor<K> {
 
     /// Follows the registry, unless its version and the loss of contact are those in `synced`.
     fn sync(&self, synced: &mut Option<(u64, bool)>) {
-        let present = Some((self.registry.version(), self.registry.is_cut_off()));
+        let present = Some((self.registry.version(), self.registry.may_be_replaced()));
         if std::mem::replace(synced, present) != present {
             self.jobs().iter().for_each(|job| job.refresh());
             K::keys(&self.registry.current()).for_each(|key| drop(self.job(key)));

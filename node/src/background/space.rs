@@ -2,7 +2,8 @@
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::metrics::LogHealth;
+use filegrid_base::metrics::{GroupHealth, LogHealth};
+use filegrid_common::registry::{Group, Registry};
 use filegrid_store::Committer;
 
 use super::{Background, SHORT_PAUSE};
@@ -14,6 +15,11 @@ pub(super) async fn check(shard: &Background) -> Result<(), Error> {
     let step = async || {
         shard.measure_space().await;
         context.health.note_drained(context.registry.is_drained());
+        if shard.number == 0 {
+            context
+                .health
+                .note_groups(group_health(&context.registry.current()));
+        }
         for (log, committer) in shard.committers.iter() {
             if committer.is_fenced() {
                 return Err(Error::Fenced);
@@ -38,6 +44,15 @@ impl Background {
             committer.set_low_on_space(is_low);
         }
     }
+}
+
+fn group_health(registry: &Registry) -> Vec<GroupHealth> {
+    let health = |group: &Group| GroupHealth {
+        id: group.id,
+        in_sync: group.in_sync.len() as u64,
+        wanted: group.wanted(registry.replication()).into(),
+    };
+    registry.groups().map(health).collect()
 }
 
 fn health_of(context: &NodeContext, committer: &Committer) -> LogHealth {

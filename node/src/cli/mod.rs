@@ -15,7 +15,7 @@ use filegrid_common::credentials::new_user;
 use filegrid_tree::AssociationId;
 
 use crate::config::{self, Config, Overrides};
-use crate::node::Node;
+use crate::host::Host;
 
 pub use self::init::{Init, init};
 pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
@@ -167,7 +167,7 @@ fn print_keys(keys: &UserKeys) {
 /// Prints two commands to paste after the first start: one uploads a file, the other one downloads it.
 ///
 /// The file is on every Linux system, so the commands work in any directory.
-pub fn print_first_upload(node: &Node) {
+pub fn print_first_upload(node: &Host) {
     let (Some(first), Some(http)) = (&node.first, node.addresses.http) else {
         return;
     };

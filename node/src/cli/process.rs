@@ -17,7 +17,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use crate::config::{Config, RawConfig, VARIABLE_PREFIX};
-use crate::node::Node;
+use crate::host::Host;
 
 /// Starts to write the log to standard error, and logs the warnings about the configuration.
 pub fn start_log(config: Option<&Config>) {
@@ -118,13 +118,15 @@ pub fn raise_open_files(config: &mut Config) {
     }
 }
 
-/// Ends a node after [`Node::check`] has failed. Restarts the program if that repairs the failure.
+/// Ends a node after [`Host::check`] has failed. Restarts the program if that repairs the failure.
 ///
 /// # Errors
 ///
 /// Returns `failure` if a restart does not help, or describes why the program cannot restart.
-pub fn restart_or_fail(node: Node, failure: String, signals: &Signals) -> Result<(), String> {
+pub fn restart_or_fail(node: Host, failure: String, signals: &Signals) -> Result<(), String> {
     if !node.is_repaired_by_start() {
+        // Its threads run until the process ends, and the lock of `DATA` must last as long.
+        std::mem::forget(node);
         return Err(failure);
     }
     tracing::error!("{failure}: restarting to repair it");

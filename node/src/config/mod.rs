@@ -251,6 +251,7 @@ fn check_ranges(raw: &RawConfig) -> Result<(), String> {
         ("metadata_cut_off_s", raw.metadata_cut_off_s, 1, 600),
         ("events_keep_days", raw.events_keep_days.into(), 1, 3650),
         ("relay_answer_s", raw.relay_answer_s, 1, 3600),
+        ("catch_up_mib_s", raw.catch_up_mib_s.into(), 1, u32::MAX.into()),
     ] {
         if !(min..=max).contains(&value) {
             return Err(format!("{key}: out of range; expected {min} to {max}"));

@@ -88,6 +88,10 @@ pub struct RawConfig {
     pub relay_address: String,
     /// Maximum time without an answer of another node.
     pub relay_answer_s: u64,
+    /// Rate in MiB per second at which this node copies existing data to replicas that catch up.
+    pub catch_up_mib_s: u32,
+    /// True if a primary relies on the monotonic clock, and saves a round trip for each request.
+    pub read_lease: bool,
     /// Redirects REST clients to the home node instead of relaying their requests.
     pub redirect: bool,
     /// URL at which clients reach the cluster; if empty, URLs are made from their requests.
@@ -201,6 +205,8 @@ impl Default for RawConfig {
             relay: "off".to_owned(),
             relay_address: String::new(),
             relay_answer_s: 120,
+            catch_up_mib_s: 100,
+            read_lease: false,
             redirect: false,
             external_url: String::new(),
             public_url: String::new(),

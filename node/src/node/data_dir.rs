@@ -11,17 +11,19 @@ use filegrid_auth::{self as auth, SecretBox};
 use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::{MetadataClient, MetadataConfig};
 use filegrid_common::atomic_file::sync_parent;
+use filegrid_common::credentials::random_node;
 use filegrid_common::data_version::check_version;
 use filegrid_lifecycle::recovery;
 use filegrid_store::disk::{Ballast, Disk, RealDisk};
 use filegrid_store::{NodeState, Shared, StoreError, log_directory};
 
+use super::Role;
 use crate::config::Config;
 use crate::context::NodeContext;
-use crate::limits::START_CLUSTER_TIMEOUT_MS;
+use crate::limits::{PRIMARY_ADMISSION_TIMEOUT_MS, START_CLUSTER_TIMEOUT_MS};
 
 /// Creates `DATA` if it is missing, makes it private to the user of the node, and locks it.
-pub(super) fn open(data: &Path) -> Result<File, String> {
+pub(crate) fn open(data: &Path) -> Result<File, String> {
     let failed = |error: std::io::Error| format!("cannot use {}: {error}", data.display());
     let data = &std::path::absolute(data).map_err(failed)?;
     let missing: Vec<_> = data.ancestors().take_while(|path| !path.exists()).collect();
@@ -40,7 +42,7 @@ pub(super) fn open(data: &Path) -> Result<File, String> {
 }
 
 /// Reserves the disk space that a start needs, before it writes anything.
-pub(super) fn reserve_space(config: &Config) -> Result<RealDisk, String> {
+pub(crate) fn reserve_space(config: &Config) -> Result<RealDisk, String> {
     let failed = |error: std::io::Error| {
         let data = config.data.display();
         format!("cannot reserve space on the disk of {data}: {error}")
@@ -78,15 +80,26 @@ pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> 
     Ok(())
 }
 
+/// Returns the ID of the node: that in `DATA`, else the one in its certificate, else a new one.
+pub(crate) fn node_id(data: &Path, certified: Option<u64>) -> Result<u64, String> {
+    match (
+        on_disk(|disk| async move { NodeState::load(&disk, data).await }),
+        certified,
+    ) {
+        (Ok(Some(state)), _) => Ok(state.node),
+        // Another replica may replace a damaged state.
+        (_, Some(node)) => Ok(node),
+        (Ok(None), None) => random_node(),
+        (Err(error), None) => Err(error),
+    }
+}
+
 /// Returns the state of this start, after saving it and creating the directories of the logs.
-pub(super) fn next_state(config: &Config) -> Result<NodeState, String> {
-    let data = &config.data;
-    let node = match &config.metadata {
-        MetadataConfig::Members { node, .. } => *node,
-        MetadataConfig::Embedded(_) => None,
-    };
+///
+/// A new store gets `logs` logs, and the ID `node` if that is given.
+pub(super) fn next_state(data: &Path, logs: u8, node: Option<u64>) -> Result<NodeState, String> {
     on_disk(|disk| async move {
-        let state = NodeState::next(&disk, data, config.shards, node).await?;
+        let state = NodeState::next(&disk, data, logs, node).await?;
         for log in 0..state.logs {
             let directory = log_directory(data, log);
             for path in [directory.clone(), directory.join("blobs")] {
@@ -113,12 +126,22 @@ pub(super) fn confirm_start_number(
     data: &Path,
     cluster: &MetadataClient,
     state: NodeState,
+    role: &Role,
 ) -> Result<(NodeState, bool), String> {
-    if cluster.is_embedded() {
+    if cluster.is_embedded() || matches!(role, Role::Standby) {
         return Ok((state, true));
     }
-    let timeout = Duration::from_millis(START_CLUSTER_TIMEOUT_MS);
-    let confirmed = futures::executor::block_on(cluster.number(timeout));
+    // Another replica may have used the number, and written other segments under it.
+    let is_required = role.term().is_some_and(|term| term.is_claimed);
+    let timeout_ms = if is_required {
+        PRIMARY_ADMISSION_TIMEOUT_MS
+    } else {
+        START_CLUSTER_TIMEOUT_MS
+    };
+    let confirmed = futures::executor::block_on(cluster.number(Duration::from_millis(timeout_ms)));
+    if is_required && confirmed.is_none() {
+        return Err("the metadata cluster has not admitted the new primary".to_owned());
+    }
     let Some(number) = confirmed.filter(|number| *number > state.starts) else {
         return Ok((state, confirmed.is_some()));
     };

@@ -4,14 +4,16 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_base::uring;
 use filegrid_common::atomic_file::replace;
+use parking_lot::Mutex;
 
 use crate::config::Addresses;
 
 /// Checks that no other program listens on the addresses.
-pub(super) fn check(mut addresses: Addresses) -> Result<(), String> {
+pub(crate) fn check(mut addresses: Addresses) -> Result<(), String> {
     let all = addresses.each().map(|(_, address)| *address);
     for address in all.into_iter().flatten() {
         uring::check_free(address).map_err(|error| cannot_listen(address, &error))?;
@@ -24,13 +26,68 @@ pub(super) fn check(mut addresses: Addresses) -> Result<(), String> {
     Ok(())
 }
 
+/// Addresses with their ports, and the sockets of each shard.
+type Sockets = (Addresses, Vec<Addresses<OwnedFd>>);
+
+/// Listening sockets of the process. They open for its first node, when that is ready.
+pub(crate) struct Listeners {
+    addresses: Addresses,
+    shards: u8,
+    /// True if they stay open for the node that replaces the first one.
+    are_kept: bool,
+    kept: Mutex<Option<Sockets>>,
+    is_closed: AtomicBool,
+}
+
+impl Listeners {
+    pub(crate) fn new(addresses: Addresses, shards: u8, are_kept: bool) -> Self {
+        Self {
+            addresses,
+            shards,
+            are_kept,
+            kept: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns sockets for a node.
+    pub(super) fn open(&self) -> Result<Sockets, String> {
+        let mut kept = self.kept.lock();
+        let (addresses, mut sockets) = kept
+            .take()
+            .map_or_else(|| listen(self.addresses, self.shards), Ok)?;
+        if self.are_kept && !self.is_closed() {
+            let copies: io::Result<_> = sockets.iter_mut().map(duplicate).collect();
+            let copies = copies.map_err(|error| format!("cannot keep a listening socket: {error}"))?;
+            *kept = Some((addresses, copies));
+        }
+        Ok((addresses, sockets))
+    }
+
+    /// Lets the sockets close with the node that has them.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.kept.lock().take();
+    }
+
+    /// Returns true once the process stops.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+}
+
+fn duplicate(sockets: &mut Addresses<OwnedFd>) -> io::Result<Addresses<OwnedFd>> {
+    let mut copies = Addresses::default();
+    for ((_, socket), (_, copy)) in sockets.each().into_iter().zip(copies.each()) {
+        *copy = socket.as_ref().map(OwnedFd::try_clone).transpose()?;
+    }
+    Ok(copies)
+}
+
 /// Listens on all addresses. Returns them with their ports, and the sockets of each shard.
 ///
 /// Only the first shard gets one for SFTP. Each socket must be served: closing it resets the connections in its queue.
-pub(super) fn listen(
-    mut addresses: Addresses,
-    shards: u8,
-) -> Result<(Addresses, Vec<Addresses<OwnedFd>>), String> {
+fn listen(mut addresses: Addresses, shards: u8) -> Result<Sockets, String> {
     let mut sockets: Vec<Addresses<OwnedFd>> = (0..shards).map(|_| Addresses::default()).collect();
     for (shard, own) in sockets.iter_mut().enumerate() {
         for ((name, address), (_, socket)) in addresses.each().into_iter().zip(own.each()) {

@@ -22,6 +22,7 @@
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
 //! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
+//! | `fingerprint`, `repair` | equal files of two replicas; damaged blobs that another replica has |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod blob;
@@ -39,6 +40,7 @@ mod error;
 mod event_log;
 mod file_reader;
 mod file_stream;
+mod fingerprint;
 mod hot_files;
 pub mod kv;
 pub mod limits;
@@ -53,6 +55,7 @@ mod read_check;
 mod record_payload;
 mod references;
 mod remote_content;
+mod repair;
 mod resumable;
 pub mod scrub;
 mod ship_progress;
@@ -102,6 +105,7 @@ pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
+pub use self::fingerprint::{Fingerprint, Fingerprints};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};

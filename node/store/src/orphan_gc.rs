@@ -139,7 +139,7 @@ fn quarantined(name: &str) -> Option<(BlobId, u64)> {
     Some((blob_named(blob)?, since_s.parse().ok()?))
 }
 
-fn blob_named(name: &str) -> Option<BlobId> {
+pub(crate) fn blob_named(name: &str) -> Option<BlobId> {
     let id = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
     Some(Id(id.to_be_bytes()))
 }

@@ -1,7 +1,7 @@
 //! The scrub reads all large blobs in rounds, and moves damaged ones away.
 //!
 //! Readers verify only what is read, and nothing that `sendfile` sends. The scrub finds the other damage.
-//! A damaged blob is moved to `damaged/`, where the operator can find it.
+//! A damaged blob that no other replica has is moved to `damaged/`, where the operator can find it.
 //! From then on, also after a restart, reading it fails and no wrong byte is served.
 
 use std::collections::HashSet;
@@ -211,6 +211,11 @@ impl Store {
             let buffer = AlignedBuf::with_capacity(CHECKSUM_SLICE_BYTES + BLOCK_BYTES);
             match range.read_blocks(buffer).await {
                 Err(StoreError::Damaged(_)) => {
+                    if let Some((_, located)) = content.extent_at(at)
+                        && self.repair(association, &located.extent).await
+                    {
+                        return Ok(0);
+                    }
                     return self.quarantine(association, range.blob()).await.map(|()| 0);
                 }
                 read => drop(read?),

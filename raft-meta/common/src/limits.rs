@@ -90,6 +90,9 @@ pub(crate) const NAMED_OPERATORS_MAX_COUNT: usize = 100;
 pub(crate) const OPERATOR_NAME_MAX_BYTES: usize = 64;
 /// Storage nodes of a cluster, which are in memory too.
 pub(crate) const NODES_MAX_COUNT: usize = 4096;
+
+/// Maximum number of replicas of a group. Each one more sends all bytes again, and delays each change.
+pub const REPLICAS_MAX_COUNT: u8 = 3;
 /// Longest address that a node announces: a host name has up to 253 bytes.
 pub(crate) const NODE_ADDRESS_MAX_BYTES: usize = 260;
 /// Longest URL that a node announces: scheme and address.

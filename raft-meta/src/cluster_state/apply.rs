@@ -244,6 +244,7 @@ impl State {
             StoreCommand::Registry(command) => self.change_registry(&command, rows),
             StoreCommand::Ship(batch) => self.ship(&batch, rows),
             StoreCommand::PutRows(batch) => self.copy(&batch, rows),
+            StoreCommand::Admit { node, start, .. } if !self.admits(node, start) => Ok(Reply::Fenced),
             StoreCommand::Admit { node, logs, start } => self.enter(node, logs, start, None, rows),
             StoreCommand::Readmit {
                 node,
@@ -447,6 +448,12 @@ impl State {
             )),
             None => Err(format!("the association {key} has no home")),
         }
+    }
+
+    /// Returns false for a start on a replica that is not the primary of its group, which it would fence.
+    fn admits(&self, node: u64, start: Start) -> bool {
+        let group = self.registry.group(node);
+        group.is_none_or(|group| group.admits(start.nonce))
     }
 
     /// Admits a start of a node, with a new epoch above all known ones.

@@ -265,7 +265,11 @@ impl StoreCommand {
             [REGISTRY, ..] => match Self::decode(bytes)? {
                 Self::Registry(
                     registry::RegistryCommand::Announce { node, .. }
-                    | registry::RegistryCommand::TakeOver { node, .. },
+                    | registry::RegistryCommand::TakeOver { node, .. }
+                    | registry::RegistryCommand::ChangeGroup {
+                        change: registry::GroupChange::Replica { node, .. },
+                        ..
+                    },
                 ) => Ok(Some(node)),
                 _ => Ok(None),
             },
@@ -278,6 +282,12 @@ impl StoreCommand {
                 "cannot decode a command: it is empty".to_owned(),
             )),
         }
+    }
+
+    /// Returns true if an encoded command changes the registry.
+    #[must_use]
+    pub fn is_registry(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&REGISTRY)
     }
 
     /// Decodes a command.

@@ -7,6 +7,8 @@ use filegrid_tree::{DirId, keys as tree_keys};
 pub(super) const MARK: &[u8] = b"m";
 /// First byte of the keys of registry rows.
 pub(super) const REGISTRY: u8 = b'r';
+/// Second byte of the keys of groups.
+pub(super) const GROUP: u8 = b'g';
 /// First byte of the keys of shipping progress.
 pub(super) const PRODUCERS: u8 = b'n';
 /// First byte of the keys of rejected changes.
@@ -85,6 +87,8 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Webhook(association, id) => (b'c', &association.as_bytes()[..], &id.as_bytes()[..]),
         RowKey::Resource(association, id) => (b'd', &association.as_bytes()[..], &id.as_bytes()[..]),
         RowKey::NamedOperator(name) => (b'e', name.as_bytes(), &[][..]),
+        RowKey::Replication => (b'f', &[][..], &[][..]),
+        RowKey::Group(id) => (GROUP, &id.to_be_bytes()[..], &[][..]),
     };
     [&[REGISTRY, kind][..], first, second].concat()
 }

@@ -1,5 +1,6 @@
 //! Shipping progress of a node's log. Comparing sequences applies each change exactly once.
 
+use filegrid_common::registry::Row;
 use serde::{Deserialize, Serialize};
 
 use super::keys;
@@ -108,12 +109,18 @@ const EPOCHS_PER_RESTORE: u64 = 1 << 32;
 /// Converts a row of a backup for the restored cluster.
 ///
 /// It raises the epochs, so that starts admitted after the backup have lower epochs than those that the
-/// restored cluster admits.
+/// restored cluster admits. The replicas of each group must confirm its row.
 pub(crate) fn restored_row(key: Vec<u8>, value: Vec<u8>) -> Result<(Vec<u8>, Vec<u8>), MachineError> {
+    let unreadable = |error: serde_json::Error| MachineError::Damaged(format!("a row: {error}"));
+    if key.starts_with(&[keys::REGISTRY, keys::GROUP])
+        && let Row::Group(group) = serde_json::from_slice(&value).map_err(unreadable)?
+    {
+        let value = serde_json::to_vec(&Row::Group(group.unconfirmed())).map_err(unreadable)?;
+        return Ok((key, value));
+    }
     if key.first() != Some(&keys::PRODUCERS) {
         return Ok((key, value));
     }
-    let unreadable = |error: serde_json::Error| MachineError::Damaged(format!("a producer: {error}"));
     let mut producer: Producer = serde_json::from_slice(&value).map_err(unreadable)?;
     producer.epoch = (producer.epoch / EPOCHS_PER_RESTORE + 1) * EPOCHS_PER_RESTORE;
     let value = serde_json::to_vec(&producer).map_err(unreadable)?;

@@ -4,6 +4,7 @@
 //! nodes.
 
 mod change_id;
+mod groups;
 mod login_throttle;
 mod node_list;
 mod registry;
@@ -17,6 +18,7 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
+pub use self::groups::Overview;
 pub use self::login_throttle::LoginReports;
 pub use self::node_list::{NodeStatus, read_node_list};
 use self::registry::read_position;
@@ -50,3 +52,5 @@ pub const REGISTRY: Method = Method(Method::APPLICATION.0 + 1);
 ///
 /// Only the leader replies.
 pub const LOGIN_REPORTS: Method = Method(Method::APPLICATION.0 + 32);
+/// Returns the [`Overview`] of the groups as JSON, for an empty request. Only the leader replies.
+pub const GROUPS: Method = Method(Method::APPLICATION.0 + 49);

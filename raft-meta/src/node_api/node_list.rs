@@ -67,6 +67,9 @@ impl NodeService {
                 .min()
                 .or(status.heard_ms.map(|heard_ms| now_ms.abs_diff(heard_ms)));
             status.is_down = silent_ms.is_none_or(|silent_ms| silent_ms > NODE_DOWN_AFTER_MS);
+            // Another node ships the changes of its group then.
+            let group = registry.group(*id);
+            status.is_down |= group.is_some_and(|group| !group.in_sync.contains_key(id));
         }
         Ok(nodes.into_values().collect())
     }

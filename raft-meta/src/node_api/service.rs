@@ -32,6 +32,7 @@ pub struct NodeService {
     member: Member,
     store: Arc<MetadataStore>,
     board: Arc<Board>,
+    pub(super) requests: Arc<super::groups::Requests>,
 }
 
 impl NodeService {
@@ -44,6 +45,7 @@ impl NodeService {
             member,
             store,
             board: Arc::new(Board::new(number)),
+            requests: Arc::default(),
         }
     }
 
@@ -271,13 +273,14 @@ impl Service for NodeService {
                     let told = nodes.board.exchange(&from.name, &guesses, Instant::now());
                     Ok(told.write())
                 }
+                super::GROUPS => write_json(&nodes.overview(&from).await?),
                 NODE_LIST => write_json(&nodes.node_list().await?),
                 other => Err(unknown(other)),
             }
         })
     }
 
-    /// A node may speak only for the node ID in its certificate.
+    /// A node may speak only for the node ID in its certificate, and ship the groups that it serves.
     fn authorize(&self, from: &Identity, command: &[u8]) -> Result<(), RpcError> {
         let named = StoreCommand::node_of(command).map_err(|error| {
             // Only the request is wrong. The text of the error would say that the member's store is damaged.
@@ -286,8 +289,20 @@ impl Service for NodeService {
                 "{cause}; if the node is newer than this member, upgrade all members first"
             ))
         })?;
+        if StoreCommand::is_registry(command)
+            && let Ok(StoreCommand::Registry(command)) = StoreCommand::decode(command)
+            && command.is_for_operators_only()
+        {
+            return Err(RpcError::Forbidden(
+                "only an operator may change the replicas".to_owned(),
+            ));
+        }
+        let serves = |group| {
+            !StoreCommand::is_registry(command)
+                && from.node_id() == Some(self.store.registry().serving_node(group))
+        };
         match named {
-            Some(node) if from.node_id() != Some(node) => Err(RpcError::Forbidden(format!(
+            Some(node) if from.node_id() != Some(node) && !serves(node) => Err(RpcError::Forbidden(format!(
                 "{from} must not speak for node {node:016x}"
             ))),
             _ => Ok(()),

@@ -90,18 +90,19 @@ impl OperatorService {
 
 /// Returns true for the commands that need neither the secrets key nor checks of a node.
 fn is_operator_command(command: &RegistryCommand) -> bool {
-    matches!(
-        command,
-        RegistryCommand::Compare { .. }
-            | RegistryCommand::Drain { .. }
-            | RegistryCommand::CreateAssociation { .. }
-            | RegistryCommand::ChangeAssociation { .. }
-            | RegistryCommand::RetireAssociation { .. }
-            | RegistryCommand::DeleteAssociation { .. }
-            | RegistryCommand::CreateUser { .. }
-            | RegistryCommand::UpdateUser { .. }
-            | RegistryCommand::DeleteUser { .. }
-    )
+    command.is_for_operators_only()
+        || matches!(
+            command,
+            RegistryCommand::Compare { .. }
+                | RegistryCommand::Drain { .. }
+                | RegistryCommand::CreateAssociation { .. }
+                | RegistryCommand::ChangeAssociation { .. }
+                | RegistryCommand::RetireAssociation { .. }
+                | RegistryCommand::DeleteAssociation { .. }
+                | RegistryCommand::CreateUser { .. }
+                | RegistryCommand::UpdateUser { .. }
+                | RegistryCommand::DeleteUser { .. }
+        )
 }
 
 impl Service for OperatorService {

@@ -145,7 +145,11 @@ impl<C: Transport> Client<C> {
     }
 
     /// Like [`Self::call_leader`], with a given timeout for the reply.
-    async fn call_leader_with_timeout(
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::call_leader`].
+    pub async fn call_leader_with_timeout(
         &self,
         method: Method,
         body: Bytes,
@@ -191,11 +195,25 @@ impl<C: Transport> Client<C> {
     ///
     /// [`ProposeError`] tells whether the command may have been applied.
     pub async fn propose(&self, command: &[u8]) -> Result<ProposalResult, ProposeError> {
+        self.propose_with_timeout(command, ANSWER_MAX).await
+    }
+
+    /// Like [`Self::propose`], with a given timeout for the reply.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::propose`].
+    pub async fn propose_with_timeout(
+        &self,
+        command: &[u8],
+        answer_max: Duration,
+    ) -> Result<ProposalResult, ProposeError> {
         if command.len() > COMMAND_MAX_BYTES {
             return Err(ProposeError::TooLong(command.len()));
         }
         let unknown = |why: &str| ProposeError::Unknown(why.to_owned());
-        match self.call_leader(Method::PROPOSE, Commands::one(command).0).await {
+        let call = self.call_leader_with_timeout(Method::PROPOSE, Commands::one(command).0, answer_max);
+        match call.await {
             Ok(answer) => {
                 let batch = Batch::read(answer).ok_or_else(|| unknown("cannot decode the reply"))?;
                 batch.into_result().ok_or_else(|| unknown("the reply is empty"))

@@ -1,8 +1,10 @@
 //! Commands and options of `filegridctl node`.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 
-use super::node_id;
+use super::{Cli, node_id, node_number};
 use crate::admin_client::AdminClient;
 use crate::output::CommandOutput;
 
@@ -12,10 +14,23 @@ pub(super) enum Node {
     List,
     /// Stop new clients and associations of a node.
     ///
-    /// /readyz reports the state to load balancers. The node still serves its associations.
+    /// /readyz reports the state to load balancers. The node still serves its associations, unless
+    /// their group has a backup.
     Drain {
         /// Node ID, 16 hexadecimal digits.
         id: String,
+    },
+    /// Drain a node, and move its replicas to other nodes. Needs the operator's certificate.
+    Remove {
+        /// Node ID, 16 hexadecimal digits.
+        #[arg(value_parser = node_number)]
+        id: u64,
+        /// The node is gone for good: do not wait.
+        #[arg(long)]
+        lost: bool,
+        /// Maximum time to wait until it has no replicas.
+        #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+        wait: u64,
     },
     /// Return a drained node to service.
     Undrain {
@@ -25,11 +40,16 @@ pub(super) enum Node {
 }
 
 impl Node {
-    pub(super) fn run(&self, client: &AdminClient) -> Result<CommandOutput, String> {
+    pub(super) fn run(&self, cli: &Cli) -> Result<CommandOutput, String> {
+        let client = || AdminClient::of_node_or_members(cli.config.as_deref());
         match self {
-            Self::List => client.list_nodes(),
-            Self::Drain { id } => client.drain(&node_id(id)?, true),
-            Self::Undrain { id } => client.drain(&node_id(id)?, false),
+            Self::List => client()?.list_nodes(),
+            Self::Drain { id } => client()?.drain(&node_id(id)?, true),
+            Self::Undrain { id } => client()?.drain(&node_id(id)?, false),
+            Self::Remove { id, lost, wait } => {
+                let patience = (!lost).then_some(Duration::from_secs(*wait));
+                cli.with_client(async |operator| operator.remove_node(*id, patience).await)
+            }
         }
     }
 }

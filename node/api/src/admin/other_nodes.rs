@@ -26,7 +26,7 @@ pub(super) struct ClusterPage {
 impl Admin {
     /// Returns the ID of this node.
     pub(super) fn node_id(&self) -> String {
-        format!("{:016x}", self.cluster.node())
+        format!("{:016x}", self.registrar.registry().host())
     }
 
     /// Sends a request to all other nodes, unless it comes from one of them.

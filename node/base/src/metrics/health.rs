@@ -23,6 +23,17 @@ pub struct LogHealth {
     pub lag_ms: u64,
 }
 
+/// Replicas of a group, as the registry has them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupHealth {
+    /// ID of the group.
+    pub id: u64,
+    /// Number of replicas that have every confirmed change.
+    pub in_sync: u64,
+    /// Number of replicas that it should have.
+    pub wanted: u64,
+}
+
 /// Greatest lag of a webhook, updated every few seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WebhookHealth {
@@ -79,6 +90,7 @@ pub struct Health {
     /// The node belongs to a cluster, and other nodes cannot reach it.
     has_no_relay: AtomicBool,
     logs: Mutex<BTreeMap<u8, LogHealth>>,
+    groups: Mutex<Vec<GroupHealth>>,
     webhooks: Mutex<WebhookHealth>,
     mirrors: Mutex<MirrorHealth>,
     /// Usage by shard.
@@ -101,6 +113,7 @@ impl Health {
             drained: AtomicBool::new(false),
             has_no_relay: AtomicBool::new(false),
             logs: Mutex::default(),
+            groups: Mutex::default(),
             webhooks: Mutex::default(),
             mirrors: Mutex::default(),
             usage: Mutex::default(),
@@ -136,6 +149,15 @@ impl Health {
     /// Sets the state of a log.
     pub fn note_log(&self, log: u8, health: LogHealth) {
         self.logs.lock().insert(log, health);
+    }
+
+    /// Sets the state of all groups of the cluster.
+    pub fn note_groups(&self, groups: Vec<GroupHealth>) {
+        *self.groups.lock() = groups;
+    }
+
+    pub(super) fn groups(&self) -> Vec<GroupHealth> {
+        self.groups.lock().clone()
     }
 
     /// Sets the greatest lag of a webhook.

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::clock;
 
-pub use self::health::{Health, LogHealth, MirrorHealth, NO_RELAY, UsageHealth, WebhookHealth};
+pub use self::health::{GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, UsageHealth, WebhookHealth};
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};
 
@@ -214,6 +214,12 @@ pub struct Counters {
     pub scrubbed: Counter,
     /// Number of large blobs that did not match their checksums.
     pub blobs_damaged: Counter,
+    /// Number of damaged blobs that were fetched from another replica.
+    pub blobs_repaired: Counter,
+    /// Number of times that a replica of this node has taken the place of a silent primary.
+    pub failovers: Counter,
+    /// Number of backups that a primary of this node has lost.
+    pub replicas_removed: Counter,
     /// Number of times that an object at a storage target had a wrong size or checksum.
     pub objects_damaged: Counter,
     /// Number of large blobs without a row that were moved to quarantine.

@@ -14,8 +14,8 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::histogram::Collected;
 use super::{
-    ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, Health, LogHealth, LoginOutcome, MirrorHealth,
-    MirrorOutcome, UsageHealth, ViaCounters, total,
+    ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, GroupHealth, Health, LogHealth, LoginOutcome,
+    MirrorHealth, MirrorOutcome, UsageHealth, ViaCounters, total,
 };
 
 /// Content type of [`text`].
@@ -51,6 +51,7 @@ impl Collector for NodeCollector {
         totals(&mut to)?;
         log_writes(&mut to)?;
         logs(&mut to, &self.0.logs())?;
+        groups(&mut to, &self.0.groups())?;
         usage(&mut to, &self.0.usage())?;
         mirrors(&mut to, &self.0.mirrors())?;
         expiry::encode(&mut to)?;
@@ -84,6 +85,31 @@ fn logs(to: &mut DescriptorEncoder<'_>, logs: &BTreeMap<u8, LogHealth>) -> fmt::
         for (log, health) in logs {
             let labels = [("log", log.to_string())];
             ConstGauge::new(of(health)).encode(metric.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result {
+    let gauges: [Described<GroupHealth>; 2] = [
+        Described(
+            "group_in_sync_replicas",
+            "Replicas of a group that have every confirmed change",
+            None,
+            |group| group.in_sync,
+        ),
+        Described(
+            "group_wanted_replicas",
+            "Replicas that a group should have",
+            None,
+            |group| group.wanted,
+        ),
+    ];
+    for Described(name, help, unit, of) in gauges {
+        let mut metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
+        for group in groups {
+            let labels = [("group", format!("{:016x}", group.id))];
+            ConstGauge::new(of(group)).encode(metric.encode_family(&labels)?)?;
         }
     }
     Ok(())
@@ -235,6 +261,12 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     counter(to, "scrubbed", help, BYTES, |all| &all.scrubbed)?;
     let help = "Large blobs that did not match their checksums";
     counter(to, "blobs_damaged", help, None, |all| &all.blobs_damaged)?;
+    let help = "Damaged blobs that were fetched from another replica";
+    counter(to, "blobs_repaired", help, None, |all| &all.blobs_repaired)?;
+    let help = "Times that a replica of this node has taken the place of a silent primary";
+    counter(to, "failovers", help, None, |all| &all.failovers)?;
+    let help = "Backups that a primary of this node has lost";
+    counter(to, "replicas_removed", help, None, |all| &all.replicas_removed)?;
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
     let help = "Blob files without a row that were moved to quarantine";

@@ -22,6 +22,7 @@ mod runtime;
 mod simulated;
 mod socket;
 mod sockopt;
+mod task_scope;
 mod unlink;
 
 pub use aligned_buf::AlignedBuf;
@@ -35,6 +36,7 @@ pub use runtime::{cores, run, sleep, spawn, yield_now};
 pub use simulated::{run_simulated, spawn_blocking};
 pub use socket::{Socket, notice_loss};
 pub use sockopt::{LastPacket, tick};
+pub use task_scope::task_scope;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::task::spawn_blocking;
 pub use unlink::unlink;

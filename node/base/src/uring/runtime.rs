@@ -80,6 +80,14 @@ pub(super) fn is_on_epoll() -> bool {
 
 /// Starts a task on this thread's runtime.
 pub fn spawn(task: impl Future<Output = ()> + 'static) {
+    if super::task_scope::is_open() {
+        super::task_scope::spawn(Box::pin(task));
+    } else {
+        spawn_plain(task);
+    }
+}
+
+pub(super) fn spawn_plain(task: impl Future<Output = ()> + 'static) {
     if is_on_epoll() {
         drop(tokio::task::spawn_local(task));
     } else {

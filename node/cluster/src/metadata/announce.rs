@@ -44,13 +44,13 @@ impl Session {
         let _ = self.entered().await;
         let mut reported = String::new();
         loop {
-            if announcement.is_known(&us.registry.current(), us.node) {
+            if announcement.is_known(&us.registry.current(), us.registry.host()) {
                 tokio::time::sleep(Duration::from_millis(ANNOUNCE_CHECK_INTERVAL_MS)).await;
                 continue;
             }
             let Announcement { relay, public_url } = announcement.clone();
             let command = RegistryCommand::Announce {
-                node: us.node,
+                node: us.registry.host(),
                 relay,
                 public_url,
             };

@@ -92,7 +92,7 @@ impl MetadataConfig {
 
 /// Identity and shared state of this node for its session with the cluster.
 pub struct SessionContext {
-    /// ID of this node.
+    /// ID of the node whose logs these are, or `NO_NODE`. `registry` has the ID of the certificate.
     pub node: u64,
     /// Number of its logs.
     pub logs: u8,
@@ -190,7 +190,7 @@ impl MetadataClient {
         let store = Arc::new(OnceLock::new());
         let (node, is_embedded) = (us.node, matches!(place, MetadataConfig::Embedded(_)));
         let opened = Arc::clone(&store);
-        let registry = Arc::clone(&us.registry);
+        let (registry, host) = (Arc::clone(&us.registry), us.registry.host());
         let embedded = match &place {
             MetadataConfig::Embedded(data) => Some(data.clone()),
             MetadataConfig::Members { .. } => None,
@@ -199,7 +199,7 @@ impl MetadataClient {
         let set_aside_now = Arc::clone(&is_set_aside);
         let thread = RuntimeThread::start_with("metadata", move |runtime, stop| {
             let session = |way| Session::new(way, us);
-            let ended = runtime.block_on(live(place, node, session, &opened, asked, stop));
+            let ended = runtime.block_on(live(place, host, session, &opened, asked, stop));
             // Waits for blocking work, which may still write the registry or the data of the member.
             drop(runtime);
             let Err(error) = ended else { return };
@@ -235,7 +235,7 @@ impl MetadataClient {
     /// Returns true if a cluster has ever admitted this node.
     #[must_use]
     pub fn is_known(&self) -> bool {
-        self.registry.current().is_taken_over(self.node)
+        self.registry.current().is_taken_over(self.registry.host())
     }
 
     /// Returns true if the metadata thread is running. It stops by itself only after a failure.

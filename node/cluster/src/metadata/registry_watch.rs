@@ -77,7 +77,7 @@ impl Session {
 
     async fn follow_there(&self, client: &Client) -> Result<Infallible, String> {
         let known = self.context().registry.current();
-        let mut following = if known.is_taken_over(self.context().node) {
+        let mut following = if known.is_taken_over(self.context().registry.host()) {
             RegistryFollower::from((*known).clone())
         } else {
             RegistryFollower::default()
@@ -130,7 +130,7 @@ impl Session {
         is_all: bool,
     ) -> Result<(), String> {
         let us = self.context();
-        if !registry.is_taken_over(us.node) {
+        if !registry.is_taken_over(us.registry.host()) {
             return if is_all {
                 self.hand_over(&registry).await
             } else {
@@ -154,17 +154,17 @@ impl Session {
 
     /// Sends this node's registry to the cluster: its own one, or the copy of what the cluster has lost.
     async fn hand_over(&self, known: &Registry) -> Result<(), String> {
-        let us = self.context();
+        let (us, host) = (self.context(), self.context().registry.host());
         let ours = us.registry.current();
         let mut foreign = HashSet::new();
-        if ours.is_taken_over(us.node) {
+        if ours.is_taken_over(host) {
             tracing::warn!("the metadata cluster has lost its registry: sending the copy of this node");
         } else {
             for key in ours.associations().map(|tenant| tenant.association().key) {
                 let home = known
                     .association_state(key)
                     .and_then(|tenant| tenant.association().home);
-                if home.is_some_and(|home| home.node != us.node) {
+                if home.is_some_and(|home| home.node != host) {
                     tracing::error!(association = %key, "association has another home node");
                     foreign.insert(key);
                 }
@@ -172,9 +172,9 @@ impl Session {
         }
         let rows = ours
             .rows()
-            .filter(|row| !foreign.contains(&association_of(row)) && *row != Row::TakenOver(us.node))
+            .filter(|row| !foreign.contains(&association_of(row)) && *row != Row::TakenOver(host))
             .map(|row| us.secrets.reseal(row));
-        take_over(self.backend(), us.node, rows, false).await
+        take_over(self.backend(), host, rows, false).await
     }
 
     /// Proposes a change of the registry, and waits until this node has received the result.
@@ -279,6 +279,8 @@ fn association_of(row: &Row) -> AssociationId {
         | Row::NamedOperator(_)
         | Row::TakenOver(_)
         | Row::Node(_)
+        | Row::Replication(_)
+        | Row::Group(_)
         | Row::Compare { .. } => AssociationId::NIL,
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_common::registry::NO_NODE;
 use filegrid_meta::cluster_state::{self, Reply, Start, StoreCommand};
 use filegrid_tree::{AssociationId, Change};
 use tokio::sync::{Mutex, watch};
@@ -28,7 +29,7 @@ pub(super) struct Session {
 }
 
 /// Reply of the cluster that admits this start.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct NodeAdmission {
     pub(super) epoch: u64,
     pub(super) applied: Vec<u64>,
@@ -93,6 +94,11 @@ impl Session {
     }
 
     async fn enter(&self) -> Result<(), String> {
+        // Without logs there is nothing to admit, and nothing to ship.
+        if self.us.node == NO_NODE {
+            *self.granted.lock().await = Some(NodeAdmission::default());
+            return Ok(());
+        }
         let enter = StoreCommand::Admit {
             node: self.us.node,
             logs: self.us.logs,

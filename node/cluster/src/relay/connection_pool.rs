@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -20,9 +20,10 @@ use filegrid_net::{
 use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
 
-use super::relay_address;
+use super::{Route, dial_primary, may_fail_over};
 use crate::limits::{
-    RELAY_CONNECT_MS, RELAY_IDLE_MAX_COUNT, RELAY_IDLE_S, RELAY_RETRY_S, RELAY_UNREACHABLE_PAUSE_MS,
+    FAILOVER_POLL, RELAY_CONNECT_MS, RELAY_IDLE_MAX_COUNT, RELAY_IDLE_S, RELAY_RETRY_S,
+    RELAY_UNREACHABLE_PAUSE_MS,
 };
 use crate::metadata::MetadataClient;
 
@@ -113,10 +114,10 @@ impl NodeConnectionPool {
     ///
     /// [`Error::Unavailable`] if the node cannot be reached.
     pub async fn connect(&self, node: u64) -> Result<NodeConnection, Error> {
-        if self.cluster.is_unreachable(node) {
+        if self.cluster.is_unreachable(node) && !may_fail_over(&self.registry, node) {
             return Err(unavailable(node, "it could not be reached a moment ago"));
         }
-        match self.dial(node).await {
+        match dial_primary(&self.registry, node, uring::sleep, || self.dial(node)).await {
             Ok(connection) => {
                 self.cluster.set_unreachable_until(node, None);
                 Ok(connection)
@@ -158,14 +159,15 @@ impl NodeConnectionPool {
         self.idle.borrow_mut().get_mut(&node)?.pop()
     }
 
-    async fn dial(&self, node: u64) -> Result<NodeConnection, String> {
-        let name = relay_address(&self.registry, node)?;
+    async fn dial(&self, home: u64) -> Result<NodeConnection, String> {
+        let route = Route::to(&self.registry, home)?;
+        let name = &route.address;
         let opened = async {
             let address = match name.parse() {
                 Ok(address) => address,
                 Err(_) => self.cluster.resolve(name.clone()).await?,
             };
-            self.open(node, address).await
+            self.open(home, &route, address).await
         };
         let timeout = uring::sleep(Duration::from_millis(RELAY_CONNECT_MS));
         match select(pin!(opened), pin!(timeout)).await {
@@ -174,7 +176,7 @@ impl NodeConnectionPool {
         }
     }
 
-    async fn open(&self, node: u64, address: SocketAddr) -> Result<NodeConnection, String> {
+    async fn open(&self, home: u64, route: &Route, address: SocketAddr) -> Result<NodeConnection, String> {
         if self.tls.is_none() && !address.ip().to_canonical().is_loopback() {
             return Err("plain text is for loopback only, set certificates".to_owned());
         }
@@ -186,6 +188,18 @@ impl NodeConnectionPool {
         let socket = Socket::connect(local, address).await;
         let socket = Rc::new(socket.map_err(|error| error.to_string())?);
         socket.notice_loss();
+        if self.registry.current().replication().is_some() {
+            let registry = Arc::clone(&self.registry);
+            uring::spawn(close_after_failover(
+                registry,
+                (home, route.node),
+                Rc::downgrade(&socket),
+            ));
+        }
+        socket
+            .send_all(&route.preface)
+            .await
+            .map_err(|error| error.to_string())?;
         let (receiving, sending) = (
             self.sweeper.watch(Rc::clone(&socket)),
             self.sweeper.watch(Rc::clone(&socket)),
@@ -193,7 +207,9 @@ impl NodeConnectionPool {
         let session = match &self.tls {
             None => None,
             Some(tls) => {
-                let handshake = tls.begin_handshake(node).map_err(|error| error.to_string())?;
+                let handshake = tls
+                    .begin_handshake(route.node)
+                    .map_err(|error| error.to_string())?;
                 let connected = run_handshake(handshake, &socket, &receiving).await;
                 Some(connected.map_err(|error| error.to_string())?.session)
             }
@@ -217,6 +233,16 @@ impl NodeConnection {
         let age = clock::monotonic().duration_since(self.idle_since);
         let is_quiet = matches!(self.stream.try_recv(&mut [0]), Ok(None));
         is_quiet && self.receiving.expired().is_none() && age < Duration::from_secs(RELAY_IDLE_S)
+    }
+}
+
+/// Closes a connection when its node no longer serves the files of a home node. It may never reply.
+async fn close_after_failover(registry: Arc<RegistryCache>, (home, node): (u64, u64), socket: Weak<Socket>) {
+    while socket.strong_count() > 0 && registry.current().serving_node(home) == node {
+        uring::sleep(FAILOVER_POLL).await;
+    }
+    if let Some(socket) = socket.upgrade() {
+        socket.shutdown(Shutdown::Both);
     }
 }
 

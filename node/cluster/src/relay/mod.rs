@@ -10,16 +10,64 @@ mod connection_pool;
 mod node_dialer;
 mod sessions;
 
+use std::time::Duration;
+
 use filegrid_auth::RegistryCache;
+use filegrid_base::clock;
+use filegrid_net::GroupPreface;
+
+use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT};
 
 pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
-pub use self::node_dialer::NodeDialer;
+pub use self::node_dialer::{NodeDialer, connect_to_node};
 pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
-/// Returns the address of a node's relay, as host and port.
-fn relay_address(registry: &RegistryCache, node: u64) -> Result<String, &'static str> {
-    let address = registry.current().node(node).map(|node| node.relay.clone());
-    address
-        .filter(|address| !address.is_empty())
-        .ok_or("the node has not announced a relay address; set relay in its configuration")
+/// Way to the files of a home node.
+struct Route {
+    /// Node that serves them.
+    node: u64,
+    /// Host and port of its relay.
+    address: String,
+    /// Bytes that come before the handshake; none if the home node has no group.
+    preface: Vec<u8>,
+}
+
+impl Route {
+    fn to(registry: &RegistryCache, home: u64) -> Result<Self, &'static str> {
+        let registry = registry.current();
+        let node = registry.serving_node(home);
+        let address = registry.node(node).map(|node| node.relay.clone());
+        let address = address
+            .filter(|address| !address.is_empty())
+            .ok_or("the node has not announced a relay address; set relay in its configuration")?;
+        let preface = registry.group(home).map(|_| GroupPreface::Clients(home).write());
+        Ok(Self {
+            node,
+            address,
+            preface: preface.unwrap_or_default(),
+        })
+    }
+}
+
+/// Returns true if the files of a home node have other replicas, which may serve them soon.
+fn may_fail_over(registry: &RegistryCache, home: u64) -> bool {
+    let registry = registry.current();
+    registry.group(home).is_some_and(|group| !group.is_alone())
+}
+
+/// Repeats `dial` while the group of a home node may be changing its primary.
+async fn dial_primary<T, P: Future, D: Future<Output = Result<T, String>>>(
+    registry: &RegistryCache,
+    home: u64,
+    pause: impl Fn(Duration) -> P,
+    dial: impl Fn() -> D,
+) -> Result<T, String> {
+    let deadline = clock::monotonic() + FAILOVER_WAIT;
+    loop {
+        match dial().await {
+            Err(_) if may_fail_over(registry, home) && clock::monotonic() < deadline => {}
+            dialed => return dialed,
+        }
+        pause(FAILOVER_POLL).await;
+    }
 }

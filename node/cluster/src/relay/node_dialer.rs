@@ -1,5 +1,6 @@
 //! Connections to other nodes for code that runs on tokio.
 
+use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use filegrid_common::rpc::{Identity, Reader, Security, Writer};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::relay_address;
+use super::{Route, dial_primary};
 use crate::limits::RELAY_CONNECT_MS;
 
 /// Dialer for connections to other nodes.
@@ -33,30 +34,50 @@ impl NodeDialer {
     ///
     /// Returns a message with the cause.
     pub async fn dial(&self, node: u64, first: &[u8]) -> Result<(Reader, Writer), String> {
-        let address = relay_address(&self.registry, node)?;
-        let dialed = tokio::time::timeout(
-            Duration::from_millis(RELAY_CONNECT_MS),
-            self.open(node, &address, first),
-        );
-        match dialed.await {
+        dial_primary(&self.registry, node, tokio::time::sleep, || {
+            self.dial_once(node, first)
+        })
+        .await
+    }
+
+    async fn dial_once(&self, home: u64, first: &[u8]) -> Result<(Reader, Writer), String> {
+        let Route {
+            node,
+            address,
+            preface,
+        } = Route::to(&self.registry, home)?;
+        let open = async {
+            let (reader, mut writer) = connect_to_node(&self.security, node, &address, &preface).await?;
+            writer.write_all(first).await?;
+            writer.flush().await?;
+            Ok::<_, io::Error>((reader, writer))
+        };
+        match tokio::time::timeout(Duration::from_millis(RELAY_CONNECT_MS), open).await {
             Ok(dialed) => dialed.map_err(|error| format!("{address}: {error}")),
             Err(_) => Err(format!("{address}: the connection timed out")),
         }
     }
+}
 
-    async fn open(&self, node: u64, address: &str, first: &[u8]) -> Result<(Reader, Writer), String> {
-        let failed = |error: std::io::Error| error.to_string();
-        let addresses: Vec<SocketAddr> = tokio::net::lookup_host(address).await.map_err(failed)?.collect();
-        addresses
-            .iter()
-            .try_for_each(|address| self.security.allows(address))?;
-        let stream = TcpStream::connect(&*addresses).await.map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
-        notice_loss(stream.as_fd());
-        let node = Identity::node(&format!("{node:016x}"));
-        let (reader, mut writer) = self.security.connect_to(&node, stream).await.map_err(failed)?;
-        writer.write_all(first).await.map_err(failed)?;
-        writer.flush().await.map_err(failed)?;
-        Ok((reader, writer))
-    }
+/// Connects to the relay port of a node, sends `preface`, and does the handshake. Has no timeout.
+///
+/// # Errors
+///
+/// If the node cannot be reached, or has another certificate.
+pub async fn connect_to_node(
+    security: &Security,
+    node: u64,
+    address: &str,
+    preface: &[u8],
+) -> io::Result<(Reader, Writer)> {
+    let addresses: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
+    let allowed = addresses.iter().try_for_each(|address| security.allows(address));
+    allowed.map_err(io::Error::other)?;
+    let mut stream = TcpStream::connect(&*addresses).await?;
+    stream.set_nodelay(true)?;
+    notice_loss(stream.as_fd());
+    stream.write_all(preface).await?;
+    security
+        .connect_to(&Identity::node(&format!("{node:016x}")), stream)
+        .await
 }

@@ -154,6 +154,7 @@ impl Grant {
 impl Admission {
     fn check_current(&self) -> Result<(), Error> {
         let (gate, grant) = (&self.gate.0, &self.grant);
+        gate.shared.registry.check_lease()?;
         let version = gate.shared.registry.version();
         if self.valid_version.get() == version && !grant.is_due() {
             return Ok(());

@@ -156,13 +156,17 @@ impl Gate {
     /// # Errors
     ///
     /// [`Error::Forbidden`] if the user may not connect from the address of the client, [`Error::TooManyRequests`] if
-    /// it has too many sessions.
+    /// it has too many sessions, [`Error::Unavailable`] if another replica may have newer files.
     pub async fn enter(
         &self,
         grant: Grant,
         client: Client,
         direction: Option<Direction>,
     ) -> Result<UserFiles, Error> {
+        // The commit of an upload reaches all backups anyway.
+        if direction != Some(Direction::Upload) {
+            self.registry().confirm_primary().await?;
+        }
         let (limits, user) = (&self.0.limits, grant.limited_user(client.address));
         let (permit, throttle) = match &grant {
             Grant::Operator(_) => (None, None),

@@ -9,13 +9,17 @@ use filegrid_base::uring::Socket;
 use filegrid_cluster::relay::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 use filegrid_net::tls::{NodeTls, Session, is_node};
 use filegrid_net::{
-    AccountRef, Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, RelayPayload, accept_tls,
+    AccountRef, Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, GroupPreface, Handoff,
+    RelayPayload, accept_tls,
 };
 use tokio::sync::{mpsc, oneshot};
 
 use super::tokio_bridge::copy_both_ways;
 use crate::exchange::{self, Service, next_relay_header, serve_relayed};
 use crate::limits::RELAY_PIPE_BYTES;
+
+/// Passes a connection to the threads that its preface names, or closes it.
+pub type GroupRouter = Arc<dyn Fn(GroupPreface, Handoff) + Send + Sync>;
 
 /// Relay server of a shard.
 pub struct RelayServer<S> {
@@ -31,13 +35,45 @@ pub struct RelayServer<S> {
     pub tls: Option<Arc<NodeTls>>,
     /// Limits the connections of clients, regardless of the node to which they are connected.
     pub clients: Arc<ConnectionLimiter>,
+    /// ID of the group that this server serves.
+    pub group: u64,
+    /// Takes the connections for other groups, and those for replication.
+    pub others: Option<GroupRouter>,
 }
 
 impl<S: Service> RelayServer<S> {
     /// Serves a connection of another node until it closes.
-    pub async fn serve(self: Rc<Self>, socket: Socket, mut permit: ConnectionPermit) {
+    pub async fn serve(self: Rc<Self>, socket: Socket, permit: ConnectionPermit) {
         socket.notice_loss();
         let socket = Rc::new(socket);
+        let timer = self.shard.sweeper.watch(Rc::clone(&socket));
+        let preface = GroupPreface::receive(&socket, &timer).await;
+        drop(timer);
+        let Some(preface) = preface.filter(|preface| *preface != GroupPreface::Clients(self.group)) else {
+            return self.serve_clients(socket, permit).await;
+        };
+        let peer = socket.peer();
+        if let (Some(others), Some(Ok(fd))) = (&self.others, Rc::into_inner(socket).map(Socket::into_fd)) {
+            let handoff = Handoff {
+                fd,
+                peer,
+                session: None,
+                unread: Vec::new(),
+                permit,
+                clients: None,
+            };
+            others(preface, handoff);
+        }
+    }
+
+    /// Serves a connection that the server of another group has passed on.
+    pub async fn resume(self: Rc<Self>, handoff: Handoff) {
+        if let Ok(socket) = Socket::from_fd(handoff.fd, handoff.peer) {
+            self.serve_clients(Rc::new(socket), handoff.permit).await;
+        }
+    }
+
+    async fn serve_clients(&self, socket: Rc<Socket>, mut permit: ConnectionPermit) {
         let timer = self.shard.sweeper.watch(Rc::clone(&socket));
         let session = match &self.tls {
             None => None,

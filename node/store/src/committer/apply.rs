@@ -73,7 +73,7 @@ pub(super) struct Applied {
 }
 
 /// Live bytes by segment.
-pub(super) type Live = HashMap<u32, u64>;
+pub(crate) type Live = HashMap<u32, u64>;
 
 /// Collects the rows for the changes of one batch.
 pub(super) struct Applier<'a> {

@@ -67,6 +67,7 @@ pub use self::gc::collect_garbage;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
 pub use self::placeholders::{Placeholder, PlaceholderSearch};
 pub use self::recovery::CommitterOptions;
+pub(crate) use self::recovery::{applied_position, live_segments};
 pub use self::resumable::{ResumableCommand, ResumableOp};
 pub use self::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
 pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};

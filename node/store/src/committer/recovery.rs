@@ -180,19 +180,36 @@ struct Start {
 
 impl Start {
     fn read(log: u8, view: &dyn View) -> Result<Self, StoreError> {
-        let what = format_args!("the applied position of log {log}");
-        let decode = |bytes: &[u8]| serde_json::from_slice(bytes).ok();
-        let noted = read_decoded(view, &position_key(log), what, decode)?;
-        let mut live = Live::default();
-        let (from, to) = (live_key(log, 0), live_key(log, u32::MAX));
-        view.scan(&from, &to, &mut |key, value| {
-            if let (Some((_, segment)), Ok(bytes)) = (key.split_last_chunk::<4>(), value.try_into()) {
-                live.insert(u32::from_be_bytes(*segment), u64::from_be_bytes(bytes));
-            }
-            std::ops::ControlFlow::Continue(())
-        })?;
-        Ok(Self { noted, live })
+        Ok(Self {
+            noted: applied_state(view, log)?,
+            live: live_segments(view, log)?,
+        })
     }
+}
+
+fn applied_state(view: &dyn View, log: u8) -> Result<Option<AppliedState>, StoreError> {
+    let what = format_args!("the applied position of log {log}");
+    read_decoded(view, &position_key(log), what, |bytes| {
+        serde_json::from_slice(bytes).ok()
+    })
+}
+
+/// Reads the position up to which the tree has applied a log; `None` before its first start.
+pub(crate) fn applied_position(view: &dyn View, log: u8) -> Result<Option<Position>, StoreError> {
+    Ok(applied_state(view, log)?.map(|state| state.position))
+}
+
+/// Reads the live bytes of a log's segments.
+pub(crate) fn live_segments(view: &dyn View, log: u8) -> Result<Live, StoreError> {
+    let mut live = Live::default();
+    let (from, to) = (live_key(log, 0), live_key(log, u32::MAX));
+    view.scan(&from, &to, &mut |key, value| {
+        if let (Some((_, segment)), Ok(bytes)) = (key.split_last_chunk::<4>(), value.try_into()) {
+            live.insert(u32::from_be_bytes(*segment), u64::from_be_bytes(bytes));
+        }
+        std::ops::ControlFlow::Continue(())
+    })?;
+    Ok(live)
 }
 
 /// A replayed record that is not applied yet.

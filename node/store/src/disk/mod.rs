@@ -7,11 +7,13 @@ pub mod sim;
 
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
 
 pub use self::ballast::Ballast;
@@ -65,7 +67,7 @@ impl OpenHow {
     };
 }
 
-pub(crate) use filegrid_journal::sim::DirEntry;
+pub use filegrid_journal::sim::DirEntry;
 
 /// Space of a filesystem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +94,11 @@ pub trait Disk {
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>>;
     /// Returns the space of the filesystem of a path.
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>>;
+
+    /// Reads a range of a file from the disk of another replica; `None` if no replica returns all of it.
+    fn read_replica<'a>(&'a self, _path: &'a Path, _range: Range<u64>) -> Fut<'a, Option<Bytes>> {
+        Box::pin(async { None })
+    }
 }
 
 /// An open file.

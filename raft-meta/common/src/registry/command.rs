@@ -219,6 +219,20 @@ pub enum RegistryCommand {
         /// See [`Node::drained`](super::Node::drained).
         drained: bool,
     },
+    /// Drains a node, and moves its replicas to other nodes. Ending the drain ends this too.
+    RemoveNode {
+        /// ID of the node.
+        node: u64,
+    },
+    /// Enables groups, or changes their settings. Members and nodes of version 0.2.0 do not know it.
+    SetReplication(super::Replication),
+    /// Changes the configuration of a group.
+    ChangeGroup {
+        /// ID of the group.
+        id: u64,
+        /// The change.
+        change: super::GroupChange,
+    },
     /// Imports rows of a node's own registry that the cluster lacks, when the node joins the cluster.
     ///
     /// Does nothing for a node whose import is complete.
@@ -235,6 +249,17 @@ pub enum RegistryCommand {
         #[serde(default)]
         if_empty: bool,
     },
+}
+
+impl RegistryCommand {
+    /// Returns true if no node may send the command: it decides which disks keep the files of others.
+    #[must_use]
+    pub fn is_for_operators_only(&self) -> bool {
+        match self {
+            Self::ChangeGroup { change, .. } => !matches!(change, super::GroupChange::Replica { .. }),
+            other => matches!(other, Self::RemoveNode { .. } | Self::SetReplication(_)),
+        }
+    }
 }
 
 /// New values of an association; `None` keeps the old one.

@@ -72,7 +72,7 @@ impl Registry {
         self.association_state(association)
             .is_some_and(|tenant| match tenant.association().home {
                 Some(home) => home.node == node,
-                None => !self.is_taken_over(node),
+                None => node != super::NO_NODE && !self.is_taken_over(node),
             })
     }
 

@@ -10,6 +10,7 @@ mod account;
 mod association;
 mod command;
 mod error;
+mod group;
 mod key;
 mod limits;
 mod lookup;
@@ -36,10 +37,11 @@ pub use self::command::{
     AccountChange, AssociationChange, Edit, NewAccount, NewUser, RegistryCommand, UserChange,
 };
 pub use self::error::RegistryError;
+pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, Replication};
 pub use self::key::SigningKey;
 pub use self::limits::{Limits, LimitsChange, parse_network};
 pub use self::lookup::FoundAccount;
-pub use self::node::Node;
+pub use self::node::{NO_NODE, Node};
 pub use self::operator::{FIRST_OPERATOR, NamedOperator, stored_creator};
 pub use self::position::RegistryPosition;
 pub use self::resolve::{Outcome, ResolvedCommand};

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// ID under which a node runs while another one serves its group: the home node of nothing.
+pub const NO_NODE: u64 = u64::MAX;
+
 /// A node that has announced its addresses, or that the operator has drained.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -13,4 +16,7 @@ pub struct Node {
     pub public_url: String,
     /// True while the node is drained: balancers and new associations avoid it.
     pub drained: bool,
+    /// True if the operator removes the node, so that its replicas move to others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_leaving: bool,
 }

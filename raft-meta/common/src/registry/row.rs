@@ -49,6 +49,10 @@ pub enum Row {
     TakenOver(u64),
     /// A storage node.
     Node(Node),
+    /// Settings of replication.
+    Replication(super::Replication),
+    /// Configuration of a group.
+    Group(super::Group),
     /// Number of anti-entropy requests to a node.
     Compare {
         /// ID of the node.
@@ -91,6 +95,10 @@ pub enum RowKey {
     Node(u64),
     /// ID of the node.
     Compare(u64),
+    /// The only [`Row::Replication`].
+    Replication,
+    /// ID of the group.
+    Group(u64),
 }
 
 /// The change of one row.
@@ -122,6 +130,8 @@ impl Row {
             Self::Handle { handle, .. } => RowKey::Handle(handle.clone()),
             Self::TakenOver(node) => RowKey::TakenOver(*node),
             Self::Node(node) => RowKey::Node(node.id),
+            Self::Replication(_) => RowKey::Replication,
+            Self::Group(group) => RowKey::Group(group.id),
             Self::Compare { node, .. } => RowKey::Compare(*node),
         }
     }

@@ -8,8 +8,8 @@ use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{
-    Account, ApiUser, Association, NamedOperator, Node, RegistryPosition, Resource, ResourceKind, Row,
-    RowChange, RowKey, SigningKey, Webhook,
+    Account, ApiUser, Association, Group, NamedOperator, Node, RegistryPosition, Replication, Resource,
+    ResourceKind, Row, RowChange, RowKey, SigningKey, Webhook,
 };
 
 /// All rows of the registry, indexed. A clone shares its unchanged associations with the original.
@@ -40,6 +40,8 @@ pub struct Registry {
     nodes: BTreeMap<u64, Arc<Node>>,
     /// Number of anti-entropy requests to each node.
     compares: BTreeMap<u64, u64>,
+    replication: Option<Replication>,
+    groups: Arc<BTreeMap<u64, Group>>,
 }
 
 /// An association with its users, accounts, webhooks and resources.
@@ -87,6 +89,29 @@ impl Registry {
     /// Returns these nodes, sorted by ID.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Arc<Node>> {
         self.nodes.values()
+    }
+
+    /// Returns the settings of replication; `None` until groups are enabled.
+    #[must_use]
+    pub fn replication(&self) -> Option<Replication> {
+        self.replication
+    }
+
+    /// Returns the group that a node has created.
+    #[must_use]
+    pub fn group(&self, id: u64) -> Option<&Group> {
+        self.groups.get(&id)
+    }
+
+    /// Returns all groups, sorted by ID.
+    pub fn groups(&self) -> impl Iterator<Item = &Group> {
+        self.groups.values()
+    }
+
+    /// Returns the node that serves the files of a home node: that of its group's primary.
+    #[must_use]
+    pub fn serving_node(&self, home: u64) -> u64 {
+        self.group(home).map_or(home, |group| group.primary)
     }
 
     /// Returns the number of anti-entropy requests to a node.
@@ -309,6 +334,8 @@ impl Registry {
         .chain(handles)
         .chain(self.taken_over.iter().copied().map(Row::TakenOver))
         .chain(self.nodes.values().map(|node| Row::Node((**node).clone())))
+        .chain(self.replication.map(Row::Replication))
+        .chain(self.groups().cloned().map(Row::Group))
         .chain(self.compares.iter().map(|(node, number)| Row::Compare {
             node: *node,
             number: *number,
@@ -323,6 +350,8 @@ impl Registry {
             RowChange::Put(Row::TakenOver(node)) => drop(self.taken_over.insert(node)),
             RowChange::Put(Row::Node(row)) => drop(self.nodes.insert(row.id, Arc::new(row))),
             RowChange::Put(Row::Compare { node, number }) => drop(self.compares.insert(node, number)),
+            RowChange::Put(Row::Replication(row)) => self.replication = Some(row),
+            RowChange::Put(Row::Group(row)) => drop(Arc::make_mut(&mut self.groups).insert(row.id, row)),
             RowChange::Put(Row::Association(row)) => self.put_association(row),
             RowChange::Put(Row::User(row)) => self.with(row.association, |tenant| {
                 tenant.users.insert(row.access_key.clone(), Arc::new(row));
@@ -367,6 +396,8 @@ impl Registry {
             RowChange::Remove(RowKey::TakenOver(node)) => drop(self.taken_over.remove(&node)),
             RowChange::Remove(RowKey::Node(node)) => drop(self.nodes.remove(&node)),
             RowChange::Remove(RowKey::Compare(node)) => drop(self.compares.remove(&node)),
+            RowChange::Remove(RowKey::Replication) => self.replication = None,
+            RowChange::Remove(RowKey::Group(id)) => drop(Arc::make_mut(&mut self.groups).remove(&id)),
             RowChange::Remove(RowKey::Association(key)) => {
                 self.count_origins(key, &[]);
                 self.tenants.remove(&key);

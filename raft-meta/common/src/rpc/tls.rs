@@ -209,6 +209,18 @@ impl Security {
         }
     }
 
+    /// Does the TLS handshake with a node that has connected, and returns the ID in its certificate.
+    ///
+    /// # Errors
+    ///
+    /// If the certificate belongs to no node, or the handshake fails.
+    pub async fn accept_node(&self, stream: TcpStream) -> std::io::Result<(u64, Reader, Writer)> {
+        let stream = self.accept(stream).await?;
+        let node = stream.identities.iter().flatten().find_map(Identity::node_id);
+        let node = node.ok_or_else(|| std::io::Error::other("the certificate does not belong to a node"))?;
+        Ok((node, stream.reader, stream.writer))
+    }
+
     pub(super) async fn connect(&self, stream: TcpStream) -> std::io::Result<Stream> {
         match self {
             Self::Plain => Ok(plain(stream)),

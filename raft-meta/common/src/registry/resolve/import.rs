@@ -9,10 +9,12 @@ use crate::limits::{
 use crate::registry::{Association, Home, Registry, Row, RowChange};
 
 impl Registry {
-    pub(super) fn take_over(&self, node: u64, rows: &[Row], is_all: bool) -> ResolvedCommand {
+    pub(super) fn take_over(&self, node: u64, rows: &[Row], is_all: bool, if_empty: bool) -> ResolvedCommand {
         if self.is_taken_over(node) {
             return done(Vec::new());
         }
+        let has_some = self.associations().len() > 0 || self.operator_token_hash().is_some();
+        let rows = if if_empty && has_some { &[] } else { rows };
         let mut after = self.clone();
         let mut changes = Vec::new();
         let last = is_all.then_some(Row::TakenOver(node));
@@ -64,6 +66,12 @@ impl Registry {
                 self.old_bare_name(name).is_none() && self.association_state(*association).is_some()
             }
             Row::Handle { handle, .. } => self.handle(handle).is_none(),
+            Row::Replication(_) => self.replication().is_none(),
+            // The copy of the node may be old.
+            Row::Group(group) => {
+                let is_new = self.group(group.id).is_none();
+                return is_new.then(|| Row::Group(group.clone().unconfirmed()));
+            }
             Row::TakenOver(other) => !self.is_taken_over(*other),
             Row::Node(other) => self.node(other.id).is_none() && self.nodes().len() < NODES_MAX_COUNT,
         };

@@ -2,6 +2,7 @@
 
 mod account;
 mod association;
+mod group;
 mod import;
 mod key;
 mod node;
@@ -121,20 +122,15 @@ impl Registry {
                 public_url,
             } => self.announce(*node, relay, public_url),
             RegistryCommand::Drain { node, drained } => self.drain(*node, *drained),
+            RegistryCommand::RemoveNode { node } => self.remove_node(*node),
+            RegistryCommand::SetReplication(settings) => self.set_replication(*settings),
+            RegistryCommand::ChangeGroup { id, change } => self.change_group(*id, change),
             RegistryCommand::TakeOver {
                 node,
                 rows,
                 is_all,
                 if_empty,
-            } => {
-                let has_some = self.associations().len() > 0 || self.operator_token_hash().is_some();
-                let rows = if *if_empty && has_some {
-                    &[]
-                } else {
-                    rows.as_slice()
-                };
-                Ok(self.take_over(*node, rows, *is_all))
-            }
+            } => Ok(self.take_over(*node, rows, *is_all, *if_empty)),
         }?;
         if !applied.rows.is_empty() {
             let next = self.position().after(&applied.rows);

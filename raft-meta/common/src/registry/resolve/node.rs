@@ -26,6 +26,17 @@ impl Registry {
         let old = self.node_or_new(id)?;
         let new = Node {
             drained,
+            is_leaving: old.is_leaving && drained,
+            ..old.clone()
+        };
+        Ok(done(replaced(&old, new, Row::Node)))
+    }
+
+    pub(super) fn remove_node(&self, id: u64) -> Result<ResolvedCommand, RegistryError> {
+        let old = self.node_or_new(id)?;
+        let new = Node {
+            drained: true,
+            is_leaving: true,
             ..old.clone()
         };
         Ok(done(replaced(&old, new, Row::Node)))

@@ -1,0 +1,12 @@
+//! Right of a node to act as the primary of its group.
+
+use futures::future::BoxFuture;
+
+/// Primary of a group, which another replica may have replaced without its knowledge.
+pub trait Primary: Send + Sync {
+    /// Returns true if the backups have replied so recently that none can be primary yet.
+    fn has_lease(&self) -> bool;
+
+    /// Returns true once all backups have confirmed this primary, after the call. Uses no clock.
+    fn confirm(&self) -> BoxFuture<'static, bool>;
+}

@@ -1,0 +1,265 @@
+//! Brings a learner up to date while the store continues.
+//!
+//! 1. The learner gets all rows, and from then on each batch of the store.
+//! 2. It gets the files whose fingerprints differ from its own.
+//! 3. It gets the bytes that have changed meanwhile, in rounds that become shorter.
+//! 4. During the last round the operations of the store wait. The learner then switches to the new state, and executes
+//!    them.
+//!
+//! Until the switch the learner keeps its old state whole, in case the primary is lost.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use filegrid_base::clock;
+use filegrid_store::Fingerprints;
+use filegrid_tree::View;
+use futures::channel::oneshot;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+
+use crate::blocking;
+use crate::connection::LinkRef;
+use crate::frame::{FileOp, Listed, Request, payload_of, put_row};
+use crate::limits::{CATCH_UP_PARALLEL_COUNT, CHUNK_BYTES, LAST_ROUND_MAX, ROUNDS_MAX_COUNT};
+use crate::link::{Changed, Payload, Phase, WHOLE};
+
+/// Limits the rate at which all catch-ups of a node copy existing data.
+pub(crate) struct Pace {
+    bytes_per_s: u64,
+    /// Time until which the bytes so far have used the rate.
+    used_until: Mutex<Instant>,
+}
+
+impl Pace {
+    pub(crate) fn new(bytes_per_s: u64) -> Self {
+        Self {
+            bytes_per_s: bytes_per_s.max(1),
+            used_until: Mutex::new(clock::monotonic()),
+        }
+    }
+
+    async fn spend(&self, bytes: usize) {
+        let now = clock::monotonic();
+        let start = {
+            let mut used_until = self.used_until.lock();
+            let start = now.max(*used_until);
+            *used_until = start + Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.bytes_per_s);
+            start
+        };
+        if start > now {
+            tokio::time::sleep(start - now).await;
+        }
+    }
+}
+
+/// Makes the replica at the end of a link current. From then on the store waits for it.
+pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
+    link.call(&Request::Begin, Bytes::new()).await?;
+    link.with(|link| link.enter(Phase::Copying(Changed::new())))?;
+    copy_rows(link, pace).await?;
+    compare_all(link, pace).await?;
+    copy_file(link, Path::new("state"), WHOLE, None).await?;
+    for _ in 0..ROUNDS_MAX_COUNT {
+        let begun = clock::monotonic();
+        copy_changed(link, Phase::Copying(Changed::new())).await?;
+        if begun.elapsed() < LAST_ROUND_MAX {
+            break;
+        }
+    }
+    link.call(&Request::Persist, Bytes::new()).await?;
+    copy_changed(link, Phase::Copying(Changed::new())).await?;
+    copy_changed(link, Phase::Switching(Vec::new())).await?;
+    link.call(&Request::Switch, Bytes::new()).await?;
+    link.with(|link| link.enter(Phase::Live)).map(drop)
+}
+
+/// Sends all rows, each chunk from a snapshot of the moment at which it joins the batches of the store.
+async fn copy_rows(link: &LinkRef, pace: &Pace) -> io::Result<()> {
+    let mut next = Some(Vec::new());
+    while let Some(from) = next.take() {
+        let link = link.clone();
+        let (applied, bytes, rest) = blocking(move || {
+            let (fill, later) = oneshot::channel();
+            let queue = || link.with(|link| link.call(&Request::Rows, Payload::Later(later)));
+            let (view, applied) = link.replicator.snapshot_in_order(queue).ok_or_else(closed)?;
+            let (mut rows, mut rest) = (Vec::new(), None);
+            let scanned = view.scan(&from, &[u8::MAX], &mut |key, value| {
+                if rows.len() >= CHUNK_BYTES {
+                    rest = Some(key.to_vec());
+                    return ControlFlow::Break(());
+                }
+                put_row(&mut rows, key, Some(value));
+                ControlFlow::Continue(())
+            });
+            scanned.map_err(io::Error::other)?;
+            let bytes = rows.len();
+            // Without a receiver the connection has ended.
+            let _ = fill.send(rows.into());
+            Ok((applied?, bytes, rest))
+        })
+        .await?;
+        applied.await.map_err(io::Error::other)?;
+        pace.spend(bytes).await;
+        next = rest;
+    }
+    Ok(())
+}
+
+fn closed() -> io::Error {
+    io::Error::other("the tree is closed")
+}
+
+/// Compares all directories of the logs, level by level.
+async fn compare_all(link: &LinkRef, pace: &Pace) -> io::Result<()> {
+    let root = link.replicator.root.clone();
+    let mut level: Vec<_> = blocking(move || list(&root)).await?.1;
+    level.retain(|name| name.starts_with("shard-"));
+    let mut level: Vec<_> = level.into_iter().map(PathBuf::from).collect();
+    while !level.is_empty() {
+        let compared = stream::iter(&level).map(|directory| compare(link, directory, pace));
+        level = compared
+            .buffer_unordered(CATCH_UP_PARALLEL_COUNT)
+            .try_concat()
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the names of the files and of the directories in a directory.
+pub(crate) fn list(directory: &Path) -> io::Result<(Vec<String>, Vec<String>)> {
+    let (mut files, mut directories) = (Vec::new(), Vec::new());
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        let names = if is_directory {
+            &mut directories
+        } else {
+            &mut files
+        };
+        names.extend(entry.file_name().into_string());
+    }
+    Ok((files, directories))
+}
+
+/// Copies the files of a directory that the learner lacks. Returns the directories in it.
+async fn compare(link: &LinkRef, directory: &Path, pace: &Pace) -> io::Result<Vec<PathBuf>> {
+    let (replicator, path) = (Arc::clone(&link.replicator), link.replicator.root.join(directory));
+    let (files, directories) = blocking(move || {
+        let view = replicator.rows().ok_or_else(closed)?.snapshot();
+        let fingerprints = Fingerprints::new(view.as_ref(), &path).map_err(io::Error::other)?;
+        let (files, directories) = list(&path)?;
+        let is_trusted = !(replicator.is_relaxed && path.ends_with("log"));
+        let files = files
+            .into_iter()
+            .map(|name| (is_trusted.then(|| fingerprints.of(&name)).flatten(), name));
+        let files: Vec<Listed> = files.map(|(fingerprint, name)| (name, fingerprint)).collect();
+        Ok((files, directories))
+    })
+    .await?;
+    let request = Request::Compare(directory.to_owned());
+    let wanted = link.call(&request, serde_json::to_vec(&files)?.into()).await?;
+    let wanted: Vec<usize> = serde_json::from_slice(&wanted)?;
+    for (name, _) in wanted.iter().filter_map(|index| files.get(*index)) {
+        copy_file(link, &directory.join(name), WHOLE, Some(pace)).await?;
+    }
+    Ok(directories.iter().map(|name| directory.join(name)).collect())
+}
+
+/// Enters a phase, and copies what has changed in the one before.
+async fn copy_changed(link: &LinkRef, phase: Phase) -> io::Result<()> {
+    let changed = link.with(|link| link.enter(phase))?;
+    let copies = stream::iter(&changed).map(|(path, range)| copy_file(link, path, range.clone(), None));
+    let copies = copies.buffer_unordered(2 * CATCH_UP_PARALLEL_COUNT);
+    copies.try_for_each(async |_| Ok(())).await
+}
+
+/// Gives a path on the learner the state that it has here. Only `range` differs.
+async fn copy_file(link: &LinkRef, path: &Path, range: Range<u64>, pace: Option<&Pace>) -> io::Result<()> {
+    let (replicator, local) = (Arc::clone(&link.replicator), link.replicator.root.join(path));
+    let opened = blocking(move || {
+        let is_complete = replicator
+            .rows()
+            .is_some_and(|rows| is_published(rows.snapshot().as_ref(), &local));
+        let file = File::open(local)?;
+        Ok((file.metadata()?, file, is_complete))
+    });
+    let opened = opened.await;
+    let call = async |request| link.call(&request, Bytes::new()).await.map(drop);
+    let (size, file, is_complete) = match opened {
+        Ok((metadata, file, is_complete)) if metadata.is_file() => {
+            (metadata.len(), Arc::new(file), is_complete)
+        }
+        Ok(_) => {
+            return call(Request::File(FileOp::CreateDir(path.to_owned()))).await;
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return call(Request::Discard(path.to_owned())).await;
+        }
+        Err(error) => return Err(error),
+    };
+    let (is_whole, end) = (range == WHOLE, range.end.min(size));
+    call(Request::Stage {
+        path: path.to_owned(),
+        size,
+        is_whole,
+    })
+    .await?;
+    let copy_chunk = async |offset: u64| {
+        let (file, length) = (
+            Arc::clone(&file),
+            usize::try_from(end - offset)
+                .unwrap_or(usize::MAX)
+                .min(CHUNK_BYTES),
+        );
+        let payload = blocking(move || read_chunk(&file, offset, length)).await?;
+        if let Some(pace) = pace {
+            pace.spend(payload.len()).await;
+        }
+        let op = FileOp::Write {
+            path: path.to_owned(),
+            offset,
+            length,
+            is_durable: false,
+        };
+        link.call(&Request::File(op), payload).await
+    };
+    let chunks = stream::iter((range.start..end).step_by(CHUNK_BYTES)).map(copy_chunk);
+    chunks
+        .buffer_unordered(CATCH_UP_PARALLEL_COUNT)
+        .try_for_each(async |_| Ok(()))
+        .await?;
+    call(Request::File(FileOp::Sync(path.to_owned()))).await?;
+    // Clients wait for the switch, which would take long with all blobs.
+    if is_complete {
+        call(Request::Settle(path.to_owned())).await?;
+    }
+    Ok(())
+}
+
+/// Returns true if a path is that of a blob, and a file of the tree refers to it. Blocks.
+pub(crate) fn is_published(view: &dyn View, path: &Path) -> bool {
+    let (Some(directory), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
+        return false;
+    };
+    !directory.ends_with("log") && Fingerprints::new(view, directory).is_ok_and(|all| all.of(name).is_some())
+}
+
+/// Reads the payload for a range. Bytes behind the end are zeros: the next round copies the truncation.
+fn read_chunk(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let (mut bytes, mut done) = (vec![0; length], 0);
+    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
+        match file.read_at(rest, offset + done as u64)? {
+            0 => break,
+            read => done += read,
+        }
+    }
+    Ok(payload_of(&bytes))
+}

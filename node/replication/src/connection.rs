@@ -1,0 +1,146 @@
+//! Connection of a primary to another replica: carries the requests of a link, and watches the replies.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use filegrid_base::clock;
+use filegrid_cluster::relay::connect_to_node;
+use filegrid_common::rpc::{Reader, Security, Writer};
+use filegrid_net::GroupPreface;
+use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
+use tokio::time::{sleep, timeout};
+
+use crate::frame::{Frame, Request, number_of};
+use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, TICK};
+use crate::link::{Link, Payload, Queues};
+use crate::replicator::Replicator;
+
+/// Size of the buffers in both directions: small frames share a record of TLS and a system call.
+pub(crate) const BUFFER_BYTES: usize = 64 << 10;
+
+/// Reference to one link of a replicator.
+#[derive(Clone)]
+pub(crate) struct LinkRef {
+    pub replicator: Arc<Replicator>,
+    /// Node and number of the link.
+    key: (u64, u64),
+}
+
+impl LinkRef {
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Link) -> T) -> io::Result<T> {
+        self.replicator.with_link(self.key, work)
+    }
+
+    /// Sends a request, and returns the payload of its reply.
+    pub(crate) async fn call(&self, request: &Request, payload: Bytes) -> io::Result<Bytes> {
+        let awaited = self.with(|link| link.call(request, Payload::Ready(payload)))?;
+        awaited.await.map_err(io::Error::other)
+    }
+}
+
+/// Connection to a replica that has accepted the epoch.
+pub(crate) struct ReplicaConnection {
+    pub link: LinkRef,
+    /// ID of the replica.
+    pub replica: u64,
+    reader: BufReader<Reader>,
+    writer: BufWriter<Writer>,
+    queues: Queues,
+}
+
+impl ReplicaConnection {
+    /// Connects to the replica on a node, and adds its link.
+    pub(crate) async fn open(
+        replicator: &Arc<Replicator>,
+        security: &Security,
+        (node, address): (u64, &str),
+        (group, epoch): (u64, u64),
+    ) -> io::Result<Self> {
+        let open = async {
+            let preface = GroupPreface::Replication(group).write();
+            let (reader, writer) = connect_to_node(security, node, address, &preface).await?;
+            let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
+            let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
+            let greeted = clock::monotonic();
+            Frame::write(&mut writer, 1, &Request::Hello { group, epoch }.encode(), &[]).await?;
+            writer.flush().await?;
+            let replica = number_of(&Frame::read(&mut reader).await?.payload)?;
+            let (number, queues) = replicator.add_link(node, greeted);
+            let link = LinkRef {
+                replicator: Arc::clone(replicator),
+                key: (node, number),
+            };
+            Ok(Self {
+                link,
+                replica,
+                reader,
+                writer,
+                queues,
+            })
+        };
+        timeout(CONNECT_TIMEOUT, open).await?
+    }
+
+    /// Carries requests and replies until the connection fails or the replica does not keep up.
+    pub(crate) async fn run(mut self) -> io::Result<Infallible> {
+        let link = &self.link;
+        tokio::select! {
+            // Replies that have arrived during a pause of this process count before its timers.
+            biased;
+            failed = receive(link, &mut self.reader) => failed,
+            failed = send(&mut self.queues, &mut self.writer) => failed,
+            failed = beat(link) => failed,
+            failed = watch(link) => failed,
+        }
+    }
+}
+
+async fn send(queues: &mut Queues, writer: &mut BufWriter<Writer>) -> io::Result<Infallible> {
+    loop {
+        if queues.urgent.is_empty() && queues.bulk.is_empty() {
+            writer.flush().await?;
+        }
+        let next = tokio::select! {
+            biased;
+            next = queues.urgent.recv() => next,
+            next = queues.bulk.recv() => next,
+        };
+        let message = next.ok_or_else(|| io::Error::other("the link has ended"))?;
+        let payload = match message.payload {
+            Payload::Ready(payload) => payload,
+            Payload::Later(rows) => rows.await.map_err(|_| io::Error::other("cannot read the tree"))?,
+        };
+        Frame::write(writer, message.number, &message.request, &payload).await?;
+    }
+}
+
+async fn receive(link: &LinkRef, reader: &mut BufReader<Reader>) -> io::Result<Infallible> {
+    loop {
+        let reply = Frame::read(reader).await?;
+        link.with(|link| link.receive(reply.number, Bytes::copy_from_slice(&reply.payload)))?;
+    }
+}
+
+/// Sends heartbeats, whose replies renew the lease.
+async fn beat(link: &LinkRef) -> io::Result<Infallible> {
+    loop {
+        let sent = clock::monotonic();
+        let free_bytes = number_of(&link.call(&Request::Heartbeat, Bytes::new()).await?)?;
+        link.with(|link| (link.confirmed, link.free_bytes) = (sent, free_bytes))?;
+        sleep(HEARTBEAT_INTERVAL.saturating_sub(sent.elapsed())).await;
+    }
+}
+
+async fn watch(link: &LinkRef) -> io::Result<Infallible> {
+    // One late check may only show that this process has stood still.
+    let mut has_failed = false;
+    loop {
+        sleep(TICK).await;
+        let checked = link.with(|link| link.check())?;
+        if std::mem::replace(&mut has_failed, checked.is_err()) {
+            checked.map_err(io::Error::other)?;
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Limits, each with its unit in the name or type and its reason in the comment.
+
+use std::time::Duration;
+
+/// Interval between two heartbeats of a primary.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Silence of a backup after which the primary requests its removal. Clients wait so long.
+pub(crate) const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// Time from sending a heartbeat for which its reply lets the primary serve reads and run jobs.
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
+
+/// Silence of the primary after which a backup takes its place.
+pub(crate) const PRIMARY_SILENCE_MAX: Duration = Duration::from_secs(4);
+
+// A primary removes a silent backup before its lease ends, and a backup waits until it has ended.
+const _: () = assert!(
+    BACKUP_SILENCE_MAX.as_millis() + HEARTBEAT_INTERVAL.as_millis() < LEASE.as_millis()
+        && LEASE.as_millis() < PRIMARY_SILENCE_MAX.as_millis()
+);
+
+/// Silence of a learner after which its catch-up ends. No client waits for it.
+pub(crate) const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Time for which a responsive backup may complete no write. A healthy disk can stall for seconds.
+pub(crate) const DISK_STALL_MAX: Duration = Duration::from_secs(8);
+
+/// Time for one request to a backup, such as syncing its tree.
+pub(crate) const REQUEST_MAX: Duration = Duration::from_secs(60);
+
+/// Time for one request to a learner, which may have to read all segments of a log.
+pub(crate) const LEARNER_REQUEST_MAX: Duration = Duration::from_secs(1800);
+
+/// Timeout for connecting to another replica, with handshake and greeting.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Pause before a primary connects to a replica again.
+pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
+
+/// Pauses before a catch-up that has failed begins again. Each one reads the whole tree.
+pub(crate) const CATCH_UP_BACKOFF: filegrid_common::backoff::Backoff =
+    filegrid_common::backoff::Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+/// Interval at which a node requests the configurations.
+pub(crate) const OVERVIEW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time for the reply of a member, after which the next request goes to another one.
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Interval at which a replica checks its timers.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+
+/// Time for which a starting node waits for its configuration, before it serves only others' files.
+pub(crate) const FIRST_OVERVIEW_WAIT: Duration = Duration::from_secs(2);
+
+/// Time that running requests get when the primary moves. New ones wait meanwhile.
+pub const TRANSFER_DRAIN: Duration = Duration::from_secs(2);
+
+/// Time for which a primary tries to pass on its role.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time beyond its drain after which a primary that stops no longer waits for its backups.
+pub(crate) const STOP_GRACE: Duration = Duration::from_secs(10);
+
+/// Time for which the node that has created a group must be in sync before it becomes primary again.
+///
+/// It grows fourfold with each such move, so that a node that keeps failing rarely interrupts clients.
+pub(crate) const RETURN_DELAY: Duration = Duration::from_secs(2);
+
+/// Longest such time, and the time without a move after which it is the shortest again.
+pub(crate) const RETURN_DELAY_MAX: Duration = Duration::from_secs(600);
+
+/// Pause after a failed start as primary. Another replica may take the role meanwhile.
+pub(crate) const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
+
+/// Time in which the threads of a former primary must close its tree.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time for which the files of a removed replica stay, in case that was a mistake.
+pub(crate) const REMOVED_KEEP: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// Maximum length of the JSON of a request, which has at most two paths.
+pub(crate) const REQUEST_MAX_BYTES: usize = 4096;
+
+/// Maximum length of a payload. The rows of one step of a committer stay far below it.
+pub(crate) const PAYLOAD_MAX_BYTES: usize = 1 << 30;
+
+/// Bytes of a file or of rows that one request of a catch-up carries.
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+
+/// Number of files, directories or chunks that a catch-up works on at a time.
+pub(crate) const CATCH_UP_PARALLEL_COUNT: usize = 4;
+
+/// Duration of a round of a catch-up below which the next is the last. Changes wait during that one.
+pub(crate) const LAST_ROUND_MAX: Duration = Duration::from_millis(250);
+
+/// Number of rounds after which changes wait anyway, because they arrive as fast as they are copied.
+pub(crate) const ROUNDS_MAX_COUNT: usize = 20;
+
+/// Bytes of rows that a replica has received and not applied, at which it stops reading.
+pub(crate) const UNAPPLIED_MAX_BYTES: usize = 64 << 20;

@@ -1,0 +1,239 @@
+//! State of a primary for one other replica: queued requests, awaited replies, and changed files.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use bytes::Bytes;
+use filegrid_base::clock;
+use futures::channel::oneshot;
+use tokio::sync::mpsc;
+
+use crate::frame::{FileOp, Request};
+use crate::limits::{
+    BACKUP_SILENCE_MAX, DISK_STALL_MAX, LEARNER_REQUEST_MAX, LEARNER_SILENCE_MAX, REQUEST_MAX,
+};
+
+/// Range that stands for all bytes of a file.
+pub(crate) const WHOLE: Range<u64> = 0..u64::MAX;
+
+/// Paths that have changed, each with a range that contains its changed bytes.
+pub(crate) type Changed = BTreeMap<PathBuf, Range<u64>>;
+
+/// Receives the payload of a reply. It is cancelled if the link ends first.
+pub(crate) type Awaited = oneshot::Receiver<Bytes>;
+
+/// A request in a queue.
+pub(crate) struct Message {
+    pub number: u64,
+    pub request: Bytes,
+    pub payload: Payload,
+}
+
+pub(crate) enum Payload {
+    Ready(Bytes),
+    /// Rows of a snapshot that are still being read. Later requests must not overtake them.
+    Later(oneshot::Receiver<Bytes>),
+}
+
+/// Receiving ends of the two queues of a link. The bytes of large files do not delay the log.
+pub(crate) struct Queues {
+    pub urgent: mpsc::UnboundedReceiver<Message>,
+    pub bulk: mpsc::UnboundedReceiver<Message>,
+}
+
+pub(crate) enum Phase {
+    /// The replica gets only heartbeats.
+    Idle,
+    /// It gets rows as they change. Changes of files are noted for the next round of the catch-up.
+    Copying(Changed),
+    /// The last round runs. The store waits for its operations, which are held here with their urgency.
+    Switching(Vec<(Message, bool)>),
+    /// It executes every operation.
+    Live,
+}
+
+struct Pending {
+    reply: oneshot::Sender<Bytes>,
+    since: Instant,
+    is_file_op: bool,
+}
+
+/// The queues need no limit: the store waits for each file operation, and heartbeats wait for rows.
+pub(crate) struct Link {
+    /// Distinguishes it from earlier links to the same node.
+    pub number: u64,
+    pub phase: Phase,
+    /// Time at which the last heartbeat was sent that has a reply.
+    pub confirmed: Instant,
+    /// Free space of the replica's disk.
+    pub free_bytes: u64,
+    urgent: mpsc::UnboundedSender<Message>,
+    bulk: mpsc::UnboundedSender<Message>,
+    pending: BTreeMap<u64, Pending>,
+    last_request: u64,
+    /// Time of the last reply, and of the last one to an operation on a file.
+    heard: Instant,
+    progressed: Instant,
+}
+
+impl Link {
+    /// Creates a link. `greeted` is the time at which its greeting was sent.
+    pub(crate) fn new(number: u64, greeted: Instant) -> (Self, Queues) {
+        let ((urgent, urgent_queue), (bulk, bulk_queue)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let link = Self {
+            number,
+            phase: Phase::Idle,
+            confirmed: greeted,
+            free_bytes: u64::MAX,
+            urgent,
+            bulk,
+            pending: BTreeMap::new(),
+            last_request: 0,
+            heard: clock::monotonic(),
+            progressed: greeted,
+        };
+        let queues = Queues {
+            urgent: urgent_queue,
+            bulk: bulk_queue,
+        };
+        (link, queues)
+    }
+
+    /// Returns true if the store waits for this replica.
+    pub(crate) fn is_required(&self) -> bool {
+        matches!(self.phase, Phase::Switching(_) | Phase::Live)
+    }
+
+    /// Queues a request of the catch-up, a heartbeat or a read.
+    pub(crate) fn call(&mut self, request: &Request, payload: Payload) -> Awaited {
+        let (message, awaited) = self.prepare(request, payload);
+        self.queue(message, request.is_bulk());
+        awaited
+    }
+
+    /// Queues an operation of the store, or holds it during a switch.
+    pub(crate) fn replicate(&mut self, request: &Request, payload: Bytes) -> Awaited {
+        let (message, awaited) = self.prepare(request, Payload::Ready(payload));
+        self.queue_or_hold(message, request.is_bulk());
+        awaited
+    }
+
+    /// Queues rows of the store, which get no reply: the log has their changes.
+    pub(crate) fn replicate_rows(&mut self, rows: Bytes) {
+        let message = Message {
+            number: 0,
+            request: Request::Rows.encode(),
+            payload: Payload::Ready(rows),
+        };
+        self.queue_or_hold(message, false);
+    }
+
+    fn prepare(&mut self, request: &Request, payload: Payload) -> (Message, Awaited) {
+        let (reply, awaited) = oneshot::channel();
+        self.last_request += 1;
+        let pending = Pending {
+            reply,
+            since: clock::monotonic(),
+            is_file_op: matches!(request, Request::File(_)),
+        };
+        self.pending.insert(self.last_request, pending);
+        let message = Message {
+            number: self.last_request,
+            request: request.encode(),
+            payload,
+        };
+        (message, awaited)
+    }
+
+    fn queue_or_hold(&mut self, message: Message, is_bulk: bool) {
+        match &mut self.phase {
+            Phase::Switching(held) => held.push((message, is_bulk)),
+            Phase::Idle | Phase::Copying(_) | Phase::Live => self.queue(message, is_bulk),
+        }
+    }
+
+    fn queue(&self, message: Message, is_bulk: bool) {
+        // After the end of the connection the store waits until the replica is removed.
+        let _ = if is_bulk { &self.bulk } else { &self.urgent }.send(message);
+    }
+
+    /// Enters a phase, and returns the paths that have changed in the one before.
+    pub(crate) fn enter(&mut self, phase: Phase) -> Changed {
+        match std::mem::replace(&mut self.phase, phase) {
+            Phase::Copying(changed) => return changed,
+            Phase::Switching(held) => {
+                self.progressed = clock::monotonic();
+                held.into_iter()
+                    .for_each(|(message, is_bulk)| self.queue(message, is_bulk));
+            }
+            Phase::Idle | Phase::Live => {}
+        }
+        Changed::new()
+    }
+
+    /// Notes an operation that the store has completed, if the replica has to copy its effect.
+    pub(crate) fn note(&mut self, op: &FileOp) {
+        let Phase::Copying(changed) = &mut self.phase else {
+            return;
+        };
+        let mut add = |path: &PathBuf, new: Range<u64>| {
+            let known = changed.entry(path.clone()).or_insert(0..0);
+            if known.is_empty() {
+                *known = new;
+            } else if !new.is_empty() {
+                *known = known.start.min(new.start)..known.end.max(new.end);
+            }
+        };
+        match op {
+            FileOp::Create(path) | FileOp::CreateDir(path) | FileOp::Remove(path) => add(path, WHOLE),
+            FileOp::Rename(from, to) => [from, to].into_iter().for_each(|path| add(path, WHOLE)),
+            FileOp::Write {
+                path, offset, length, ..
+            } => add(path, *offset..offset + *length as u64),
+            FileOp::Allocate { path, .. } => add(path, 0..0),
+            FileOp::Truncate { path, length } => add(path, *length..u64::MAX),
+            FileOp::SyncDir(_) | FileOp::Sync(_) => {}
+        }
+    }
+
+    /// Passes on the reply to a request.
+    pub(crate) fn receive(&mut self, number: u64, payload: Bytes) {
+        self.heard = clock::monotonic();
+        if let Some(pending) = self.pending.remove(&number) {
+            if pending.is_file_op {
+                self.progressed = self.heard;
+            }
+            // The client may have disconnected.
+            let _ = pending.reply.send(payload);
+        }
+    }
+
+    /// Checks that the replica keeps up.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        let (silence_max, request_max) = if self.is_required() {
+            (BACKUP_SILENCE_MAX, REQUEST_MAX)
+        } else {
+            (LEARNER_SILENCE_MAX, LEARNER_REQUEST_MAX)
+        };
+        if self.heard.elapsed() > silence_max {
+            return Err("it is silent");
+        }
+        let mut pending = self.pending.values();
+        if pending
+            .clone()
+            .next()
+            .is_some_and(|oldest| oldest.since.elapsed() > request_max)
+        {
+            return Err("it has not executed a request in time");
+        }
+        let oldest_op = pending.find(|pending| pending.is_file_op);
+        let is_stalled = oldest_op.is_some_and(|op| op.since.max(self.progressed).elapsed() > DISK_STALL_MAX);
+        if is_stalled && matches!(self.phase, Phase::Live) {
+            return Err("its disk completes no write");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,368 @@
+//! One epoch of a primary: starts the group's node, keeps the configuration, and passes on the role.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use filegrid_base::clock;
+use filegrid_common::registry::{Group, ReplicaCommand};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use crate::limits::{
+    CLOSE_TIMEOUT, FAILED_START_PAUSE, RETURN_DELAY, RETURN_DELAY_MAX, STOP_GRACE, TICK, TRANSFER_DRAIN,
+    TRANSFER_TIMEOUT,
+};
+use crate::peer::Peer;
+use crate::replica::Replica;
+use crate::replicator::Replicator;
+use crate::rules::Situation;
+use crate::term::{Progress, Term};
+use crate::{blocking, staging};
+
+/// Time for which the node that has created a group must be current before it gets the role back.
+#[derive(Default)]
+pub(crate) struct ReturnDelay(Cell<Option<(Duration, Instant)>>);
+
+impl ReturnDelay {
+    fn get(&self) -> Duration {
+        let recent = self
+            .0
+            .get()
+            .filter(|(_, moved)| moved.elapsed() < 2 * RETURN_DELAY_MAX);
+        recent.map_or(RETURN_DELAY, |(delay, _)| delay)
+    }
+
+    fn note_move(&self) {
+        self.0
+            .set(Some((RETURN_DELAY_MAX.min(4 * self.get()), clock::monotonic())));
+    }
+}
+
+/// Another replica, and the task that keeps it current.
+type RunningPeer = (Rc<Peer>, JoinHandle<()>);
+
+/// State of a primary.
+pub(crate) struct Lead {
+    pub replica: Rc<Replica>,
+    pub replicator: Arc<Replicator>,
+    /// True from the moment at which the node serves clients.
+    pub is_serving: Cell<bool>,
+    start: u64,
+    /// ID of the replica at the start. It changes if the directory is lost.
+    id: u64,
+    /// True once the cluster has given the epoch to this start.
+    is_claimed: Cell<bool>,
+    is_deposed: Cell<bool>,
+    progress: Arc<Progress>,
+    /// Lets the starting node serve; `None` if it never may.
+    opener: RefCell<Option<watch::Sender<bool>>>,
+    peers: RefCell<BTreeMap<u64, RunningPeer>>,
+}
+
+/// Reason why a primary ends.
+enum End {
+    /// Another replica is primary, or this one must ask the cluster.
+    Deposed,
+    /// Another node should serve the group.
+    Transfer,
+    /// The process stops.
+    Exit,
+    Failure(String),
+}
+
+/// Serves the group under the start with a nonce, until the role or the process ends.
+pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
+    let (opener, is_open) = watch::channel(false);
+    let lead = Rc::new(Lead {
+        replica: Rc::clone(replica),
+        replicator: Replicator::new(&replica.directory, &replica.shared.options),
+        is_serving: Cell::new(false),
+        start,
+        id: replica.id(),
+        is_claimed: Cell::new(is_claimed),
+        is_deposed: Cell::new(false),
+        progress: Arc::default(),
+        opener: RefCell::new(Some(opener)),
+        peers: RefCell::default(),
+    });
+    let term = Term {
+        group: replica.group,
+        directory: replica.directory.clone(),
+        start,
+        is_claimed,
+        has_others: lead
+            .configuration()
+            .is_some_and(|group| group.nodes().count() > 1 && !group.is_forced),
+        replicator: Arc::clone(&lead.replicator),
+        progress: Arc::clone(&lead.progress),
+        is_open,
+    };
+    let has_failed = tokio::select! {
+        has_failed = lead.serve(term) => has_failed,
+        never = lead.keep_configuration() => match never {},
+    };
+    lead.end();
+    let shared = &replica.shared;
+    if shared.stop.is_stopped() {
+        return;
+    }
+    // The same directory is about to be opened again.
+    let closed = async {
+        while lead.replicator.rows().is_some() {
+            sleep(TICK).await;
+        }
+    };
+    if timeout(CLOSE_TIMEOUT, closed).await.is_err() {
+        shared
+            .options
+            .runner
+            .fail("the tree of a former primary stays open".to_owned());
+        return shared.stop.clone().stopped().await;
+    }
+    replica.pause_claims(if has_failed {
+        FAILED_START_PAUSE
+    } else {
+        Duration::ZERO
+    });
+}
+
+impl Lead {
+    /// Returns the configuration, if it gives the epoch to this start.
+    pub(crate) fn configuration(&self) -> Option<Group> {
+        let node = self.replica.shared.options.node;
+        let group = self.replica.configuration();
+        group.filter(|group| group.primary == node && group.start == self.start)
+    }
+
+    fn decide<T>(&self, decide: impl FnOnce(&Situation<'_>) -> T) -> Option<T> {
+        let (overview, group) = (self.replica.shared.cluster.overview()?, self.configuration()?);
+        let peers = self.peers.borrow();
+        Some(decide(&Situation {
+            overview: &overview,
+            group: &group,
+            peers: peers
+                .iter()
+                .map(|(node, (peer, _))| (*node, peer.view()))
+                .collect(),
+        }))
+    }
+
+    /// Makes all operations of the store fail, and closes the connections to the other replicas.
+    fn end(&self) {
+        self.replicator.end();
+        self.opener.take();
+        self.peers.take().values().for_each(|(_, task)| task.abort());
+    }
+
+    /// Starts and stops the node. Returns true if it has failed.
+    async fn serve(&self, term: Term) -> bool {
+        let (replica, shared) = (&self.replica, &self.replica.shared);
+        let (group, name) = (replica.group, format!("{:016x}", replica.group));
+        let end = match self.start_node(term).await {
+            Ok(()) => self.wait_for_end().await,
+            Err(_) if self.is_deposed.get() || self.progress.is_refused.load(Ordering::Acquire) => {
+                End::Deposed
+            }
+            Err(_) if shared.stop.is_stopped() => End::Exit,
+            Err(error) => End::Failure(error),
+        };
+        let drain = match &end {
+            End::Deposed => {
+                if self.is_serving.get() {
+                    tracing::warn!(group = name, "another replica has become primary");
+                }
+                Duration::ZERO
+            }
+            // No other node can serve these files, so the process ends as one without groups does.
+            End::Failure(error)
+                if replica.is_own() && replica.configuration().is_none_or(|group| group.is_alone()) =>
+            {
+                shared.options.runner.fail(error.clone());
+                shared.stop.clone().stopped().await;
+                shared.options.drain
+            }
+            End::Failure(error) => {
+                replica.report(&format!("cannot serve a group: {error}"));
+                Duration::ZERO
+            }
+            End::Transfer => {
+                replica.return_delay.note_move();
+                TRANSFER_DRAIN
+            }
+            End::Exit => shared.options.drain,
+        };
+        let give_up = async {
+            sleep(drain + STOP_GRACE).await;
+            if !self.peers.borrow().is_empty() {
+                self.replicator.end();
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            _ = shared.run(move |runner| runner.stop(group, drain)) => {}
+            () = give_up => {}
+        }
+        let _ = timeout(TRANSFER_TIMEOUT, self.transfer(matches!(end, End::Failure(_)))).await;
+        matches!(end, End::Failure(_))
+    }
+
+    async fn start_node(&self, term: Term) -> Result<(), String> {
+        let directory = term.directory.clone();
+        let recovered = blocking(move || staging::recover(&directory)).await;
+        recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
+        let started = self.replica.shared.run(|runner| runner.start(term)).await;
+        started.unwrap_or_else(|| Err("the start has panicked".to_owned()))?;
+        self.is_serving.set(true);
+        self.replica.shared.cluster.changed.notify_waiters();
+        if let Some(group) = self.configuration() {
+            tracing::info!(
+                group = format!("{:016x}", group.id),
+                epoch = group.epoch,
+                "serving a group as its primary"
+            );
+        }
+        Ok(())
+    }
+
+    async fn wait_for_end(&self) -> End {
+        let (replica, shared) = (&self.replica, &self.replica.shared);
+        loop {
+            if self.is_deposed.get() {
+                return End::Deposed;
+            }
+            if let Err(error) = shared.options.runner.check(replica.group) {
+                return End::Failure(error);
+            }
+            if shared.stop.is_stopped() {
+                return End::Exit;
+            }
+            if self.decide(|now| now.should_transfer(replica.return_delay.get())) == Some(true) {
+                return End::Transfer;
+            }
+            shared.cluster.tick().await;
+        }
+    }
+
+    /// Passes the role to another replica, if one is in sync. The node must have stopped.
+    async fn transfer(&self, waits_for_contact: bool) {
+        let (replica, cluster) = (&self.replica, &self.replica.shared.cluster);
+        let has_lost = self.progress.has_lost.load(Ordering::Acquire);
+        while let Some(group) = self.configuration().filter(|group| group.in_sync.len() > 1) {
+            match self.decide(|now| now.successor()).flatten() {
+                Some(to) => {
+                    let command = ReplicaCommand::TransferPrimary { to, has_lost };
+                    cluster.propose(replica.group, group.version, command).await;
+                }
+                None if !waits_for_contact => return,
+                None => {}
+            }
+            cluster.tick().await;
+        }
+    }
+
+    /// Follows the configuration, and requests its changes.
+    async fn keep_configuration(self: &Rc<Self>) -> Infallible {
+        let (replica, shared) = (&self.replica, &self.replica.shared);
+        loop {
+            let before = replica.configuration();
+            let is_current = replica.observe().await;
+            if replica.configuration() != before {
+                shared.cluster.changed.notify_waiters();
+            }
+            let mut command = self.step(is_current);
+            // A start that will never serve must leave the other replicas in sync.
+            if shared.stop.is_stopped() && !self.is_serving.get() {
+                self.opener.take();
+                command = None;
+            }
+            match command {
+                // The ID must be durable before the cluster knows it.
+                Some((0, _)) if !replica.store(None).await => shared.cluster.tick().await,
+                Some((version, command)) => shared.cluster.propose(replica.group, version, command).await,
+                None => shared.cluster.tick().await,
+            }
+        }
+    }
+
+    /// Acts on the configuration. Returns the next command, with the version that it is for.
+    fn step(self: &Rc<Self>, is_current: bool) -> Option<(u64, ReplicaCommand)> {
+        let is_recovered = self.progress.is_recovered.load(Ordering::Acquire);
+        let group = self.configuration().filter(|_| self.replica.id() == self.id);
+        self.is_claimed.set(self.is_claimed.get() || group.is_some());
+        let is_lone = |group: &Group| group.in_sync.len() == 1 && group.may_lead(self.replica.group, self.id);
+        let may_continue = group.is_some()
+            || (!self.is_claimed.get() && self.replica.configuration().is_none_or(|group| is_lone(&group)));
+        if !may_continue || self.is_deposed.get() {
+            let options = &self.replica.shared.options;
+            let is_twin =
+                |group: Group| group.primary == options.node && ![0, self.start].contains(&group.start);
+            // The two would take the role from each other for ever.
+            if self.is_claimed.get() && self.replica.configuration().is_some_and(is_twin) {
+                options
+                    .runner
+                    .fail("another process runs as this node, and has become primary".to_owned());
+            }
+            self.is_deposed.set(true);
+            self.end();
+            return None;
+        }
+        if is_recovered
+            && group.as_ref().is_none_or(|group| group.in_sync.len() == 1)
+            && let Some(opener) = &*self.opener.borrow()
+        {
+            opener.send_replace(true);
+        }
+        let Some(group) = group else {
+            return self.first_claim(is_current);
+        };
+        self.connect(&group);
+        let command = self
+            .decide(|now| now.next_command())?
+            .filter(|_| is_current && is_recovered)?;
+        if let ReplicaCommand::AddInSync { node, .. } = &command {
+            self.peers
+                .borrow()
+                .get(node)?
+                .0
+                .promoted_at
+                .set(Some(group.version));
+        }
+        Some((group.version, command))
+    }
+
+    /// Returns the command that gives the epoch to a start that has begun without it, or creates the group.
+    fn first_claim(&self, is_current: bool) -> Option<(u64, ReplicaCommand)> {
+        let overview = self.replica.shared.cluster.overview()?;
+        let is_new = overview.replication.is_some() && !overview.groups.contains_key(&self.replica.group);
+        let version = match self.replica.configuration() {
+            Some(group) => is_current.then_some(group.version)?,
+            None => (is_new && self.is_serving.get()).then_some(0)?,
+        };
+        let (replica, start) = (self.id, self.start);
+        Some((version, ReplicaCommand::BecomePrimary { replica, start }))
+    }
+
+    /// Starts a task for each other replica, and ends those of replicas that the group has dropped.
+    fn connect(self: &Rc<Self>, group: &Group) {
+        let mut peers = self.peers.borrow_mut();
+        for (node, (_, task)) in peers.extract_if(.., |node, _| !group.has_replica(*node)) {
+            task.abort();
+            self.replicator.release(node);
+        }
+        for node in group.nodes().filter(|node| *node != group.primary) {
+            peers.entry(node).or_insert_with(|| {
+                let peer = Peer::new(node);
+                (
+                    Rc::clone(&peer),
+                    spawn_local(peer.run(Rc::clone(self), group.epoch)),
+                )
+            });
+        }
+    }
+}

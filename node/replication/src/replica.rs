@@ -1,0 +1,346 @@
+//! Life of a replica: it follows the primary of its group, until it becomes primary itself.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use filegrid_base::{clock, metrics};
+use filegrid_common::credentials::random_node;
+use filegrid_common::registry::{Group, ReplicaCommand};
+use tokio::sync::{Mutex, mpsc};
+use tokio::task::{JoinHandle, spawn_local};
+
+use crate::backup::{Ended, Greeting, Session};
+use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX, REMOVED_KEEP};
+use crate::primary::{self, ReturnDelay};
+use crate::replica_file::ReplicaFile;
+use crate::{Shared, blocking};
+
+/// The replica of one group on this node.
+pub(crate) struct Replica {
+    pub shared: Rc<Shared>,
+    /// ID of the group.
+    pub group: u64,
+    pub directory: PathBuf,
+    file: RefCell<ReplicaFile>,
+    /// Held by the thread that writes the file, which outlives a cancelled [`Self::store`].
+    writing: Arc<Mutex<()>>,
+    /// True once the file exists. It must not come back with the same ID after its directory was lost.
+    is_stored: Cell<bool>,
+    /// Time of the last check that the file exists.
+    checked: Cell<Instant>,
+    /// Last problem that was logged.
+    reported: RefCell<String>,
+    /// Time before which it does not request to become primary.
+    paused_until: Cell<Instant>,
+    pub return_delay: ReturnDelay,
+}
+
+/// Connection of the primary that a replica serves.
+#[derive(Default)]
+struct Following {
+    /// Its task, with the epoch and the ID of the replica for which it was accepted.
+    task: Option<(JoinHandle<()>, (u64, u64))>,
+    session: Weak<Session>,
+}
+
+impl Following {
+    /// Closes the connection. Returns true once no thread works for it any more.
+    fn stop(&mut self) -> bool {
+        if let Some((task, _)) = self.task.take() {
+            task.abort();
+        }
+        self.session.strong_count() == 0
+    }
+}
+
+impl Replica {
+    pub(crate) fn new(shared: &Rc<Shared>, group: u64, stored: Option<ReplicaFile>) -> io::Result<Rc<Self>> {
+        Ok(Rc::new(Self {
+            shared: Rc::clone(shared),
+            group,
+            directory: shared.options.directory_of(group),
+            is_stored: Cell::new(stored.is_some()),
+            file: RefCell::new(stored.map_or_else(ReplicaFile::fresh, Ok)?),
+            writing: Arc::default(),
+            checked: Cell::new(clock::monotonic()),
+            reported: RefCell::default(),
+            paused_until: Cell::new(clock::monotonic()),
+            return_delay: ReturnDelay::default(),
+        }))
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.file.borrow().id
+    }
+
+    /// Returns true if this node has created the group.
+    pub(crate) fn is_own(&self) -> bool {
+        self.group == self.shared.options.node
+    }
+
+    /// Returns the newest configuration that this replica obeys.
+    pub(crate) fn configuration(&self) -> Option<Group> {
+        self.file.borrow().group.clone()
+    }
+
+    /// Logs a problem, unless it is the same as the last one.
+    pub(crate) fn report(&self, problem: &str) {
+        if self.reported.replace(problem.to_owned()) != problem {
+            tracing::error!(group = format!("{:016x}", self.group), "{problem}");
+        }
+    }
+
+    /// Leaves the role to other replicas for some time.
+    pub(crate) fn pause_claims(&self, pause: Duration) {
+        self.paused_until.set(clock::monotonic() + pause);
+    }
+
+    /// Runs until the node stops.
+    pub(crate) async fn run(self: Rc<Self>, mut greetings: mpsc::Receiver<Greeting>) {
+        // Nobody can have replaced the only replica, so it needs no cluster to start.
+        let mut needs_claim = !self.is_own() || self.file.borrow().has_others();
+        while !self.shared.stop.is_stopped() {
+            let Ok(start) = random_node() else {
+                return self
+                    .shared
+                    .options
+                    .runner
+                    .fail("the system provides no random bytes".to_owned());
+            };
+            if needs_claim && !self.follow(&mut greetings, start).await {
+                return;
+            }
+            primary::lead(&self, start, needs_claim).await;
+            needs_claim = true;
+        }
+    }
+
+    /// Stores a newer configuration, or helps a restored cluster to find the newest one.
+    ///
+    /// Returns false unless the replica has the confirmed configuration of the last overview.
+    pub(crate) async fn observe(&self) -> bool {
+        let (cluster, node) = (&self.shared.cluster, self.shared.options.node);
+        if self.checked.get().elapsed() >= HEARTBEAT_INTERVAL {
+            self.check_directory().await;
+        }
+        let (Some(overview), known) = (cluster.overview(), self.configuration()) else {
+            return false;
+        };
+        let row = overview.groups.get(&self.group);
+        let Some(row) = row.filter(|row| row.is_confirmed()) else {
+            let is_awaited = match row {
+                Some(row) => row
+                    .reported
+                    .as_ref()
+                    .is_some_and(|reported| !reported.contains(&node)),
+                None => known.as_ref().is_some_and(|known| known.has_replica(node)),
+            };
+            if is_awaited {
+                cluster
+                    .propose(self.group, 0, ReplicaCommand::Report(known.map(Box::new)))
+                    .await;
+            }
+            return false;
+        };
+        match known {
+            Some(known) if known.version == row.version => true,
+            Some(known) if known.version > row.version => {
+                self.report("the cluster has an older configuration of a group; restore it with `filegridctl restore`");
+                false
+            }
+            // The time of the file stays that of the removal.
+            known
+                if !self.is_own()
+                    && !row.has_replica(node)
+                    && known.as_ref().is_none_or(|known| !known.has_replica(node)) =>
+            {
+                self.file.borrow_mut().group = Some(row.clone());
+                true
+            }
+            _ => self.store(Some(row.clone())).await,
+        }
+    }
+
+    /// Gives the replica a new ID if its directory was lost.
+    async fn check_directory(&self) {
+        self.checked.set(clock::monotonic());
+        if !self.is_stored.get() {
+            return;
+        }
+        let path = ReplicaFile::path(&self.directory);
+        if blocking(move || path.try_exists())
+            .await
+            .is_ok_and(|exists| !exists)
+            && let Ok(fresh) = ReplicaFile::fresh()
+        {
+            self.report("the directory of a replica was removed; the replica begins anew");
+            self.file.replace(fresh);
+            self.is_stored.set(false);
+        }
+    }
+
+    /// Stores the ID and a configuration, and obeys that. Returns false if it may not.
+    pub(crate) async fn store(&self, group: Option<Group>) -> bool {
+        let writing = Arc::clone(&self.writing).lock_owned().await;
+        self.check_directory().await;
+        let (file, directory) = (ReplicaFile { id: self.id(), group }, self.directory.clone());
+        let stored = file.clone();
+        let write = move || {
+            let _writing = writing;
+            stored.write(&directory)
+        };
+        if let Err(error) = blocking(write).await {
+            self.report(&format!("cannot store the configuration of a group: {error}"));
+            // A full disk must not stop a group. The stored configuration already makes a start ask the cluster.
+            if !self.is_stored.get() || !self.file.borrow().has_others() {
+                return false;
+            }
+        }
+        self.is_stored.set(true);
+        self.file.replace(file);
+        true
+    }
+
+    /// Serves the primary until this replica has the epoch for `start`. Returns false if the node stops.
+    async fn follow(self: &Rc<Self>, greetings: &mut mpsc::Receiver<Greeting>, start: u64) -> bool {
+        let (shared, begun) = (&self.shared, clock::monotonic());
+        let (heard, mut epoch) = (Rc::new(Cell::new(begun)), 0);
+        let (mut following, mut greeting) = (Following::default(), None::<Greeting>);
+        let (mut needs_standby, mut has_claimed, mut was_silent) = (self.is_own(), false, false);
+        while !shared.stop.is_stopped() {
+            greeting = greeting.or_else(|| greetings.try_recv().ok());
+            let group = self.observe().await.then(|| self.configuration()).flatten();
+            let known_epoch = self.configuration().map_or(0, |group| group.epoch);
+            if std::mem::replace(&mut epoch, known_epoch) != epoch {
+                heard.set(clock::monotonic());
+            }
+            if following
+                .task
+                .as_ref()
+                .is_some_and(|(_, accepted)| *accepted != (epoch, self.id()))
+            {
+                following.stop();
+            }
+            let node = shared.options.node;
+            let mut is_claiming = false;
+            match group {
+                Some(group) if group.primary == node && group.start == start => {
+                    if following.stop() {
+                        metrics::mine().failovers.add(u64::from(was_silent));
+                        return true;
+                    }
+                    is_claiming = true;
+                }
+                Some(group) if self.may_claim(&group, heard.get()) => {
+                    (is_claiming, was_silent) = (!has_claimed, group.primary != node);
+                    if following.stop() {
+                        self.claim(&group, start).await;
+                        has_claimed = true;
+                        if is_claiming {
+                            continue;
+                        }
+                    }
+                }
+                Some(group) if greeting.is_some() => {
+                    self.greet(&group, &mut greeting, &mut following, &heard).await
+                }
+                Some(group) if !group.has_replica(node) && !self.is_own() => self.remove_when_old().await,
+                Some(_) => {}
+                None => greeting = None,
+            }
+            let is_decided = shared.cluster.overview().is_some() || begun.elapsed() >= FIRST_OVERVIEW_WAIT;
+            if needs_standby && is_decided && !is_claiming {
+                needs_standby = false;
+                shared.run(|runner| runner.stand_by()).await;
+            }
+            tokio::select! {
+                () = shared.cluster.tick() => {}
+                Some(next) = greetings.recv() => greeting = Some(next),
+            }
+        }
+        following.stop();
+        false
+    }
+
+    /// Returns true if this replica should request to become primary.
+    fn may_claim(&self, group: &Group, heard: Instant) -> bool {
+        let node = self.shared.options.node;
+        let may_lead = group.may_lead(node, self.id());
+        if !may_lead && group.in_sync.keys().eq([&node]) {
+            self.report(
+                "the only replica of a group that was in sync has lost its data; \
+                 choose one with `filegridctl group force-primary`",
+            );
+        }
+        let is_due = group.primary == node || heard.elapsed() >= PRIMARY_SILENCE_MAX;
+        may_lead && is_due && clock::monotonic() >= self.paused_until.get()
+    }
+
+    async fn claim(&self, group: &Group, start: u64) {
+        self.check_directory().await;
+        if self.is_stored.get() {
+            let command = ReplicaCommand::BecomePrimary {
+                replica: self.id(),
+                start,
+            };
+            self.shared
+                .cluster
+                .propose(self.group, group.version, command)
+                .await;
+        }
+    }
+
+    /// Serves a new connection if it is the primary's. Leaves it in `greeting` until the last has ended.
+    async fn greet(
+        self: &Rc<Self>,
+        group: &Group,
+        greeting: &mut Option<Greeting>,
+        following: &mut Following,
+        heard: &Rc<Cell<Instant>>,
+    ) {
+        let is_primary =
+            |greeting: &mut Greeting| (greeting.node, greeting.epoch) == (group.primary, group.epoch);
+        if !greeting.as_mut().is_some_and(is_primary) || !group.has_replica(self.shared.options.node) {
+            // The sender tries again, and this node may lack the newest configuration.
+            *greeting = None;
+            return self.shared.cluster.refresh().await;
+        }
+        heard.set(clock::monotonic());
+        let Some(greeting) = greeting.take_if(|_| following.stop()) else {
+            return;
+        };
+        let session = Session::new(&self.directory, self.shared.options.low_water_bytes);
+        following.session = Arc::downgrade(&session);
+        let (replica, heard, id) = (Rc::clone(self), Rc::clone(heard), self.id());
+        let task = spawn_local(async move {
+            match session.serve(greeting, id, &heard).await {
+                Ended::Failure(error) => replica.report(&format!("cannot write a replica: {error}")),
+                // The primary may have passed on its role.
+                Ended::Connection => replica.shared.cluster.refresh().await,
+            }
+        });
+        following.task = Some((task, (group.epoch, id)));
+    }
+
+    /// Removes the directory of a replica that its group has dropped long ago.
+    async fn remove_when_old(&self) {
+        if !self.is_stored.get() {
+            return;
+        }
+        let directory = self.directory.clone();
+        let removed = blocking(move || {
+            let age = ReplicaFile::path(&directory).metadata()?.modified()?.elapsed();
+            let is_old = age.is_ok_and(|age| age >= REMOVED_KEEP);
+            is_old.then(|| std::fs::remove_dir_all(&directory)).transpose()
+        });
+        if let (Ok(Some(())), Ok(fresh)) = (removed.await, ReplicaFile::fresh()) {
+            tracing::info!(path = %self.directory.display(), "removed the files of a former replica");
+            self.file.replace(fresh);
+            self.is_stored.set(false);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Sends the operations of a primary's store to the other replicas, and waits for the required ones.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
+
+use bytes::Bytes;
+use filegrid_base::clock;
+use filegrid_base::primary::Primary;
+use filegrid_store::kv::{KvBatch, KvError, KvStore};
+use filegrid_tree::View;
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, RwLock};
+
+use crate::ReplicaOptions;
+use crate::frame::{Request, put_row};
+use crate::limits::LEASE;
+use crate::link::{Awaited, Link, Phase, Queues};
+
+/// Links of a primary in one epoch. All threads of its store share it.
+pub(crate) struct Replicator {
+    /// Directory of the replica.
+    pub root: PathBuf,
+    /// True if a power cut can leave holes in full segments, so that their fingerprints mean nothing.
+    pub is_relaxed: bool,
+    /// True if the lease alone lets the primary serve a request.
+    trusts_lease: bool,
+    /// Links by node. A broken one stays, and the store waits, until its replica cannot become primary.
+    links: Mutex<BTreeMap<u64, Link>>,
+    last_link: AtomicU64,
+    /// Shared by writers of rows, and exclusive while a catch-up puts a snapshot between their batches.
+    row_order: RwLock<()>,
+    rows: OnceLock<Weak<dyn KvStore>>,
+    created: Instant,
+    /// End of the lease, in microseconds since `created`.
+    lease_us: AtomicU64,
+    has_ended: Arc<AtomicBool>,
+}
+
+/// Replies that one operation waits for.
+pub(crate) struct Acknowledgements {
+    /// Number of each link that has got the operation, with its reply.
+    awaited: Vec<(u64, Awaited)>,
+    has_ended: Arc<AtomicBool>,
+}
+
+impl Acknowledgements {
+    /// Waits until each replica has executed the operation or is no longer required.
+    pub(crate) async fn wait(self) -> io::Result<()> {
+        for (_, awaited) in self.awaited {
+            if awaited.await.is_err() && self.has_ended.load(Ordering::Acquire) {
+                return Err(not_primary());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn not_primary() -> io::Error {
+    io::Error::other("this replica is no longer the primary of its group")
+}
+
+impl Replicator {
+    pub(crate) fn new(root: &Path, options: &ReplicaOptions) -> Arc<Self> {
+        Arc::new(Self {
+            root: root.to_owned(),
+            is_relaxed: options.is_relaxed,
+            trusts_lease: options.trusts_lease,
+            links: Mutex::default(),
+            last_link: AtomicU64::new(0),
+            row_order: RwLock::new(()),
+            rows: OnceLock::new(),
+            created: clock::monotonic(),
+            lease_us: AtomicU64::new(u64::MAX),
+            has_ended: Arc::default(),
+        })
+    }
+
+    /// Begins an operation, or refuses it after the end of the epoch.
+    pub(crate) fn begin(&self) -> io::Result<Acknowledgements> {
+        if self.has_ended.load(Ordering::Acquire) {
+            return Err(not_primary());
+        }
+        Ok(Acknowledgements {
+            awaited: Vec::new(),
+            has_ended: Arc::clone(&self.has_ended),
+        })
+    }
+
+    /// Sends an operation to the required replicas that lack it, and notes it for those that catch up.
+    ///
+    /// It must be called after the local operation, even if it was called before: a catch-up may have read the file, or
+    /// have ended, in between.
+    pub(crate) fn send(
+        &self,
+        sent: &mut Acknowledgements,
+        request: &Request,
+        payload: impl FnOnce() -> Bytes,
+    ) {
+        let has = |sent: &Acknowledgements, link: &Link| {
+            sent.awaited.iter().any(|(number, _)| *number == link.number)
+        };
+        let mut links = self.links.lock();
+        let mut bytes = Bytes::new();
+        // Otherwise the lock stays, so that no link becomes required meanwhile.
+        if links.values().any(|link| link.is_required() && !has(sent, link)) {
+            // Other shards must not wait for the copy.
+            drop(links);
+            bytes = payload();
+            links = self.links.lock();
+        }
+        for link in links.values_mut() {
+            if link.is_required() && !has(sent, link) {
+                sent.awaited
+                    .push((link.number, link.replicate(request, bytes.clone())));
+            } else if let Request::File(op) = request {
+                link.note(op);
+            }
+        }
+        // The links are gone then, and nothing may count as replicated.
+        if self.has_ended.load(Ordering::Acquire) {
+            sent.awaited.push((0, futures::channel::oneshot::channel().1));
+        }
+    }
+
+    /// Sets the local tree, without keeping it open.
+    pub(crate) fn set_rows(&self, rows: &Arc<dyn KvStore>) {
+        let _ = self.rows.set(Arc::downgrade(rows));
+    }
+
+    /// Returns the local tree while it is open.
+    pub(crate) fn rows(&self) -> Option<Arc<dyn KvStore>> {
+        self.rows.get()?.upgrade()
+    }
+
+    /// Writes rows to the local tree, and sends them to all replicas that have or get a tree.
+    pub(crate) fn write_rows(&self, rows: &dyn KvStore, batch: KvBatch) -> Result<(), KvError> {
+        let _order = self.row_order.read();
+        let wants_rows = |link: &Link| !matches!(link.phase, Phase::Idle);
+        if !self.links.lock().values().any(wants_rows) {
+            return rows.write(batch);
+        }
+        let mut bytes = Vec::new();
+        for (key, value) in &batch.entries {
+            put_row(&mut bytes, key, value.as_deref());
+        }
+        rows.write(batch)?;
+        let bytes = Bytes::from(bytes);
+        let mut links = self.links.lock();
+        let links = links.values_mut().filter(|link| wants_rows(link));
+        links.for_each(|link| link.replicate_rows(bytes.clone()));
+        Ok(())
+    }
+
+    /// Takes a snapshot of the tree, and calls `queue` before any later rows are queued. Blocks.
+    pub(crate) fn snapshot_in_order<T>(
+        &self,
+        queue: impl FnOnce() -> T,
+    ) -> Option<(Box<dyn View + Send>, T)> {
+        let rows = self.rows()?;
+        let _order = self.row_order.write();
+        Some((rows.snapshot(), queue()))
+    }
+
+    /// Returns the lowest free space of a required replica.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let links = self.links.lock();
+        let required = links.values().filter(|link| link.is_required());
+        required.map(|link| link.free_bytes).min().unwrap_or(u64::MAX)
+    }
+
+    /// Sends a request to a replica that is current, if there is one.
+    pub(crate) fn call_any(&self, request: &Request) -> Option<Awaited> {
+        let mut links = self.links.lock();
+        let link = links
+            .values_mut()
+            .find(|link| matches!(link.phase, Phase::Live))?;
+        Some(link.replicate(request, Bytes::new()))
+    }
+
+    /// Adds the link to a node, which has none. `greeted` is the time at which its greeting was sent.
+    pub(crate) fn add_link(&self, node: u64, greeted: Instant) -> (u64, Queues) {
+        let number = self.last_link.fetch_add(1, Ordering::Relaxed) + 1;
+        let (link, queues) = Link::new(number, greeted);
+        self.links.lock().insert(node, link);
+        (number, queues)
+    }
+
+    /// Works on the link with a node and a number, unless it was released.
+    pub(crate) fn with_link<T>(
+        &self,
+        (node, number): (u64, u64),
+        work: impl FnOnce(&mut Link) -> T,
+    ) -> io::Result<T> {
+        let mut links = self.links.lock();
+        let link = links.get_mut(&node).filter(|link| link.number == number);
+        let done = work(link.ok_or_else(|| io::Error::other("the link has ended"))?);
+        self.renew_lease(&links);
+        Ok(done)
+    }
+
+    /// Lets the store continue without a node, whose replica must be unable to become primary.
+    pub(crate) fn release(&self, node: u64) {
+        let mut links = self.links.lock();
+        links.remove(&node);
+        self.renew_lease(&links);
+    }
+
+    /// Ends the epoch: operations that wait and all later ones fail.
+    pub(crate) fn end(&self) {
+        let mut links = self.links.lock();
+        self.has_ended.store(true, Ordering::Release);
+        links.clear();
+    }
+
+    fn renew_lease(&self, links: &BTreeMap<u64, Link>) {
+        let required = links.values().filter(|link| link.is_required());
+        let end = required.map(|link| self.micros(link.confirmed + LEASE)).min();
+        self.lease_us.store(end.unwrap_or(u64::MAX), Ordering::Release);
+    }
+
+    fn micros(&self, time: Instant) -> u64 {
+        u64::try_from(time.saturating_duration_since(self.created).as_micros()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Primary for Replicator {
+    fn has_lease(&self) -> bool {
+        let end = self.lease_us.load(Ordering::Acquire);
+        !self.has_ended.load(Ordering::Acquire) && (end == u64::MAX || self.micros(clock::monotonic()) < end)
+    }
+
+    fn confirm(&self) -> BoxFuture<'static, bool> {
+        let mut sent = self.begin();
+        if let (Ok(sent), false) = (&mut sent, self.trusts_lease) {
+            self.send(sent, &Request::Confirm, Bytes::new);
+        }
+        Box::pin(async { async { sent?.wait().await }.await.is_ok() })
+    }
+}

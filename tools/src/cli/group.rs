@@ -1,0 +1,98 @@
+//! Commands and options of `filegridctl group`, and the settings of `cluster set`.
+
+use clap::Subcommand;
+use filegrid_common::registry::GroupChange;
+
+use super::node_number;
+use crate::client::OperatorClient;
+use crate::output::CommandOutput;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Group {
+    /// List the groups with their primaries, backups and learners.
+    List,
+    /// Give a group one more replica.
+    Add {
+        /// Group ID: that of the node that has created it.
+        #[arg(value_parser = node_number)]
+        group: u64,
+        /// Node ID, 16 hexadecimal digits.
+        #[arg(value_parser = node_number)]
+        node: u64,
+    },
+    /// Give a group one replica less. Its files stay on the node for three days.
+    Remove {
+        /// Group ID: that of the node that has created it.
+        #[arg(value_parser = node_number)]
+        group: u64,
+        /// Node ID, 16 hexadecimal digits.
+        #[arg(value_parser = node_number)]
+        node: u64,
+    },
+    /// Make a replica primary when all others are lost or switched off. Changes that it lacks are lost.
+    #[command(allow_missing_positional = true)]
+    ForcePrimary {
+        /// Group ID: that of the node that has created it.
+        #[arg(value_parser = node_number, required_unless_present = "all", conflicts_with = "all")]
+        group: Option<u64>,
+        /// Node ID, 16 hexadecimal digits.
+        #[arg(value_parser = node_number)]
+        node: u64,
+        /// All groups of the node that have no running replica in sync.
+        #[arg(long)]
+        all: bool,
+        /// Confirm that the other replicas will be overwritten by this one.
+        #[arg(long, required = true)]
+        accept_loss: bool,
+    },
+}
+
+impl Group {
+    pub(super) async fn run(&self, operator: &OperatorClient) -> Result<CommandOutput, String> {
+        match *self {
+            Self::List => operator.list_groups().await,
+            Self::Add { group, node } => operator.change_group(group, GroupChange::AddReplica(node)).await,
+            Self::Remove { group, node } => {
+                operator
+                    .change_group(group, GroupChange::RemoveReplica(node))
+                    .await
+            }
+            Self::ForcePrimary {
+                group: Some(group),
+                node,
+                ..
+            } => {
+                operator
+                    .change_group(group, GroupChange::ForcePrimary(node))
+                    .await
+            }
+            Self::ForcePrimary {
+                group: None, node, ..
+            } => operator.force_all_primaries(node).await,
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ClusterSetting {
+    /// Number of replicas of each group.
+    Replicas {
+        /// 1 to 3.
+        count: u8,
+    },
+    /// Time after which a missing replica is replaced on another node.
+    #[command(name = "replace_after_s")]
+    ReplaceAfterS {
+        /// Seconds.
+        seconds: u64,
+    },
+}
+
+impl ClusterSetting {
+    pub(super) async fn run(&self, operator: &OperatorClient) -> Result<CommandOutput, String> {
+        match *self {
+            Self::Replicas { count } => operator.set_replication(Some(count), None).await,
+            Self::ReplaceAfterS { seconds } => operator.set_replication(None, Some(seconds)).await,
+        }
+    }
+}

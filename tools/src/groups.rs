@@ -1,0 +1,262 @@
+//! Groups: lists them, enables them, and changes their replicas.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use filegrid_common::registry::{Group, GroupChange, RegistryCommand, Replication};
+use filegrid_common::rpc::{CallError, Destination, RpcError};
+use filegrid_meta::node_api::{GROUPS, Overview};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, reply_within};
+use crate::output::CommandOutput;
+
+/// Time in which a new leader hears of all running nodes.
+const NODES_WAIT: Duration = Duration::from_secs(5);
+
+impl OperatorClient {
+    async fn overview(&self) -> Result<Overview, String> {
+        self.request(GROUPS, Vec::new()).await
+    }
+
+    async fn change(&self, command: &RegistryCommand) -> Result<(), String> {
+        let done = self.propose(command).await?;
+        done.map(drop).map_err(|refusal| refusal.to_string())
+    }
+
+    /// Lists the groups with their replicas.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause, if no member replies.
+    pub async fn list_groups(&self) -> Result<CommandOutput, String> {
+        Ok(show(&self.overview().await?))
+    }
+
+    /// Enables groups, if all members and nodes know them.
+    ///
+    /// # Errors
+    ///
+    /// Names a member or node that is too old or does not reply.
+    pub async fn enable_groups(&self) -> Result<CommandOutput, String> {
+        self.check_members().await?;
+        let deadline = Instant::now() + NODES_WAIT;
+        loop {
+            let overview = self.overview().await?;
+            let is_missing = |id: &&u64| !overview.running.contains(id) && !overview.nodes[id].is_leaving;
+            match overview.nodes.keys().find(is_missing) {
+                _ if overview.replication.is_some() => break,
+                None => {
+                    self.change(&RegistryCommand::SetReplication(Replication::default()))
+                        .await?
+                }
+                Some(_) if Instant::now() < deadline => sleep(Duration::from_millis(RETRY_PAUSE_MS)).await,
+                Some(node) => {
+                    return Err(format!(
+                        "cannot enable groups: node {node:016x} is stopped, is older than 0.3.0, or has no relay; \
+                         correct that, or run `node remove` if it is gone for good"
+                    ));
+                }
+            }
+        }
+        let text = "groups are enabled; `group list` shows when they have their replicas\n";
+        Ok(CommandOutput::new(text.to_owned(), json!({ "enabled": true })))
+    }
+
+    /// Checks that each member knows groups. An older one would stop at their first command.
+    async fn check_members(&self) -> Result<(), String> {
+        let mut members = self.settings.members.clone();
+        for member in &self.settings.members {
+            if let Ok(status) = reply_within(TIMEOUT_S, self.client.status(member)).await {
+                let all = status.members.into_iter();
+                members = all
+                    .map(|one| Destination {
+                        member: one.id,
+                        address: one.address,
+                    })
+                    .collect();
+                break;
+            }
+        }
+        for member in &members {
+            let reply = self.client.call_member(member, GROUPS, Vec::new().into());
+            match timeout(Duration::from_secs(TIMEOUT_S), reply).await {
+                Ok(Ok(_) | Err(CallError::Refused(RpcError::NotLeader(_) | RpcError::NotNow(_)))) => {}
+                _ => {
+                    return Err(format!(
+                        "cannot change the cluster for groups: member {} is stopped or older than 0.3.0; \
+                         start or upgrade it",
+                        member.member
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the settings of replication; `None` keeps a value.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause, if groups are not enabled or a value is not allowed.
+    pub async fn set_replication(
+        &self,
+        replicas: Option<u8>,
+        replace_after_s: Option<u64>,
+    ) -> Result<CommandOutput, String> {
+        let old = self.overview().await?.replication;
+        let old = old.ok_or("groups are not enabled; run `cluster enable-groups` first")?;
+        let new = Replication {
+            replicas: replicas.unwrap_or(old.replicas),
+            replace_after_s: replace_after_s.unwrap_or(old.replace_after_s),
+        };
+        self.change(&RegistryCommand::SetReplication(new)).await?;
+        Ok(CommandOutput::new(settings_line(new), json!(new)))
+    }
+
+    /// Changes the replicas of a group, and shows it.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause, which tells if the change may have been made.
+    pub async fn change_group(&self, id: u64, change: GroupChange) -> Result<CommandOutput, String> {
+        // Only members that know groups have a row for one.
+        if !self.overview().await?.groups.contains_key(&id) {
+            return Err(format!(
+                "the group {id:016x} does not exist; `group list` shows all"
+            ));
+        }
+        self.change(&RegistryCommand::ChangeGroup { id, change }).await?;
+        let mut overview = self.overview().await?;
+        overview.groups.retain(|other, _| *other == id);
+        Ok(show(&overview))
+    }
+
+    /// Makes the replicas of a node primary in all groups that have no running replica in sync.
+    ///
+    /// # Errors
+    ///
+    /// As for [`OperatorClient::change_group`].
+    pub async fn force_all_primaries(&self, node: u64) -> Result<CommandOutput, String> {
+        // A new leader does not know at once which nodes run.
+        sleep(Duration::from_secs(2)).await;
+        let overview = self.overview().await?;
+        let is_served = |group: &Group| {
+            group.is_confirmed() && group.in_sync.keys().any(|node| overview.running.contains(node))
+        };
+        for group in overview
+            .groups
+            .values()
+            .filter(|group| group.has_replica(node) && !is_served(group))
+        {
+            self.change_group(group.id, GroupChange::ForcePrimary(node))
+                .await?;
+        }
+        self.list_groups().await
+    }
+
+    /// Drains a node, and waits for `patience` until its replicas have moved to other nodes.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause, also if the node still has replicas after that time.
+    pub async fn remove_node(&self, node: u64, patience: Option<Duration>) -> Result<CommandOutput, String> {
+        self.check_members().await?;
+        self.change(&RegistryCommand::RemoveNode { node }).await?;
+        let begun = Instant::now();
+        let text = loop {
+            let overview = self.overview().await?;
+            let left = overview
+                .groups
+                .values()
+                .filter(|group| group.has_replica(node))
+                .count();
+            match patience {
+                _ if !overview.groups.contains_key(&node) => {
+                    break "is drained; it has no group, so its files stay there";
+                }
+                _ if left == 0 => break "has no replicas, and can be switched off",
+                None => break "is being removed; `group list` shows where its replicas go",
+                Some(patience) if begun.elapsed() >= patience => {
+                    return Err(format!(
+                        "node {node:016x} still has {left} replicas: they move when enough other nodes have caught up"
+                    ));
+                }
+                Some(_) => sleep(Duration::from_millis(RETRY_PAUSE_MS)).await,
+            }
+        };
+        Ok(CommandOutput::new(
+            format!("node {node:016x} {text}\n"),
+            json!({ "id": name(node) }),
+        ))
+    }
+}
+
+fn name(id: u64) -> String {
+    format!("{id:016x}")
+}
+
+fn settings_line(settings: Replication) -> String {
+    let Replication {
+        replicas,
+        replace_after_s,
+    } = settings;
+    format!("replicas {replicas}, replace_after_s {replace_after_s}\n")
+}
+
+fn show(overview: &Overview) -> CommandOutput {
+    let not_enabled = || "groups are not enabled: each file has one copy\n".to_owned();
+    let (mut text, mut groups) = (
+        overview.replication.map_or_else(not_enabled, settings_line),
+        Vec::<Value>::new(),
+    );
+    let described = |node: &u64| {
+        name(*node)
+            + if overview.running.contains(node) {
+                ""
+            } else {
+                " (down)"
+            }
+    };
+    for group in overview.groups.values() {
+        let backups: Vec<_> = group
+            .in_sync
+            .keys()
+            .copied()
+            .filter(|node| *node != group.primary)
+            .collect();
+        let learners: Vec<_> = group.learners.iter().copied().collect();
+        let (in_sync, wanted) = (group.in_sync.len(), group.wanted(overview.replication));
+        // Writing to a String cannot fail.
+        let _ = write!(
+            text,
+            "group {}: {in_sync} of {wanted} copies; primary {}",
+            name(group.id),
+            described(&group.primary)
+        );
+        for (role, nodes) in [("backups", &backups), ("learners", &learners)] {
+            if !nodes.is_empty() {
+                let _ = write!(
+                    text,
+                    "; {role} {}",
+                    nodes.iter().map(described).collect::<Vec<_>>().join(", ")
+                );
+            }
+        }
+        text.push_str(if group.is_confirmed() {
+            "\n"
+        } else {
+            "; waits for its replicas after a restore\n"
+        });
+        let names = |nodes: &[u64]| nodes.iter().copied().map(name).collect::<Vec<_>>();
+        groups.push(json!({
+            "id": name(group.id), "epoch": group.epoch, "primary": name(group.primary), "backups": names(&backups),
+            "learners": names(&learners), "in_sync": in_sync, "wanted": wanted, "confirmed": group.is_confirmed(),
+        }));
+    }
+    CommandOutput::new(
+        text,
+        json!({ "replication": overview.replication, "groups": groups }),
+    )
+}
