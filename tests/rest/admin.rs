@@ -64,6 +64,7 @@ fn a_tenant_is_made_used_disabled_and_deleted() {
         json!({
             "id": key, "associationKey": key, "name": "Acme", "enabled": true, "isBeingDeleted": false,
             "handle": null, "bareNames": false, "corsOrigins": [], "home": made["home"], "apiUsers": 0,
+            "copies": 1, "wantedCopies": 1,
             "ftpAccounts": 0, "createdAt": made["createdAt"], "createdBy": "operator", "maxBytes": null,
             "maxFiles": null, "maxSessions": null, "allowedNetworks": [], "uploadBytesPerSecond": null,
             "downloadBytesPerSecond": null, "binDays": 7, "keepReplaced": false, "sharing": true,

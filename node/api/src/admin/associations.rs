@@ -80,6 +80,8 @@ struct UpdateRequest {
     is_being_deleted: IgnoredAny,
     is_ready: IgnoredAny,
     home: IgnoredAny,
+    copies: IgnoredAny,
+    wanted_copies: IgnoredAny,
     api_users: IgnoredAny,
     ftp_accounts: IgnoredAny,
     usage: IgnoredAny,
@@ -111,6 +113,9 @@ struct AssociationJson<'a> {
     sharing: bool,
     /// ID of the home node.
     home: Option<String>,
+    /// Number of nodes that have every confirmed file.
+    copies: usize,
+    wanted_copies: u8,
     api_users: usize,
     ftp_accounts: usize,
     /// `None` if another node has the files, until that node has replied.
@@ -126,7 +131,7 @@ struct AssociationJson<'a> {
 impl Admin {
     pub(super) async fn create_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let request: CreateRequest = body::read(exchange).await?;
-        let own = self.cluster.node();
+        let own = self.registrar.registry().host();
         let node = match &request.home {
             Some(home) => parse_node(home)?,
             None => own,
@@ -326,6 +331,7 @@ impl Admin {
 
 fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> AssociationJson<'a> {
     let association = state.association();
+    let group = association.home.and_then(|home| registry.group(home.node));
     AssociationJson {
         id: association.key,
         association_key: association.key,
@@ -340,6 +346,8 @@ fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> Association
         keep_replaced: association.keep_replaced,
         sharing: !association.forbids_sharing,
         home: association.home.map(|home| format!("{:016x}", home.node)),
+        copies: group.map_or(1, |group| group.in_sync.len()),
+        wanted_copies: group.map_or(1, |group| group.wanted(registry.replication())),
         api_users: state.users().len(),
         ftp_accounts: state.accounts().len(),
         usage: None,

@@ -35,12 +35,13 @@ function figuresOf({ usage, maxBytes, maxFiles, binDays }) {
 }
 
 function factsOf(association) {
-  const { id, handle, home, createdAt, createdBy } = association;
+  const { id, handle, home, copies, wantedCopies, createdAt, createdBy } = association;
   return [
     [t("state"), associationState(association)],
     [t("associationKey"), code(id)],
     handle && [t("handle"), handle],
     home && [t("homeNode"), code(home)],
+    [t("copies"), t("copiesOfWanted", { copies, wantedCopies })],
     createdAt && [t("created"), t("timeBy", { time: formatTime(createdAt), name: createdBy })],
     ...limitFacts(association),
   ];

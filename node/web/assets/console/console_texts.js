@@ -91,6 +91,8 @@ addTexts({
   associationCount: ["{count} association|{count} associations", "{count} Kunde|{count} Kunden"],
   noAssociations: ["There are no associations yet.", "Es gibt noch keine Kunden."],
   newAssociation: ["New association", "Neuer Kunde"],
+  copies: ["Copies of each file", "Kopien jeder Datei"],
+  copiesOfWanted: ["{copies} of {wantedCopies}", "{copies} von {wantedCopies}"],
   homeNode: ["Home node", "Heimatknoten"],
   homeNodeHint: ["This node stores the files.", "Dieser Knoten speichert die Dateien."],
   homeNodeIsSilent: ["The home node does not reply.", "Der Heimatknoten antwortet nicht."],
