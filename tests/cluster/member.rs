@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_common::rpc::{Credentials, Identity};
-use filegrid_harness::{Response, Server};
+use filegrid_harness::{Response, Server, poll};
 use filegrid_meta::cluster_state::{MetadataStore, Reply, StoreCommand};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::health_server::HealthServer;
@@ -53,8 +53,13 @@ impl Member {
     }
 
     pub(crate) fn start(&mut self) {
-        let serving = self.runtime.block_on(MemberServer::start(&self.config)).unwrap();
-        self.serving = Some(serving);
+        // Tasks of the last start may still have the store open.
+        poll(
+            || match self.runtime.block_on(MemberServer::start(&self.config)) {
+                Err(why) if why.contains("Locked") => false,
+                serving => self.serving.replace(serving.unwrap()).is_none(),
+            },
+        );
     }
 
     pub(crate) fn stop(&mut self) {

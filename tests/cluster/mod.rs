@@ -4,6 +4,7 @@ mod away;
 mod compare;
 mod down_node;
 mod example;
+pub(crate) mod groups;
 mod grow;
 mod import_accounts;
 mod import_files;

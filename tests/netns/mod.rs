@@ -9,6 +9,7 @@ mod away;
 mod backups;
 mod cluster;
 mod disks;
+mod failover;
 mod init;
 mod leader;
 mod load;

@@ -1,0 +1,138 @@
+//! Tests of groups: copies of every file on several nodes, and failover.
+
+mod failover;
+mod faults;
+mod operations;
+
+use filegrid_common::registry::Group;
+use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::{Server, poll, random_bytes, until};
+use serde_json::Value;
+
+use crate::cluster::member::Member;
+
+/// Messages that any failover or slow machine may cause: all warnings, and these errors.
+pub(crate) const USUAL: [&str; 5] = [
+    " WARN ",
+    "the log is fenced",
+    "no longer the primary of its group",
+    "has the files, did not answer",
+    "cannot serve a group: a shard has stopped",
+];
+
+/// Nodes with groups. The first one has created the group of the association.
+struct Cluster {
+    nodes: Vec<Server>,
+    /// ID of each node.
+    ids: Vec<u64>,
+    member: Member,
+}
+
+impl Cluster {
+    /// Starts nodes without groups.
+    fn start(count: usize, settings: &[(&str, &str)]) -> Self {
+        let member = Member::started();
+        let mut cluster = Self {
+            nodes: vec![member.node(settings)],
+            ids: Vec::new(),
+            member,
+        };
+        for _ in 1..count {
+            let node = cluster.member.second_node(&cluster.nodes[0], settings, None);
+            cluster.nodes.push(node);
+        }
+        for node in &mut cluster.nodes {
+            USUAL.iter().for_each(|text| node.allow_log(text));
+            let state = std::fs::read_to_string(node.data().join("state")).unwrap();
+            let state: Value = serde_json::from_str(state.lines().next().unwrap()).unwrap();
+            cluster.ids.push(state["node"].as_u64().unwrap());
+        }
+        cluster
+    }
+
+    /// Starts nodes, and waits until the group has two replicas.
+    fn replicated(count: usize, settings: &[(&str, &str)]) -> Self {
+        let cluster = Self::start(count, settings);
+        cluster.enable();
+        cluster
+    }
+
+    fn enable(&self) {
+        self.member.wait(self.member.operator().enable_groups());
+        self.wait_until(|group| group.in_sync.len() == 2);
+    }
+
+    /// Returns the group of the association, if it exists.
+    fn group(&self) -> Option<Group> {
+        self.member.store().registry().group(self.ids[0]).cloned()
+    }
+
+    fn index_of(&self, node: u64) -> usize {
+        self.ids.iter().position(|id| *id == node).unwrap()
+    }
+
+    /// Returns the index of a node whose replica is in sync and not primary.
+    fn backup(&self) -> usize {
+        let group = self.group().unwrap();
+        self.index_of(*group.in_sync.keys().find(|node| **node != group.primary).unwrap())
+    }
+
+    /// Waits for a configuration, at most for two minutes.
+    #[track_caller]
+    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+    fn wait_until(&self, is_so: impl Fn(&Group) -> bool) {
+        for _ in 0..2400 {
+            if self.group().is_some_and(|group| is_so(&group)) {
+                return;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+        let logs: Vec<_> = self.nodes.iter().map(Server::log).collect();
+        panic!("{:x?}\n{}", self.group(), logs.join("\n"));
+    }
+
+    /// Waits until a node is primary, and another replica has caught up with it.
+    #[track_caller]
+    fn wait_for_primary(&self, node: usize) {
+        let is_primary = |group: &Group| group.primary == self.ids[node] && group.start != 0;
+        // The epoch begins with the old replicas in sync.
+        self.wait_until(|group| is_primary(group) && group.in_sync.len() >= 2 && group.version > group.epoch);
+    }
+
+    fn kill(&mut self, node: usize) {
+        signal::send(self.nodes[node].pid(), Signal::KILL);
+        self.nodes[node].wait_for_end();
+    }
+
+    /// Removes the files of a stopped node. With a shared secret, only `state` has its ID.
+    fn replace_disk(&self, node: usize) {
+        for entry in std::fs::read_dir(self.nodes[node].data()).unwrap().flatten() {
+            match entry.file_type().unwrap().is_dir() {
+                true => std::fs::remove_dir_all(entry.path()).unwrap(),
+                false if entry.file_name() == "state" => {}
+                false => std::fs::remove_file(entry.path()).unwrap(),
+            }
+        }
+    }
+}
+
+/// Returns a small, a middle and a large file, whose names and bytes depend on a seed.
+fn files(seed: u64) -> Vec<(String, Vec<u8>)> {
+    let file = |size: usize| (format!("{seed}-{size}"), random_bytes(size, seed));
+    [100, 100_000, 3_000_000].map(file).into()
+}
+
+fn put_files(node: &Server, seed: u64) {
+    for (name, bytes) in files(seed) {
+        until(200, || node.upload(&[("f", &name, &bytes)], None));
+    }
+}
+
+#[track_caller]
+fn assert_files(node: &Server, seeds: &[u64]) {
+    for (name, bytes) in seeds.iter().flat_map(|seed| files(*seed)) {
+        poll(|| !matches!(node.get(&format!("/{name}")).status, 502 | 503));
+        let file = until(200, || node.get(&format!("/{name}")));
+        assert!(file.body == bytes, "{name} differs");
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests of the operator's procedures.
+
+use filegrid_common::registry::GroupChange;
+use filegrid_harness::{poll, until};
+use serde_json::Value;
+
+use super::{Cluster, assert_files, put_files};
+use crate::cluster::operator::PATIENCE;
+
+#[test]
+fn groups_are_enabled_only_when_all_nodes_run() {
+    let mut cluster = Cluster::start(2, &[]);
+    cluster.nodes[1].stop_in_order();
+    let operator = cluster.member.operator();
+    assert_eq!(
+        cluster.member.wait(operator.list_groups()).text,
+        "groups are not enabled: each file has one copy\n"
+    );
+    // The leader counts a node for some seconds.
+    cluster.member.stop();
+    cluster.member.start();
+    cluster.member.refuses(
+        operator.enable_groups(),
+        &format!("node {:016x} is stopped", cluster.ids[1]),
+    );
+    assert!(!cluster.nodes[0].data().join("replica").exists());
+    cluster.nodes[1].start_again();
+    cluster.enable();
+    let [first, second] = [0, 1].map(|node| format!("{:016x}", cluster.ids[node]));
+    let line = format!("group {first}: 2 of 2 copies; primary {first}; backups {second}\n");
+    poll(|| cluster.member.wait(operator.list_groups()).text.contains(&line));
+    let metric = format!("filegrid_group_in_sync_replicas{{group=\"{first}\"}} 2\n");
+    poll(|| cluster.nodes[1].probe("/metrics").text().contains(&metric));
+    let node = &cluster.nodes[1];
+    poll(|| {
+        let page = node.ask_admin(node.operator_token(), "GET", "/admin/associations", &Value::Null);
+        let association = &page.json()["items"][0];
+        association["copies"] == 2 && association["wantedCopies"] == 2
+    });
+    cluster
+        .member
+        .refuses(operator.set_replication(Some(4), None), "must be 1 to 3");
+}
+
+#[test]
+fn a_stop_and_a_drain_move_the_primary() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    put_files(&cluster.nodes[0], 1);
+    cluster.nodes[0].stop_in_order();
+    assert_eq!(cluster.group().unwrap().primary, cluster.ids[1]);
+    put_files(&cluster.nodes[1], 2);
+    cluster.nodes[0].start_again();
+    cluster.wait_for_primary(0);
+    let (admin, id) = (
+        cluster.nodes[1].operator_client(),
+        format!("{:016x}", cluster.ids[0]),
+    );
+    admin.drain(&id, true).unwrap();
+    cluster.wait_for_primary(1);
+    put_files(&cluster.nodes[0], 3);
+    poll(|| cluster.nodes[0].probe("/readyz").status == 503);
+    admin.drain(&id, false).unwrap();
+    cluster.wait_for_primary(0);
+    assert_files(&cluster.nodes[0], &[1, 2, 3]);
+    assert!(
+        cluster.nodes[1]
+            .probe("/metrics")
+            .text()
+            .contains("\nfilegrid_failovers_total 0\n")
+    );
+}
+
+#[test]
+fn a_lost_replica_is_replaced_and_a_node_is_removed() {
+    let mut cluster = Cluster::replicated(3, &[]);
+    let operator = cluster.member.operator();
+    put_files(&cluster.nodes[0], 1);
+    let lost = cluster.backup();
+    let spare = 3 - lost;
+    cluster.member.wait(operator.set_replication(None, Some(1)));
+    cluster.kill(lost);
+    cluster.wait_until(|group| group.in_sync.contains_key(&cluster.ids[spare]) && group.learners.is_empty());
+    cluster.member.wait(operator.set_replication(None, Some(600)));
+
+    cluster.nodes[lost].start_again();
+    cluster
+        .member
+        .wait(operator.remove_node(cluster.ids[0], Some(2 * PATIENCE)));
+    cluster.nodes[0].stop_in_order();
+    cluster.wait_until(|group| group.in_sync.len() == 2 && group.version > group.epoch);
+    // Either replica has everything.
+    let primary = cluster.index_of(cluster.group().unwrap().primary);
+    cluster.kill(primary);
+    assert_files(&cluster.nodes[3 - primary], &[1]);
+}
+
+#[test]
+fn three_replicas_survive_the_loss_of_two() {
+    let mut cluster = Cluster::replicated(3, &[]);
+    let third = 3 - cluster.backup();
+    let add = GroupChange::AddReplica(cluster.ids[third]);
+    cluster
+        .member
+        .wait(cluster.member.operator().change_group(cluster.ids[0], add));
+    put_files(&cluster.nodes[0], 1);
+    cluster.wait_until(|group| group.in_sync.len() == 3);
+    put_files(&cluster.nodes[0], 2);
+    cluster.wait_until(|group| group.in_sync.len() == 3);
+    cluster.kill(0);
+    cluster.kill(3 - third);
+    assert_files(&cluster.nodes[third], &[1, 2]);
+    until(200, || cluster.nodes[third].upload(&[("f", "a", b"1")], None));
+}
