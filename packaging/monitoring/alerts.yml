@@ -44,6 +44,16 @@ groups:
           description: Start the members that are down, and check the network between them.
           runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#while-the-cluster-is-unreachable
 
+      - alert: FilegridCopiesMissing
+        expr: filegrid_group_in_sync_replicas < filegrid_group_wanted_replicas
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The group {{ $labels.group }} has too few copies
+          description: Read filegridctl group list. Start the node that is down, or add one.
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#lose-a-node
+
       - alert: FilegridDiskLow
         expr: filegrid_disk_low == 1
         for: 1m

@@ -10,6 +10,8 @@ tests:
       - {series: 'up{job="filegrid",instance="a"}', values: 1x1500}
       - {series: 'filegrid_ready{instance="a"}', values: 1x1500}
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 1x1500}
+      - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 2x1500}
+      - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x1500}
       - {series: 'filegrid_disk_low{instance="a"}', values: 0x1500}
       - {series: 'filegrid_disk_free_bytes{instance="a"}', values: 1e12-1e6x1500}
       - {series: 'filegrid_log_written_bytes_total{instance="a"}', values: 4096+4096x1500}
@@ -40,6 +42,8 @@ tests:
       - {series: 'up{job="filegrid-meta",instance="a"}', values: 0x200}
       - {series: 'filegrid_ready{instance="a"}', values: 0x200}
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 0x200}
+      - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 1x200}
+      - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x200}
       - {series: 'filegrid_disk_low{instance="a"}', values: 1x200}
       - {series: 'filegrid_disk_free_bytes{instance="a"}', values: 1e10-2e7x200}
       - {series: 'filegrid_log_written_bytes_total{instance="a"}', values: 9x150 8 9 8 9 8 9x45}
@@ -66,6 +70,7 @@ tests:
           - {labels: '{alertname="FilegridCertificateExpires"}', value: 1}
           - {labels: '{alertname="FilegridChangesRejected"}', value: 1}
           - {labels: '{alertname="FilegridChangesUnshipped"}', value: 1}
+          - {labels: '{alertname="FilegridCopiesMissing"}', value: 1}
           - {labels: '{alertname="FilegridDiskFillsUp"}', value: 1}
           - {labels: '{alertname="FilegridDiskLow"}', value: 1}
           - {labels: '{alertname="FilegridDown"}', value: 1}

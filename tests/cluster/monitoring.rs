@@ -111,11 +111,13 @@ fn metrics_and_labels_of_rules_and_dashboard_exist() {
     let node = member.node(&[]);
     node.put("/a", b"1");
     poll(|| member.metrics().contains("filegrid_producer_rejected_changes{"));
-    poll(|| {
-        node.probe("/metrics")
-            .text()
-            .contains("filegrid_log_lag_milliseconds{")
-    });
+    member.wait(member.operator().enable_groups());
+    for name in [
+        "filegrid_log_lag_milliseconds{",
+        "filegrid_group_wanted_replicas{",
+    ] {
+        poll(|| node.probe("/metrics").text().contains(name));
+    }
     let scraped = node.probe("/metrics").text() + &member.metrics();
     let mut known: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for line in scraped.lines().filter(|line| !line.starts_with('#')) {
