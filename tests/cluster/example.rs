@@ -9,7 +9,7 @@ fn the_example_runs_and_goes_on_where_it_was() {
     let directory = tempfile::tempdir().unwrap();
     let (port, programs) = (free_ports(), built_programs::directory());
     let at = |number: u16, path: &str| format!("http://127.0.0.1:{}{path}", port + 10 * number + 1);
-    let example = ExampleCluster::start(directory.path(), port, programs);
+    let example = ExampleCluster::start(directory.path(), port, programs, 2);
     let all = tokens(&example, port);
     for (token, number) in all.iter().zip(1..) {
         let file = format!("f=@{};filename=a", env!("CARGO_MANIFEST_PATH"));
@@ -25,7 +25,7 @@ fn the_example_runs_and_goes_on_where_it_was() {
     let before: Vec<_> = example.all("AccessKey").iter().map(ToString::to_string).collect();
     drop(example);
     // All processes have stopped: their ports and data are free again.
-    let example = ExampleCluster::start(directory.path(), port, programs);
+    let example = ExampleCluster::start(directory.path(), port, programs, 2);
     assert_eq!(example.all("AccessKey"), before);
     let token = &tokens(&example, port)[1];
     poll(|| curl(&[&at(2, "/api/list/tree"), "-H", token, "--json", "{}"]).contains("\"/a\""));

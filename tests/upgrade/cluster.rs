@@ -135,7 +135,7 @@ impl Drop for StopAtEnd<'_> {
 
 /// Creates the example cluster with the last version, and an account in both associations.
 fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
-    let example = ExampleCluster::start(home, port, programs);
+    let example = ExampleCluster::start(home, port, programs, 1);
     for (token, node) in tokens(&example, port).iter().zip(1..) {
         let url = format!("http://127.0.0.1:{}/ftpaccounts/create", port + 10 * node + 1);
         let account = json!({"Username": "anna", "Password": PASSWORD, "Chroot": "/", "AccessRights": "RW"});

@@ -16,12 +16,13 @@ pub struct ExampleCluster {
 
 impl ExampleCluster {
     /// Starts the example with these programs. It uses the ports from `port` + 1 to `port` + 28.
-    pub fn start(home: &Path, port: u16, programs: &Path) -> Self {
+    pub fn start(home: &Path, port: u16, programs: &Path, replicas: u8) -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/example/run");
         let mut child = Command::new(script)
             .arg(home)
             .env("FILEGRID_BIN", programs)
             .env("PORT", port.to_string())
+            .env("REPLICAS", replicas.to_string())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

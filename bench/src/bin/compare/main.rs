@@ -64,13 +64,13 @@ struct Options {
     #[arg(long, value_delimiter = ',')]
     servers: Vec<String>,
     /// Only small files, concurrent large uploads and distant clients, with the main servers
-    #[arg(long, conflicts_with = "relay")]
+    #[arg(long, conflicts_with = "cluster")]
     short: bool,
     /// Program filegrid to measure [default: the one beside this program]
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "write"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "write"])]
     program: Option<PathBuf>,
     /// Second program filegrid to measure in the same run, such as an older build
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["relay", "neighbours"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "neighbours"])]
     baseline: Option<PathBuf>,
     /// Measured rounds, after one warm-up round
     #[arg(long, default_value_t = 3)]
@@ -86,8 +86,11 @@ struct Options {
     #[arg(long)]
     check: bool,
     /// Measure a filegrid cluster, through the home node and another node
-    #[arg(long)]
+    #[arg(long, group = "cluster")]
     relay: bool,
+    /// Measure a filegrid cluster with one and with two copies of each file
+    #[arg(long, group = "cluster")]
+    replicas: bool,
     /// Measure the latency of one association while another one attacks
     #[arg(long)]
     neighbours: bool,
@@ -107,7 +110,7 @@ struct Options {
     #[arg(long)]
     list: bool,
     /// Replace the complete or the short run of this machine in bench/results/, and update the pages
-    #[arg(long, conflicts_with_all = ["rows", "servers", "check", "relay", "neighbours", "instructions", "memory"])]
+    #[arg(long, conflicts_with_all = ["rows", "servers", "check", "cluster", "neighbours", "instructions", "memory"])]
     write: bool,
     /// Remark that --write saves with the run, such as the build profile or the commit of the baseline
     #[arg(long, requires = "write")]
@@ -180,7 +183,10 @@ fn main() -> Result<(), String> {
     }
     contest.end();
     if options.relay {
-        println!("{}", report::relay_table(&all));
+        println!("{}", report::ratio_table(&all, "direct", "relayed"));
+    }
+    if options.replicas {
+        println!("{}", report::ratio_table(&all, "one replica", "two replicas"));
     }
     if options.write {
         let note = options.note.unwrap_or_default();
@@ -193,7 +199,9 @@ fn main() -> Result<(), String> {
 /// Returns the servers that the options select, and the rows from which `--rows` selects.
 fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
     let (mut kinds, mut rows) = if options.relay {
-        (servers::clusters(), rows::relayed())
+        (servers::cluster::relayed(), rows::of_clusters())
+    } else if options.replicas {
+        (servers::cluster::replicated(), rows::of_clusters())
     } else {
         (servers::all(), rows::all())
     };

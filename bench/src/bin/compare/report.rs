@@ -214,21 +214,21 @@ fn section(results: &Results) -> String {
     )
 }
 
-/// Formats the comparison of direct and relayed requests, a line for each row and metric.
-pub(crate) fn relay_table(all: &[RowResults]) -> String {
-    let mut text = "| work | unit | direct | relayed | times |\n|---|---|---:|---:|---:|\n".to_owned();
+/// Formats the comparison of two set-ups of a cluster, a line for each row and metric.
+pub(crate) fn ratio_table(all: &[RowResults], first: &str, second: &str) -> String {
+    let mut text = format!("| work | unit | {first} | {second} | times |\n|---|---|---:|---:|---:|\n");
     for (measured, metric) in columns(all) {
         let medians = [Role::Peer, Role::Ours].map(|role| measured.best(metric, &[role]));
-        if let [Some((_, direct)), Some((_, relayed))] = medians {
+        if let [Some((_, base)), Some((_, other))] = medians {
             // Writing to a String cannot fail.
             let _ = writeln!(
                 text,
                 "| {} | {} | {} | {} | {:.2} |",
                 measured.row.title(),
                 metric.title(),
-                metric.show(direct),
-                metric.show(relayed),
-                relayed / direct
+                metric.show(base),
+                metric.show(other),
+                other / base
             );
         }
     }

@@ -156,8 +156,8 @@ pub(crate) fn all() -> Vec<Row> {
     rows
 }
 
-/// Returns the rows that measure the cost of the relay between nodes.
-pub(crate) fn relayed() -> Vec<Row> {
+/// Returns the rows that measure the cost of the relay and of copies.
+pub(crate) fn of_clusters() -> Vec<Row> {
     const IDS: [&str; 14] = [
         "http-upload-1g",
         "http-download-1g",

@@ -164,7 +164,7 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
         grace: TIMEOUT,
         seed,
         pids: vec![server.pid],
-        settle: true,
+        settle: server.settles,
         keep: true,
         is_prepared: round.is_prepared,
         json: None,

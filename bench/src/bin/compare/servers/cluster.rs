@@ -1,6 +1,6 @@
 //! filegrid cluster of `tools/example/run`: three members and two nodes with TLS.
 //!
-//! All files are on the first node.
+//! The first node is the home of all files.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
@@ -16,9 +16,30 @@ const PORTS: u16 = 29;
 const SCRIPT: &str = "tools/example/run";
 
 /// Returns the cluster with connections to the home node, and with connections to the other node.
-pub(super) fn kinds() -> [ServerKind; 2] {
+pub(crate) fn relayed() -> Vec<ServerKind> {
+    vec![
+        kind("the node that has the files", Role::Peer, |place| {
+            start(place, 1, 1)
+        }),
+        kind("another node", Role::Ours, |place| start(place, 2, 1)),
+    ]
+}
+
+/// Returns the cluster with one copy of each file, and with two.
+pub(crate) fn replicated() -> Vec<ServerKind> {
+    vec![
+        kind("one replica", Role::Peer, |place| start_busy(place, 1)),
+        kind("two replicas", Role::Ours, |place| start_busy(place, 2)),
+    ]
+}
+
+fn kind(
+    name: &'static str,
+    role: Role,
+    start: fn(&ServerEnvironment) -> Result<RunningServer, String>,
+) -> ServerKind {
     use Service::{Ftp, Ftps, Http, Https, Sftp};
-    let kind = |name, role, start| ServerKind {
+    ServerKind {
         name,
         role,
         speaks: &[Http, Https, Ftp, Ftps, Sftp],
@@ -31,15 +52,18 @@ pub(super) fn kinds() -> [ServerKind; 2] {
         },
         start,
         ..PEER
-    };
-    [
-        kind("the node that has the files", Role::Peer, |place| start(place, 1)),
-        kind("another node", Role::Ours, |place| start(place, 2)),
-    ]
+    }
+}
+
+/// Starts a cluster whose heartbeats use more CPU than an idle server may.
+fn start_busy(place: &ServerEnvironment, replicas: u8) -> Result<RunningServer, String> {
+    let mut server = start(place, 1, replicas)?;
+    server.settles = false;
+    Ok(server)
 }
 
 /// Starts the cluster. Clients connect to the node `number`.
-fn start(place: &ServerEnvironment, number: u16) -> Result<RunningServer, String> {
+fn start(place: &ServerEnvironment, number: u16, replicas: u8) -> Result<RunningServer, String> {
     let program =
         programs::ours("filegrid").ok_or("not built; run cargo build --profile dist --workspace")?;
     let first = free_ports()?;
@@ -47,6 +71,7 @@ fn start(place: &ServerEnvironment, number: u16) -> Result<RunningServer, String
     command
         .arg(place.directory.join("cluster"))
         .env("PORT", first.to_string())
+        .env("REPLICAS", replicas.to_string())
         .env("FILEGRID_BIN", program.parent().unwrap_or(&program));
     let mut process = Process::start(&mut command, &place.directory)?;
     // The example prints the keys of the first node's association first.

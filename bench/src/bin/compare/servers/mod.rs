@@ -2,7 +2,7 @@
 
 mod account;
 mod check;
-mod cluster;
+pub(crate) mod cluster;
 mod copyparty;
 mod dufs;
 mod filegrid;
@@ -216,6 +216,8 @@ pub(crate) struct RunningServer {
     pub(crate) files: Option<PathBuf>,
     /// Time from the start of the process to the first accepted connection.
     pub(crate) started_after: Duration,
+    /// False if it is never idle, so that the work after a reply cannot be counted.
+    pub(crate) settles: bool,
     _process: Process,
 }
 
@@ -227,6 +229,7 @@ impl RunningServer {
             endpoints,
             files,
             started_after: process.opened_after(),
+            settles: true,
             _process: process,
         }
     }
@@ -280,11 +283,6 @@ impl Endpoint {
 const FILES: &[Operation] = &[Operation::Upload, Operation::Download];
 /// Uploads, downloads and archives.
 const FILES_AND_ARCHIVES: &[Operation] = &[Operation::Upload, Operation::Download, Operation::Archive];
-
-/// Returns a filegrid cluster with connections to the home node, and with connections to another node.
-pub(crate) fn clusters() -> Vec<ServerKind> {
-    cluster::kinds().into()
-}
 
 /// Returns all servers, filegrid first.
 pub(crate) fn all() -> Vec<ServerKind> {
