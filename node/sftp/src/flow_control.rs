@@ -241,6 +241,8 @@ struct Unsent {
     gone: AtomicBool,
     /// True if the session could not do everything that the client requested.
     failed: AtomicBool,
+    /// False if the session was dropped, as when its node stops.
+    is_finished: AtomicBool,
     /// Reason why the session was refused.
     refusal: OnceLock<String>,
     waker: AtomicWaker,
@@ -270,6 +272,11 @@ impl Outlet {
         self.unsent.bytes.fetch_add(reply.len(), Ordering::AcqRel);
         // The client may be gone.
         let _ = self.replies.unbounded_send(reply);
+    }
+
+    /// Records that the session has come to its end. Without that its exit status is a failure.
+    pub(super) fn finish(&self) {
+        self.unsent.is_finished.store(true, Ordering::Release);
     }
 
     /// Records a failure, which the client sees in the exit status.
@@ -358,7 +365,9 @@ impl Replies {
 
     /// Returns the exit status of the session: 0 if it did everything that the client requested.
     pub(super) fn exit_status(&self) -> u32 {
-        u32::from(self.unsent.failed.load(Ordering::Acquire))
+        u32::from(
+            self.unsent.failed.load(Ordering::Acquire) || !self.unsent.is_finished.load(Ordering::Acquire),
+        )
     }
 
     /// Returns the reason if the session was refused.
@@ -388,6 +397,18 @@ mod tests {
 
     fn is_open(flow: &Flow) -> bool {
         flow.poll_open(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[test]
+    fn only_a_finished_session_has_succeeded() {
+        for (is_finished, status) in [(true, 0), (false, 1)] {
+            let (outlet, replies) = outlet(Arc::default());
+            if is_finished {
+                outlet.finish();
+            }
+            drop(outlet);
+            assert_eq!(replies.exit_status(), status);
+        }
     }
 
     #[test]

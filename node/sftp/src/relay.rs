@@ -184,7 +184,7 @@ async fn receive(
         }
     }
     match from.read_u8().await? {
-        0 => {}
+        0 => outlet.finish(),
         TOO_MANY_SESSIONS_STATUS => outlet.refuse(TOO_MANY_SESSIONS.to_owned()),
         _ => outlet.fails(),
     }

@@ -113,6 +113,7 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
         SessionProtocol::Sftp => session.run(start.requests).await,
         SessionProtocol::Scp(scp) => Box::pin(session.run_scp(start.requests, &scp)).await,
     }
+    session.outlet.finish();
     // The client may connect again while its interrupted uploads are stored.
     session.files.end_session();
     Box::pin(session.end()).await;
