@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -20,9 +21,11 @@ use filegrid_replication::limits::TRANSFER_DRAIN;
 use filegrid_replication::{ReplicaOptions, Runner, Term, has_other_replicas};
 use filegrid_store::disk::RealDisk;
 use filegrid_store::log::Durability;
+use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 
 use crate::config::{Addresses, Config};
+use crate::invitation;
 use crate::node::{Listeners, Node, Role, Seat, data_dir, ports};
 
 /// A running process of `filegrid`.
@@ -34,7 +37,8 @@ pub struct Host {
     pub addresses: Addresses,
     /// Credentials that the first start has created.
     pub first: Option<BootstrapCredentials>,
-    _lock: File,
+    _invitation: Option<RuntimeThread>,
+    _locks: Vec<File>,
 }
 
 /// The nodes of the process.
@@ -42,6 +46,8 @@ struct Nodes {
     config: Config,
     /// ID in the certificate; `None` without replication.
     id: Option<u64>,
+    /// Directories of `more_data` that can be used.
+    more_data: Vec<PathBuf>,
     disk: RealDisk,
     listeners: Listeners,
     show: fn(&BootstrapCredentials),
@@ -62,6 +68,7 @@ struct Routes {
     guests: Mutex<BTreeMap<u64, Vec<Sender<Handoff>>>>,
     turn: AtomicUsize,
     replication: tokio::sync::mpsc::UnboundedSender<Handoff>,
+    invitation: tokio::sync::mpsc::UnboundedSender<Handoff>,
 }
 
 impl Routes {
@@ -69,6 +76,7 @@ impl Routes {
     fn pass(&self, preface: GroupPreface, connection: Handoff) {
         match preface {
             GroupPreface::Replication(_) => drop(self.replication.send(connection)),
+            GroupPreface::Invitation => drop(self.invitation.send(connection)),
             GroupPreface::Clients(group) => {
                 let (guests, turn) = (self.guests.lock(), self.turn.fetch_add(1, Ordering::Relaxed));
                 if let Some(shard) = guests
@@ -98,10 +106,20 @@ impl Host {
         let id = replicated_id(&mut config)?;
         let ((changed, changes), (replication, connections)) =
             (mpsc::channel(), tokio::sync::mpsc::unbounded_channel());
+        let more_data = if id.is_some() {
+            config.raw.more_data.as_slice()
+        } else {
+            &[]
+        };
+        let (more_data, mut locks): (_, Vec<_>) = data_dir::open_more(more_data)?.into_iter().unzip();
+        locks.push(lock);
+        let (invitation, invited) = tokio::sync::mpsc::unbounded_channel();
+        let invitations = id.map(|_| invitation::start(&config.data, invited)).transpose()?;
         let nodes = Arc::new(Nodes {
             listeners: Listeners::new(config.addresses, config.shards, id.is_some()),
             config,
             id,
+            more_data,
             disk,
             show,
             front: Mutex::default(),
@@ -110,13 +128,16 @@ impl Host {
                 guests: Mutex::default(),
                 turn: AtomicUsize::new(0),
                 replication,
+                invitation,
             }),
             failure: Mutex::default(),
             changed,
         });
         let replication = match nodes.replica_options()? {
             Some(options) => Some(filegrid_replication::start(options, connections)?),
-            None => nodes.start_front(Role::Alone).map(|()| None)?,
+            None => nodes
+                .start_front(nodes.config.clone(), Role::Alone)
+                .map(|()| None)?,
         };
         loop {
             nodes.check_threads(replication.as_ref())?;
@@ -131,7 +152,8 @@ impl Host {
                     replication,
                     addresses,
                     first,
-                    _lock: lock,
+                    _invitation: invitations,
+                    _locks: locks,
                 });
             }
             let _ = changes.recv_timeout(Duration::from_secs(1));
@@ -227,11 +249,14 @@ impl Nodes {
         Ok(config.metadata.security(node)?.map(|security| ReplicaOptions {
             node,
             data: config.data.clone(),
+            more_data: self.more_data.clone(),
+            shared_settings: config.shared_settings(),
             cluster: cluster.clone(),
             members: members.clone(),
             security,
             low_water_bytes: config.low_water_bytes,
             catch_up_bytes_per_s: u64::from(config.raw.catch_up_mib_s) << 20,
+            scrub_bytes_per_s: u64::from(config.raw.scrub_mib_s) << 20,
             trusts_lease: config.raw.read_lease,
             is_relaxed: config.log.durability == Durability::Relaxed,
             drain: Duration::from_secs(config.raw.drain_s),
@@ -264,22 +289,71 @@ impl Nodes {
     }
 
     /// Replaces the standby, if there is one. New connections wait in the listeners meanwhile.
-    fn start_front(&self, role: Role) -> Result<(), String> {
+    fn start_front(&self, config: Config, role: Role) -> Result<(), String> {
         let standby = self.front.lock().take();
         standby.map_or(Ok(()), |standby| standby.stop(TRANSFER_DRAIN))?;
-        let front = Node::start(self.config.clone(), self.seat(role), self.show)?;
+        let front = Node::start(config, self.seat(role), self.show)?;
         *self.front.lock() = Some(front);
         // Nobody waits after the first one.
         let _ = self.changed.send(());
         Ok(())
     }
 
-    fn start_guest(&self, term: Term) -> Result<(), String> {
-        let (group, mut config) = (term.group, self.config.clone());
+    /// Returns the configuration of a node that runs on another directory than `DATA`.
+    fn config_for(&self, data: PathBuf) -> Config {
+        let mut config = self.config.clone();
         if config.raw.secrets_key.as_os_str().is_empty() {
             config.raw.secrets_key = config.data.join("secrets.key");
         }
-        (config.data, config.addresses, config.acme) = (term.directory.clone(), Addresses::default(), None);
+        Config { data, ..config }
+    }
+
+    /// Starts a standby, on another disk if that of `DATA` has failed.
+    fn start_standby(&self) -> Result<(), String> {
+        let Err(error) = self.start_front(self.config.clone(), Role::Standby) else {
+            return Ok(());
+        };
+        let start = |disk: &PathBuf| self.start_front(self.config_for(disk.join("front")), Role::Standby);
+        let disk = self.more_data.iter().find(|disk| start(disk).is_ok());
+        let path = disk.ok_or_else(|| error.clone())?.display();
+        tracing::error!(error, %path, "cannot use the data directory; serving clients from another disk");
+        Ok(())
+    }
+
+    /// Stops the node of a group. Returns true if it has closed its logs.
+    fn stop_node(&self, group: u64, drain: Duration) -> bool {
+        let node = if Some(group) == self.id {
+            self.front.lock().take_if(|front| !front.is_standby())
+        } else {
+            self.routes.guests.lock().remove(&group);
+            self.guests.lock().remove(&group)
+        };
+        match node.map(|node| node.stop(drain)) {
+            Some(Ok(())) => return true,
+            Some(Err(error)) if self.listeners.is_closed() => self.fail(error),
+            // The next start recovers the logs.
+            Some(Err(error)) => tracing::debug!(error, "a former primary has not closed its logs"),
+            None => {}
+        }
+        false
+    }
+
+    /// Runs work that blocks; `None` if it panics. A node starts runtimes, which a thread of tokio cannot.
+    fn on_thread<T: Send + 'static>(
+        self: Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> impl Future<Output = Option<T>> {
+        let (reply, result) = futures::channel::oneshot::channel();
+        // Without the thread the sender is dropped.
+        drop(threads::spawn("start-stop", move || {
+            reply.send(work(&self)).is_ok()
+        }));
+        async { result.await.ok() }
+    }
+
+    fn start_guest(&self, term: Term) -> Result<(), String> {
+        let (group, mut config) = (term.group, self.config_for(term.directory.clone()));
+        (config.addresses, config.acme) = (Addresses::default(), None);
         let guest = Node::start(config, self.seat(Role::Guest(term)), self.show)?;
         self.routes.guests.lock().insert(group, guest.relay_shards());
         self.guests.lock().insert(group, guest);
@@ -288,12 +362,19 @@ impl Nodes {
 }
 
 impl Runner for Nodes {
-    fn start(&self, term: Term) -> Result<(), String> {
-        if Some(term.group) == self.id {
-            self.start_front(Role::Own(term))
-        } else {
-            self.start_guest(term)
-        }
+    fn start(self: Arc<Self>, term: Term) -> LocalBoxFuture<'static, Result<(), String>> {
+        let started = self.on_thread(|nodes| {
+            if Some(term.group) == nodes.id {
+                nodes.start_front(nodes.config.clone(), Role::Own(term))
+            } else {
+                nodes.start_guest(term)
+            }
+        });
+        Box::pin(async {
+            started
+                .await
+                .unwrap_or_else(|| Err("the start has panicked".to_owned()))
+        })
     }
 
     fn check(&self, group: u64) -> Result<(), String> {
@@ -304,27 +385,20 @@ impl Runner for Nodes {
         }
     }
 
-    fn stop(&self, group: u64, drain: Duration) {
-        let node = if Some(group) == self.id {
-            self.front.lock().take_if(|front| !front.is_standby())
-        } else {
-            self.routes.guests.lock().remove(&group);
-            self.guests.lock().remove(&group)
-        };
-        match node.map_or(Ok(()), |node| node.stop(drain)) {
-            Err(error) if self.listeners.is_closed() => self.fail(error),
-            // The next start recovers the logs.
-            Err(error) => tracing::debug!(error, "a former primary has not closed its logs"),
-            Ok(()) => {}
-        }
+    fn stop(self: Arc<Self>, group: u64, drain: Duration) -> LocalBoxFuture<'static, bool> {
+        let stopped = self.on_thread(move |nodes| nodes.stop_node(group, drain));
+        Box::pin(async { stopped.await.unwrap_or_default() })
     }
 
-    fn stand_by(&self) {
-        if self.front.lock().is_none()
-            && let Err(error) = self.start_front(Role::Standby)
-        {
-            self.fail(error);
-        }
+    fn stand_by(self: Arc<Self>) -> LocalBoxFuture<'static, ()> {
+        let started = self.on_thread(|nodes| {
+            if nodes.front.lock().is_none()
+                && let Err(error) = nodes.start_standby()
+            {
+                nodes.fail(error);
+            }
+        });
+        Box::pin(async { started.await.unwrap_or_default() })
     }
 
     fn fail(&self, error: String) {

@@ -8,6 +8,7 @@ pub mod cli;
 pub mod config;
 mod context;
 pub mod host;
+mod invitation;
 mod limits;
 mod node;
 mod shard;

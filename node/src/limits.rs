@@ -31,3 +31,15 @@ pub(crate) const STALL_MIN_BYTES: u64 = 1024;
 
 /// Time that a new primary waits for its admission. It covers an election of the members.
 pub(crate) const PRIMARY_ADMISSION_TIMEOUT_MS: u64 = 10_000;
+
+/// Time for which the token of an invitation works, in seconds. It may stay in the history of a shell for longer.
+pub(crate) const INVITATION_LIFETIME_S: u64 = 3600;
+
+/// Timeout of each step by which a machine fetches an invitation, in seconds.
+pub(crate) const INVITATION_TIMEOUT_S: u64 = 10;
+
+/// Maximum length of an invitation, which has a configuration and some certificates.
+pub(crate) const INVITATION_MAX_BYTES: u64 = 16 << 20;
+
+/// Number of machines that run a member when they join. Three tolerate the loss of one.
+pub(crate) const JOINED_MEMBERS_COUNT: usize = 3;

@@ -23,6 +23,7 @@ fn main() -> ExitCode {
     cli::start_log(config.as_ref().ok());
     let ended = config.and_then(|config| match &cli.command {
         Some(Command::Init(options)) => cli::init(&cli, options),
+        Some(Command::Invite) => cli::invite(&cli),
         Some(Command::AddUser(user)) => cli::add_user(&config, user),
         Some(Command::OperatorToken) => cli::new_operator_token(&config),
         Some(Command::Restore(options)) => cli::restore(&config, options),

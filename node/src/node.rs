@@ -151,7 +151,7 @@ impl Node {
         }
         // All logs are recovered, and from here on they are written. After an earlier failure the next start finds
         // them as they were.
-        data_dir::save(&store, &context.shared.state)?;
+        data_dir::save(&store, &context.shared.state, seat.role.term())?;
         let visits = context
             .gate
             .load_visits(context.shared.rows.snapshot().as_ref(), clock::now_ms());
@@ -335,7 +335,7 @@ fn open_term(term: &Term, context: &NodeContext, sequences: &[(u8, u64)]) -> Res
             term.note_loss()?;
         }
     }
-    term.open()
+    futures::executor::block_on(term.open())
 }
 
 /// Makes the addresses known to other nodes and to local programs.

@@ -54,6 +54,25 @@ groups:
           description: Read filegridctl group list. Start the node that is down, or add one.
           runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#lose-a-node
 
+      - alert: FilegridReplicaDamaged
+        expr: increase(filegrid_replica_conflicts_total[1h]) + increase(filegrid_blobs_repaired_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk of {{ $labels.instance }} has changed or lost bytes
+          description: Another replica has supplied them. Replace the disk.
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#several-disks
+
+      - alert: FilegridSettingsDiffer
+        expr: filegrid_replica_settings_differ > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has other settings or host keys than a node whose files it may have to serve"
+          description: Make the settings equal that its log names.
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#enable-groups
+
       - alert: FilegridDiskLow
         expr: filegrid_disk_low == 1
         for: 1m

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use filegrid_common::limits::REPLICAS_MAX_COUNT;
 use filegrid_common::rpc::{Credentials, Destination, Identity, Security, TlsFiles};
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,10 @@ pub struct Raw {
     pub cluster: String,
     /// Members of a new cluster.
     pub members: Vec<String>,
+    /// Members of an existing cluster that this one joins by itself.
+    pub join: Vec<String>,
+    /// Number of replicas with which groups are enabled once there are two nodes; 0 leaves that to the operator.
+    pub replicas: u8,
     /// Certificate of the cluster's certificate authority.
     pub tls_authority: String,
     /// Certificate of this member.
@@ -73,6 +78,8 @@ impl Default for Raw {
             metrics: "127.0.0.1:9101".to_owned(),
             cluster: "filegrid".to_owned(),
             members: Vec::new(),
+            join: Vec::new(),
+            replicas: 0,
             tls_authority: String::new(),
             tls_certificate: String::new(),
             tls_key: String::new(),
@@ -129,6 +136,10 @@ pub struct Config {
     pub cluster: String,
     /// Members of a new cluster.
     pub members: Vec<Destination>,
+    /// Members of an existing cluster that this one joins by itself.
+    pub join: Vec<Destination>,
+    /// Number of replicas with which this member enables groups; 0 if it does not.
+    pub replicas: u8,
     /// Heartbeat interval and election timeouts.
     pub timing: Timing,
     /// Limits for syncing the state and purging the Raft log.
@@ -149,6 +160,8 @@ impl Config {
                 member: 1,
                 address: String::new(),
             }],
+            join: Vec::new(),
+            replicas: 0,
             timing: Timing::default(),
             // There are no followers that could lag.
             retention: Retention {
@@ -202,7 +215,14 @@ fn check(raw: Raw) -> Result<Config, String> {
                 .map_err(|_| format!("metrics: {text:?} is not an address; expected IP:PORT or off"))?,
         ),
     };
+    let join = members(&raw.join).map_err(|error| error.replacen("members", "join", 1))?;
     let members = members(&raw.members)?;
+    if !members.is_empty() && !join.is_empty() {
+        return Err("join: members is set, too; a member either begins a cluster or joins one".to_owned());
+    }
+    if raw.replicas > REPLICAS_MAX_COUNT {
+        return Err(format!("replicas: must be from 0 to {REPLICAS_MAX_COUNT}"));
+    }
     if !members.is_empty() && !members.iter().any(|member| member.member == raw.id) {
         return Err(format!(
             "members: member {} is missing; add this member to the list",
@@ -250,6 +270,8 @@ fn check(raw: Raw) -> Result<Config, String> {
         metrics,
         cluster: raw.cluster,
         members,
+        join,
+        replicas: raw.replicas,
         timing,
         retention: Retention {
             persist_after_entries: raw.persist_after_entries.max(1),

@@ -11,6 +11,8 @@ mod blocking;
 pub mod cli;
 pub mod cluster_state;
 pub mod config;
+pub mod config_files;
+mod growth;
 pub mod health_server;
 pub mod limits;
 pub mod log;

@@ -12,12 +12,13 @@ use tokio::task::JoinSet;
 
 use crate::cluster_state::MetadataStore;
 use crate::config::Config;
+use crate::growth;
 use crate::limits::{LOG_BATCH_MAX_BYTES, LOG_CACHE_MAX_BYTES, LOG_SEGMENT_BYTES};
 use crate::log::disk::RealDisk;
 use crate::log::{Log, LogOptions};
 use crate::node_api::NodeService;
 use crate::operator_api::OperatorService;
-use crate::raft::{Member, MemberOptions, MemberService};
+use crate::raft::{Client, Member, MemberOptions, MemberService};
 use crate::state_machine::StateMachine;
 
 /// A running member. Use [`Self::stop`] for an orderly end; a drop only stops the listener.
@@ -27,6 +28,8 @@ pub struct MemberServer<S = OperatorService> {
     member: Member,
     service: Arc<S>,
     port: Option<u16>,
+    /// Address at which others reach the member.
+    address: String,
     listener: JoinSet<()>,
     writer: std::thread::JoinHandle<()>,
     _lock: File,
@@ -61,10 +64,28 @@ impl MemberServer {
         });
         let (lock, store) = opened.await.map_err(|error| error.to_string())??;
         let machine = Arc::clone(&store);
-        Self::start_with(config, lock, machine, |member| {
-            OperatorService::new(NodeService::new(member.clone(), store), &config.cluster)
-        })
-        .await
+        let service =
+            |member: &Member| OperatorService::new(NodeService::new(member.clone(), store), &config.cluster);
+        let mut server = Self::start_with(config, lock, machine, service).await?;
+        if let Some(listen) = &config.listen {
+            let dialer = || {
+                Dialer::new(
+                    &config.cluster,
+                    Identity::member(config.id),
+                    listen.security.clone(),
+                )
+            };
+            if !config.join.is_empty() {
+                let cluster = Client::new(dialer(), config.join.clone());
+                let join = growth::join(server.member.clone(), server.address.clone(), cluster);
+                server.listener.spawn(join);
+            }
+            if config.replicas > 0 {
+                let enable = growth::enable_groups(server.nodes().clone(), dialer(), config.replicas);
+                server.listener.spawn(enable);
+            }
+        }
+        Ok(server)
     }
 
     /// Returns the service for nodes.
@@ -112,6 +133,7 @@ impl<S: Service> MemberServer<S> {
         let mut server = Self {
             service: Arc::new(service(&member)),
             member,
+            address: address(config, listener.as_ref()),
             port: listener.as_ref().map(|listener| listener.address().port()),
             listener: JoinSet::new(),
             writer,

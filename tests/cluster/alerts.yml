@@ -12,6 +12,9 @@ tests:
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 1x1500}
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 2x1500}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x1500}
+      - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 1x1500}
+      - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 1x1500}
       - {series: 'filegrid_disk_low{instance="a"}', values: 0x1500}
       - {series: 'filegrid_disk_free_bytes{instance="a"}', values: 1e12-1e6x1500}
       - {series: 'filegrid_log_written_bytes_total{instance="a"}', values: 4096+4096x1500}
@@ -44,6 +47,9 @@ tests:
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 0x200}
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x200}
+      - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 1x200}
+      - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 0x190 1x10}
+      - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 0x200}
       - {series: 'filegrid_disk_low{instance="a"}', values: 1x200}
       - {series: 'filegrid_disk_free_bytes{instance="a"}', values: 1e10-2e7x200}
       - {series: 'filegrid_log_written_bytes_total{instance="a"}', values: 9x150 8 9 8 9 8 9x45}
@@ -83,7 +89,9 @@ tests:
           - {labels: '{alertname="FilegridNoLeader"}', value: 1}
           - {labels: '{alertname="FilegridNotReady"}', value: 1}
           - {labels: '{alertname="FilegridObjectsDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridReplicaDamaged"}', value: 1}
           - {labels: '{alertname="FilegridRestarts"}', value: 1}
           - {labels: '{alertname="FilegridServerErrors"}', value: 1}
+          - {labels: '{alertname="FilegridSettingsDiffer"}', value: 1}
           - {labels: '{alertname="FilegridSlowDisk"}', value: 1}
           - {labels: '{alertname="FilegridWebhookBacklog"}', value: 1}

@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
+use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::rpc::Identity;
 use filegrid_harness::certificates::{certify, member, security};
 use filegrid_harness::ftp::{self, Ftp};
 use filegrid_harness::sftp::Sftp;
 use filegrid_harness::{Server, poll, random_bytes, request, until};
-use filegridctl::ca::AuthorityDirectory;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 

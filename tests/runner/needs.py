@@ -85,6 +85,8 @@ def is_met(need: str) -> bool:
             return is_met("root") and output_of("unshare", "--net", "--mount", "ip", "link") is not None
         case ["fuse"]:
             return can_open("/dev/fuse")
+        case ["loop"]:
+            return can_open("/dev/loop-control")
         case ["io_uring"]:
             return has_io_uring()
         case ["checkout"]:

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::rpc::Identity;
 use filegrid_harness::certificates::{files as certificates, member};
 use filegrid_harness::process::assert_success;
 use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{Server, poll, random_bytes, until};
-use filegridctl::ca::AuthorityDirectory;
 use serde_json::{Value, json};
 
 use crate::targets::servers::TargetServer;

@@ -47,9 +47,9 @@ impl Clients {
     }
 
     /// Checks that all files are there, through both nodes.
-    pub(crate) fn check(&self, home: usize, names: &[String]) {
+    pub(crate) fn check_at(&self, home: usize, node_of: impl Fn(usize) -> usize, names: &[String]) {
         for (number, name) in names.iter().enumerate() {
-            let found = self.request(home, number % 2, number % SCHEMES.len(), name, &[]);
+            let found = self.request(home, node_of(number), number % SCHEMES.len(), name, &[]);
             assert!(found == content(name), "{name} has another content");
         }
     }

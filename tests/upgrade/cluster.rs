@@ -12,6 +12,7 @@ use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{built_programs, poll};
 use serde_json::{Value, json};
 
+use crate::netns::site::Site;
 use crate::upgrade::clients::Clients;
 use crate::upgrade::release_programs;
 
@@ -200,12 +201,34 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
     });
     for (home, names) in stored.iter().enumerate() {
         assert!(!names.is_empty());
-        clients.check(home, names);
+        clients.check_at(home, |number| number % 2, names);
     }
     cluster.ctl(&["fsck"]).unwrap();
     assert_eq!(cluster.ctl(&["lost"]).unwrap(), json!([]));
     for directory in cluster.processes.keys() {
         let log = std::fs::read_to_string(cluster.home.join(directory).join("log")).unwrap();
         assert!(!log.contains(" ERROR "), "{directory}: {log}");
+    }
+
+    // The data of the old version gets copies, from which each node alone serves all files.
+    cluster.ctl(&["cluster", "enable-groups"]).unwrap();
+    for lost in [0, 1] {
+        poll(|| {
+            Site::has_all_copies(
+                cluster.ctl(&["group", "list"]).unwrap()["groups"]
+                    .as_array()
+                    .unwrap(),
+                2,
+            )
+        });
+        let directory = format!("node-{}", lost + 1);
+        let process = cluster.processes.get_mut(&directory).unwrap();
+        process.kill().and_then(|()| process.wait()).unwrap();
+        std::fs::remove_dir_all(cluster.home.join(&directory).join("data")).unwrap();
+        for (home, names) in stored.iter().enumerate() {
+            poll(|| clients.is_served(home, 1 - lost));
+            clients.check_at(home, |_| 1 - lost, names);
+        }
+        cluster.start(&directory, new);
     }
 }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::config_loader::variables;
 use filegrid_common::credentials;
 use filegrid_common::registry::{AssociationChange, Edit, Scopes, UserChange};
@@ -28,7 +29,6 @@ use self::limits::{LimitArgs, number};
 use self::named_operator::NamedOperator;
 use self::node::Node;
 use crate::admin_client::AdminClient;
-use crate::ca::AuthorityDirectory;
 use crate::client::OperatorClient;
 use crate::nodes::parse_node;
 use crate::output::CommandOutput;

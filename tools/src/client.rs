@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use filegrid_common::authority_directory::OPERATOR;
 use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError};
 use filegrid_common::rpc::{CallError, Dialer, Identity, Method, RpcError};
 use filegrid_meta::cluster_state::Reply;
@@ -10,7 +11,7 @@ use filegrid_meta::raft::Client;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::settings::{OPERATOR, Settings};
+use crate::settings::Settings;
 
 /// Maximum time for a request and its retries, in seconds. Covers several elections.
 pub(crate) const TIMEOUT_S: u64 = 15;

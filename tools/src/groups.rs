@@ -4,10 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use filegrid_common::registry::{Group, GroupChange, RegistryCommand, Replication};
-use filegrid_common::rpc::{CallError, Destination, RpcError};
-use filegrid_meta::node_api::{GROUPS, Overview};
+use filegrid_meta::node_api::{GROUPS, Overview, member_without_groups};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, reply_within};
 use crate::output::CommandOutput;
@@ -44,8 +43,7 @@ impl OperatorClient {
         let deadline = Instant::now() + NODES_WAIT;
         loop {
             let overview = self.overview().await?;
-            let is_missing = |id: &&u64| !overview.running.contains(id) && !overview.nodes[id].is_leaving;
-            match overview.nodes.keys().find(is_missing) {
+            match overview.missing_node() {
                 _ if overview.replication.is_some() => break,
                 None => {
                     self.change(&RegistryCommand::SetReplication(Replication::default()))
@@ -69,48 +67,32 @@ impl OperatorClient {
         let mut members = self.settings.members.clone();
         for member in &self.settings.members {
             if let Ok(status) = reply_within(TIMEOUT_S, self.client.status(member)).await {
-                let all = status.members.into_iter();
-                members = all
-                    .map(|one| Destination {
-                        member: one.id,
-                        address: one.address,
-                    })
-                    .collect();
+                members = status.destinations();
                 break;
             }
         }
-        for member in &members {
-            let reply = self.client.call_member(member, GROUPS, Vec::new().into());
-            match timeout(Duration::from_secs(TIMEOUT_S), reply).await {
-                Ok(Ok(_) | Err(CallError::Refused(RpcError::NotLeader(_) | RpcError::NotNow(_)))) => {}
-                _ => {
-                    return Err(format!(
-                        "cannot change the cluster for groups: member {} is stopped or older than 0.3.0; \
-                         start or upgrade it",
-                        member.member
-                    ));
-                }
-            }
-        }
-        Ok(())
+        member_without_groups(&self.client, &members)
+            .await
+            .map_or(Ok(()), |member| {
+                Err(format!(
+                    "cannot change the cluster for groups: member {member} is stopped or older than 0.3.0; \
+                 start or upgrade it"
+                ))
+            })
     }
 
-    /// Changes the settings of replication; `None` keeps a value.
+    /// Changes the settings of replication.
     ///
     /// # Errors
     ///
     /// Message with the cause, if groups are not enabled or a value is not allowed.
     pub async fn set_replication(
         &self,
-        replicas: Option<u8>,
-        replace_after_s: Option<u64>,
+        change: impl FnOnce(&mut Replication),
     ) -> Result<CommandOutput, String> {
         let old = self.overview().await?.replication;
-        let old = old.ok_or("groups are not enabled; run `cluster enable-groups` first")?;
-        let new = Replication {
-            replicas: replicas.unwrap_or(old.replicas),
-            replace_after_s: replace_after_s.unwrap_or(old.replace_after_s),
-        };
+        let mut new = old.ok_or("groups are not enabled; run `cluster enable-groups` first")?;
+        change(&mut new);
         self.change(&RegistryCommand::SetReplication(new)).await?;
         Ok(CommandOutput::new(settings_line(new), json!(new)))
     }
@@ -201,8 +183,9 @@ fn settings_line(settings: Replication) -> String {
     let Replication {
         replicas,
         replace_after_s,
+        min_in_sync,
     } = settings;
-    format!("replicas {replicas}, replace_after_s {replace_after_s}\n")
+    format!("replicas {replicas}, replace_after_s {replace_after_s}, min_in_sync {min_in_sync}\n")
 }
 
 fn show(overview: &Overview) -> CommandOutput {

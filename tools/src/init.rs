@@ -3,13 +3,14 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use filegrid_common::authority_directory::{AuthorityDirectory, OPERATOR, SECRETS_KEY, write_new};
 use filegrid_common::rpc::{Destination, Identity};
 use filegrid_meta::config;
+use filegrid_meta::config_files::{common_settings, member_config};
 use serde_json::json;
 
-use crate::ca::{AuthorityDirectory, SECRETS_KEY, write_new};
 use crate::output::CommandOutput;
-use crate::settings::{ADMIN_KEYS, OPERATOR};
+use crate::settings::ADMIN_KEYS;
 
 /// Creates the certificate authority, and a directory for each member and the operator.
 ///
@@ -108,26 +109,6 @@ fn operator_config(directory: &Path) -> Result<Option<toml::Table>, String> {
     known.map_err(|error| format!("{}: {error}", operator.display()))
 }
 
-/// Returns the configuration of a member.
-fn member_config(cluster: &str, members: &[String], to: &Destination) -> Result<toml::Table, String> {
-    let mut settings = common_settings(cluster, members);
-    settings.insert("data".to_owned(), "data".into());
-    let id = i64::try_from(to.member).map_err(|_| format!("member {}: too large", to.member))?;
-    settings.insert("id".to_owned(), id.into());
-    let listen = listen(to)?;
-    // Members on one machine cannot share the default port.
-    let is_local = listen.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback());
-    if is_local {
-        settings.insert("metrics".to_owned(), "127.0.0.1:0".into());
-    }
-    // Other members learn the address from this member, since it is not in the list that all have.
-    if members.is_empty() && listen != to.address {
-        settings.insert("advertise".to_owned(), to.address.clone().into());
-    }
-    settings.insert("listen".to_owned(), listen.into());
-    Ok(settings)
-}
-
 /// Configuration keys and ports of a node's listeners.
 const NODE_LISTENERS: [(&str, u16); 7] = [
     ("listen", 8080),
@@ -194,54 +175,4 @@ pub fn node(
         text,
         json!({ "directories": [made], "node": id }),
     ))
-}
-
-/// Returns the settings that members and the operator share.
-fn common_settings(cluster: &str, members: &[String]) -> toml::Table {
-    let mut table = toml::Table::new();
-    table.insert("cluster".to_owned(), cluster.into());
-    table.insert("members".to_owned(), members.to_vec().into());
-    for (key, file) in [
-        ("tls_authority", "authority.pem"),
-        ("tls_certificate", "certificate.pem"),
-        ("tls_key", "key.pem"),
-    ] {
-        table.insert(key.to_owned(), file.into());
-    }
-    table
-}
-
-/// Returns the address on which a member listens.
-///
-/// A host name may resolve to several of its addresses, so the member then listens on all.
-fn listen(member: &Destination) -> Result<String, String> {
-    let address = &member.address;
-    if address.parse::<SocketAddr>().is_ok() {
-        return Ok(address.clone());
-    }
-    let port = address
-        .rsplit_once(':')
-        .and_then(|(_, port)| port.parse::<u16>().ok());
-    let port = port.ok_or_else(|| format!("members: {address} has no port"))?;
-    Ok(format!("0.0.0.0:{port}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_that_has_a_name_listens_on_all_addresses() {
-        let at = |address: &str| {
-            listen(&Destination {
-                member: 1,
-                address: address.to_owned(),
-            })
-        };
-        assert_eq!(at("10.0.0.1:8090").as_deref(), Ok("10.0.0.1:8090"));
-        assert_eq!(at("one.example.com:8090").as_deref(), Ok("0.0.0.0:8090"));
-        for wrong in ["one.example.com", "one:port", ""] {
-            assert!(at(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -5,7 +5,6 @@ pub mod admin_client;
 pub mod association;
 pub mod backup;
 pub mod bin;
-pub mod ca;
 pub mod cli;
 pub mod client;
 pub mod cluster;

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use filegrid_common::authority_directory::OPERATOR;
 use filegrid_common::config_loader::{self, installed};
 use filegrid_common::rpc::{Destination, Identity, Security};
 use filegrid_meta::config;
@@ -12,8 +13,6 @@ use ureq::tls::TlsConfig;
 
 use crate::tls;
 
-/// Name of the operator in its certificate.
-pub(crate) const OPERATOR: &str = "operator";
 /// Keys for the operator's API. No node may get them in its configuration.
 pub(crate) const ADMIN_KEYS: [&str; 2] = ["admin", "operator_token"];
 

@@ -123,6 +123,12 @@ impl RegistryCache {
         }
     }
 
+    /// Returns a number that rises when a node returns that may have been the last primary.
+    #[must_use]
+    pub fn late_contacts(&self) -> u64 {
+        self.primary.get().map_or(0, |primary| primary.late_contacts())
+    }
+
     /// Returns true if another node may run the jobs of this one by now.
     #[must_use]
     pub fn may_be_replaced(&self) -> bool {

@@ -7,6 +7,11 @@ pub trait Primary: Send + Sync {
     /// Returns true if the backups have replied so recently that none can be primary yet.
     fn has_lease(&self) -> bool;
 
+    /// Returns the number of replicas that have accepted this primary only after it had begun to serve.
+    ///
+    /// Until then one of them may have acted as primary outside the cluster.
+    fn late_contacts(&self) -> u64;
+
     /// Returns true once all backups have confirmed this primary, after the call. Uses no clock.
     fn confirm(&self) -> BoxFuture<'static, bool>;
 }

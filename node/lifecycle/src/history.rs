@@ -28,6 +28,13 @@ pub(crate) struct DataHistory {
     known_since: u64,
     /// Periods between a last change and the next start, in order.
     gaps: Vec<Range<u64>>,
+    /// Losses of the group for which the log has ended links and skipped events.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub losses: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl DataHistory {
@@ -56,6 +63,7 @@ impl DataHistory {
     #[must_use]
     pub(crate) fn begin(now: u64, known_until: Option<u64>) -> Self {
         Self {
+            losses: 0,
             known_since: now,
             gaps: known_until.map(|from| from..now).into_iter().collect(),
         }

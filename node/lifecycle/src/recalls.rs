@@ -254,7 +254,7 @@ impl Recalls {
         let (association, key) = (file.file.association, &file.file.remote.key);
         let pause = match error {
             StoreError::Restoring { retry_after } => *retry_after,
-            StoreError::Unavailable(_) | StoreError::Behind => {
+            StoreError::Unavailable(_) | StoreError::Behind | StoreError::TooFewCopies => {
                 file.failures += 1;
                 RETRY_PAUSE * file.failures
             }

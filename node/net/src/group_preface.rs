@@ -21,6 +21,8 @@ pub enum GroupPreface {
     Clients(u64),
     /// Operations of the primary, for another replica of the group with this ID.
     Replication(u64),
+    /// Request of a machine that was invited to the cluster.
+    Invitation,
 }
 
 impl GroupPreface {
@@ -30,6 +32,7 @@ impl GroupPreface {
         let (kind, group) = match self {
             Self::Clients(group) => (1, group),
             Self::Replication(group) => (2, group),
+            Self::Invitation => (3, 0),
         };
         [MAGIC.as_slice(), &[kind], &group.to_le_bytes()].concat()
     }
@@ -40,6 +43,7 @@ impl GroupPreface {
         match kind {
             1 => Some(Self::Clients(group)),
             2 => Some(Self::Replication(group)),
+            3 => Some(Self::Invitation),
             _ => None,
         }
     }

@@ -1,41 +1,61 @@
 //! Serves the connection of a primary, as learner and then as backup.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, mpsc as blocking_channel};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
-use filegrid_base::clock;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::rpc::{Reader, Writer};
-use filegrid_store::kv::{FjallStore, KvStore as _};
+use filegrid_store::kv::KvStore as _;
 use futures::executor::block_on;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::spawn_blocking;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::file_ops;
+use crate::catch_up::Pace;
 use crate::frame::{Frame, Request, check_path, invalid, read_rows};
+use crate::hand_over::{self, SealSlot};
 use crate::limits::UNAPPLIED_MAX_BYTES;
-use crate::staging::{self, Staging};
+use crate::staging::{self, Distrusted, Staging};
+use crate::system;
+use crate::system::fs::{self, Tree};
+use crate::system::{spawn_blocking, spawn_worker};
+use crate::{file_ops, scrub};
 
 /// Connection of a node that claims to be primary.
 pub(crate) struct Greeting {
     /// ID in its certificate.
     pub node: u64,
     pub epoch: u64,
+    /// Checksums of its settings that all nodes must share.
+    pub settings: BTreeMap<String, u32>,
     pub reader: BufReader<Reader>,
     pub writer: BufWriter<Writer>,
 }
 
 /// State of a connection, shared by the threads on its disk. The directory is in use while it exists.
 pub(crate) struct Session {
-    root: PathBuf,
+    pub root: PathBuf,
     /// Free bytes that a catch-up must leave on the disk.
     spare_bytes: u64,
-    staging: Staging,
+    pub staging: Staging,
+    seal: SealSlot,
+    /// Tree of the current state, which belongs to the [`TreeWorker`].
+    tree: OnceLock<Weak<Tree>>,
+    /// Reports that `tree` is set.
+    switched: Notify,
+}
+
+/// Executes the requests for the tree in order. The tree closes before the session ends.
+struct TreeWorker {
+    tree: Option<Arc<Tree>>,
+    session: Arc<Session>,
+    results: Results,
+    has_failed: bool,
 }
 
 /// Result of a request, with its buffer: a thread keeps the memory of the buffers that it drops.
@@ -56,6 +76,8 @@ enum Stage {
     Unchanged,
     CatchingUp,
     Current,
+    /// The epoch is over.
+    Sealed,
 }
 
 /// Reason why a connection has ended.
@@ -66,12 +88,28 @@ pub(crate) enum Ended {
 }
 
 impl Session {
-    pub(crate) fn new(root: &Path, spare_bytes: u64) -> Arc<Self> {
+    pub(crate) fn new(root: &Path, spare_bytes: u64, distrusted: Distrusted, seal: SealSlot) -> Arc<Self> {
         Arc::new(Self {
             root: root.to_owned(),
             spare_bytes,
-            staging: Staging::new(root),
+            staging: Staging::new(root, distrusted),
+            seal,
+            tree: OnceLock::new(),
+            switched: Notify::new(),
         })
+    }
+
+    /// Lets the search for damage begin, with the tree of the current state.
+    fn set_tree(&self, tree: Tree) -> Arc<Tree> {
+        let tree = Arc::new(tree);
+        let _ = self.tree.set(Arc::downgrade(&tree));
+        self.switched.notify_one();
+        tree
+    }
+
+    /// Returns the tree of a replica that has caught up, while the connection lasts.
+    pub(crate) fn tree(&self) -> Option<Arc<Tree>> {
+        self.tree.get()?.upgrade()
     }
 
     /// Replies to a greeting with the ID of the replica, and executes requests. Sets `heard` at each one.
@@ -80,6 +118,7 @@ impl Session {
         mut greeting: Greeting,
         replica: u64,
         heard: &Cell<Instant>,
+        scrub_pace: Option<&Pace>,
     ) -> Ended {
         let (results, mut done) = mpsc::unbounded_channel();
         send(&results, 1, Ok(replica.to_le_bytes().to_vec()), None);
@@ -97,9 +136,18 @@ impl Session {
             }
             Ok::<_, io::Error>(Ended::Connection)
         };
+        let scrub = async {
+            self.switched.notified().await;
+            match scrub_pace {
+                Some(pace) => scrub::check_blobs(&self, pace).await,
+                None => pending().await,
+            }
+        };
         tokio::select! {
-            _ = self.receive(&mut greeting.reader, &results, heard) => Ended::Connection,
+            biased;
             ended = reply => ended.unwrap_or(Ended::Connection),
+            Err(error) = scrub => Ended::Failure(error),
+            _ = self.receive(&mut greeting.reader, &results, heard) => Ended::Connection,
         }
     }
 
@@ -109,21 +157,38 @@ impl Session {
         results: &Results,
         heard: &Cell<Instant>,
     ) -> io::Result<Infallible> {
-        let (tree, work) = blocking_channel::channel::<TreeWork>();
-        let (session, tree_results) = (Arc::clone(self), results.clone());
-        spawn_blocking(move || session.keep_tree(&work, &tree_results));
+        let (tree, work) = mpsc::unbounded_channel::<TreeWork>();
+        let mut worker = TreeWorker {
+            tree: None,
+            session: Arc::clone(self),
+            results: results.clone(),
+            has_failed: false,
+        };
+        spawn_worker(work, move |(frame, _permit)| worker.execute(&frame));
         let (room, mut stage) = (Arc::new(Semaphore::new(UNAPPLIED_MAX_BYTES)), Stage::Unchanged);
         loop {
             let mut frame = Frame::read(reader).await?;
-            heard.set(clock::monotonic());
+            heard.set(system::now());
             match (&frame.request, stage) {
                 (Some(Request::Confirm), _) => {
                     send(results, frame.number, Ok(Vec::new()), None);
                     continue;
                 }
-                (Some(Request::Begin), Stage::Unchanged) => stage = Stage::CatchingUp,
+                (Some(Request::Begin), Stage::Unchanged) => {
+                    self.seal.lock().take();
+                    stage = Stage::CatchingUp;
+                }
+                (Some(Request::Resume { epoch }), Stage::Unchanged) => {
+                    if self.seal.lock().take().is_none_or(|seal| seal.epoch != *epoch) {
+                        send(results, frame.number, Ok(vec![0]), None);
+                        continue;
+                    }
+                    stage = Stage::Current;
+                }
+                (Some(Request::Seal(_)), Stage::Current) => stage = Stage::Sealed,
                 (Some(Request::Switch), Stage::CatchingUp) => stage = Stage::Current,
-                (Some(Request::Rows | Request::Persist), _) => {}
+                (Some(Request::Rows), Stage::CatchingUp | Stage::Current)
+                | (Some(Request::CheckRows | Request::Persist), _) => {}
                 _ => {
                     let (session, results) = (Arc::clone(self), results.clone());
                     spawn_blocking(move || {
@@ -138,7 +203,7 @@ impl Session {
                 .acquire_many_owned(bytes)
                 .await
                 .map_err(io::Error::other)?;
-            // The thread ends early only after it has reported a failure.
+            // The thread ends early only with the process.
             let _ = tree.send((frame, permit));
         }
     }
@@ -148,7 +213,7 @@ impl Session {
         let staging = &self.staging;
         match (&frame.request, stage) {
             (Some(Request::Heartbeat), _) => {
-                return Ok(file_ops::free_bytes(&self.root)?.to_le_bytes().to_vec());
+                return Ok(fs::free_bytes(&self.root)?.to_le_bytes().to_vec());
             }
             (Some(Request::Read { path, offset, length }), Stage::Current) => {
                 return Ok(file_ops::read(
@@ -177,27 +242,34 @@ impl Session {
         }
         Ok(Vec::new())
     }
+}
 
-    /// Executes the requests for the tree in order, until the connection ends or one fails. Blocks.
-    fn keep_tree(&self, work: &blocking_channel::Receiver<TreeWork>, results: &Results) {
-        let mut tree = None;
-        for (frame, _permit) in work {
-            let done = self.change_tree(&mut tree, &frame, results);
-            let has_failed = done.is_err();
-            if has_failed
-                || (frame.number > 0 && !matches!(frame.request, Some(Request::Switch | Request::Persist)))
-            {
-                send(results, frame.number, done.map(|()| Vec::new()), None);
-            }
-            if has_failed {
-                return;
-            }
+impl TreeWorker {
+    /// Executes a request, unless an earlier one has failed. Blocks.
+    fn execute(&mut self, frame: &Frame) {
+        if self.has_failed {
+            return;
+        }
+        let done = self.change_tree(frame);
+        self.has_failed = done.is_err();
+        let has_replied = matches!(frame.request, Some(Request::Switch | Request::Persist));
+        if self.has_failed || (frame.number > 0 && !has_replied) {
+            send(&self.results, frame.number, done.map(|()| Vec::new()), None);
         }
     }
 
-    fn change_tree(&self, tree: &mut Option<FjallStore>, frame: &Frame, results: &Results) -> io::Result<()> {
+    fn change_tree(&mut self, frame: &Frame) -> io::Result<()> {
+        let Self {
+            tree,
+            session,
+            results,
+            ..
+        } = self;
         match (&frame.request, &tree) {
-            (Some(Request::Begin), None) => *tree = Some(self.staging.begin()?),
+            (Some(Request::Begin), None) => *tree = Some(Arc::new(session.staging.begin()?)),
+            (Some(Request::CheckRows), Some(tree)) => {
+                scrub::compare_rows(tree.snapshot().as_ref(), &frame.payload)?
+            }
             (Some(Request::Rows), Some(tree)) => {
                 let rows = read_rows(&frame.payload).ok_or_else(|| invalid("rows are malformed"))?;
                 tree.write(rows).map_err(io::Error::other)?;
@@ -213,13 +285,20 @@ impl Session {
             (Some(Request::Switch), Some(new)) => {
                 block_on(new.persist()).map_err(io::Error::other)?;
                 *tree = None;
-                let orphans = self.staging.switch()?;
+                let orphans = session.staging.switch()?;
                 // Clients wait for this reply. Rows can wait for the tree, since the log has their changes.
                 send(results, frame.number, Ok(Vec::new()), None);
                 // The start as primary finds those that remain.
-                spawn_blocking(move || orphans.iter().for_each(|blob| drop(std::fs::remove_file(blob))));
-                *tree = Some(FjallStore::open(&self.root.join("tree")).map_err(io::Error::other)?);
-                staging::recover(&self.root)?;
+                spawn_blocking(move || orphans.iter().for_each(|blob| drop(fs::remove_file(blob))));
+                *tree = Some(session.set_tree(fs::open_tree(&session.root.join("tree"))?));
+                staging::recover(&session.root)?;
+            }
+            (Some(Request::Resume { .. }), None) => {
+                *tree = Some(session.set_tree(hand_over::reopen(&session.root, &frame.payload)?));
+            }
+            (Some(Request::Seal(seal)), Some(tree)) => {
+                block_on(tree.persist()).map_err(io::Error::other)?;
+                *session.seal.lock() = Some(seal.clone());
             }
             (other, _) => return Err(invalid(&format!("unexpected request {other:?}"))),
         }

@@ -9,29 +9,31 @@
 //! Until the switch the learner keeps its old state whole, in case the primary is lost.
 
 use std::ffi::OsStr;
-use std::fs::File;
 use std::io;
-use std::ops::{ControlFlow, Range};
-use std::os::unix::fs::FileExt as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use filegrid_base::clock;
 use filegrid_store::Fingerprints;
 use filegrid_tree::View;
 use futures::channel::oneshot;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 
-use crate::blocking;
 use crate::connection::LinkRef;
-use crate::frame::{FileOp, Listed, Request, payload_of, put_row};
-use crate::limits::{CATCH_UP_PARALLEL_COUNT, CHUNK_BYTES, LAST_ROUND_MAX, ROUNDS_MAX_COUNT};
+use crate::file_ops::{Files, list};
+use crate::frame::{FileOp, Listed, Request, RowRange, payload_of, scan_rows};
+use crate::limits::{
+    CATCH_UP_PARALLEL_COUNT, CHECKED_ROWS_TIMEOUT, CHUNK_BYTES, LAST_ROUND_MAX, ROUNDS_MAX_COUNT,
+};
 use crate::link::{Changed, Payload, Phase, WHOLE};
+use crate::system::blocking;
+use crate::system::fs::File;
+use crate::{since, system};
 
-/// Limits the rate at which all catch-ups of a node copy existing data.
+/// Limits the rate at which all catch-ups or all scrubs of a node read existing data.
 pub(crate) struct Pace {
     bytes_per_s: u64,
     /// Time until which the bytes so far have used the rate.
@@ -42,12 +44,12 @@ impl Pace {
     pub(crate) fn new(bytes_per_s: u64) -> Self {
         Self {
             bytes_per_s: bytes_per_s.max(1),
-            used_until: Mutex::new(clock::monotonic()),
+            used_until: Mutex::new(system::now()),
         }
     }
 
-    async fn spend(&self, bytes: usize) {
-        let now = clock::monotonic();
+    pub(crate) async fn spend(&self, bytes: usize) {
+        let now = system::now();
         let start = {
             let mut used_until = self.used_until.lock();
             let start = now.max(*used_until);
@@ -64,13 +66,13 @@ impl Pace {
 pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
     link.call(&Request::Begin, Bytes::new()).await?;
     link.with(|link| link.enter(Phase::Copying(Changed::new())))?;
-    copy_rows(link, pace).await?;
+    send_rows(link, pace, Request::Rows, CHUNK_BYTES).await?;
     compare_all(link, pace).await?;
     copy_file(link, Path::new("state"), WHOLE, None).await?;
     for _ in 0..ROUNDS_MAX_COUNT {
-        let begun = clock::monotonic();
+        let begun = system::now();
         copy_changed(link, Phase::Copying(Changed::new())).await?;
-        if begun.elapsed() < LAST_ROUND_MAX {
+        if since(begun) < LAST_ROUND_MAX {
             break;
         }
     }
@@ -81,32 +83,46 @@ pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
     link.with(|link| link.enter(Phase::Live)).map(drop)
 }
 
-/// Sends all rows, each chunk from a snapshot of the moment at which it joins the batches of the store.
-async fn copy_rows(link: &LinkRef, pace: &Pace) -> io::Result<()> {
+/// Sends all rows, or their checksums for [`Request::CheckRows`].
+///
+/// Each chunk is from a snapshot of the moment at which it joins the batches of the store.
+pub(crate) async fn send_rows(
+    link: &LinkRef,
+    pace: &Pace,
+    request: Request,
+    chunk_bytes: usize,
+) -> io::Result<()> {
     let mut next = Some(Vec::new());
     while let Some(from) = next.take() {
-        let link = link.clone();
+        let (link, request) = (link.clone(), request.clone());
         let (applied, bytes, rest) = blocking(move || {
-            let (fill, later) = oneshot::channel();
-            let queue = || link.with(|link| link.call(&Request::Rows, Payload::Later(later)));
-            let (view, applied) = link.replicator.snapshot_in_order(queue).ok_or_else(closed)?;
-            let (mut rows, mut rest) = (Vec::new(), None);
-            let scanned = view.scan(&from, &[u8::MAX], &mut |key, value| {
-                if rows.len() >= CHUNK_BYTES {
-                    rest = Some(key.to_vec());
-                    return ControlFlow::Break(());
+            // The scan may have to pass millions of removed rows.
+            if request == Request::CheckRows {
+                let (view, begun) = (
+                    link.replicator.rows().ok_or_else(closed)?.snapshot(),
+                    system::now(),
+                );
+                let (rows, rest) = scan_rows(view.as_ref(), &from, chunk_bytes)?;
+                if since(begun) > CHECKED_ROWS_TIMEOUT {
+                    return Ok((None, rows.len(), rest));
                 }
-                put_row(&mut rows, key, Some(value));
-                ControlFlow::Continue(())
-            });
-            scanned.map_err(io::Error::other)?;
-            let bytes = rows.len();
+            }
+            let (fill, later) = oneshot::channel();
+            let queue = || link.with(|link| link.call(&request, Payload::Later(later)));
+            let (view, applied) = link.replicator.snapshot_in_order(queue).ok_or_else(closed)?;
+            let (mut payload, rest) = scan_rows(view.as_ref(), &from, chunk_bytes)?;
+            let bytes = payload.len();
+            if request == Request::CheckRows {
+                payload = serde_json::to_vec(&RowRange::of(from, &payload, rest.clone()))?;
+            }
             // Without a receiver the connection has ended.
-            let _ = fill.send(rows.into());
-            Ok((applied?, bytes, rest))
+            let _ = fill.send(payload.into());
+            Ok((Some(applied?), bytes, rest))
         })
         .await?;
-        applied.await.map_err(io::Error::other)?;
+        if let Some(applied) = applied {
+            applied.await.map_err(io::Error::other)?;
+        }
         pace.spend(bytes).await;
         next = rest;
     }
@@ -133,28 +149,12 @@ async fn compare_all(link: &LinkRef, pace: &Pace) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the names of the files and of the directories in a directory.
-pub(crate) fn list(directory: &Path) -> io::Result<(Vec<String>, Vec<String>)> {
-    let (mut files, mut directories) = (Vec::new(), Vec::new());
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        let names = if is_directory {
-            &mut directories
-        } else {
-            &mut files
-        };
-        names.extend(entry.file_name().into_string());
-    }
-    Ok((files, directories))
-}
-
 /// Copies the files of a directory that the learner lacks. Returns the directories in it.
 async fn compare(link: &LinkRef, directory: &Path, pace: &Pace) -> io::Result<Vec<PathBuf>> {
     let (replicator, path) = (Arc::clone(&link.replicator), link.replicator.root.join(directory));
     let (files, directories) = blocking(move || {
         let view = replicator.rows().ok_or_else(closed)?.snapshot();
-        let fingerprints = Fingerprints::new(view.as_ref(), &path).map_err(io::Error::other)?;
+        let fingerprints = Fingerprints::new(view.as_ref(), &Files, &path).map_err(io::Error::other)?;
         let (files, directories) = list(&path)?;
         let is_trusted = !(replicator.is_relaxed && path.ends_with("log"));
         let files = files
@@ -182,22 +182,24 @@ async fn copy_changed(link: &LinkRef, phase: Phase) -> io::Result<()> {
 }
 
 /// Gives a path on the learner the state that it has here. Only `range` differs.
+#[cfg_attr(
+    test,
+    allow(clippy::arc_with_non_send_sync, reason = "the simulation has one thread")
+)]
 async fn copy_file(link: &LinkRef, path: &Path, range: Range<u64>, pace: Option<&Pace>) -> io::Result<()> {
     let (replicator, local) = (Arc::clone(&link.replicator), link.replicator.root.join(path));
     let opened = blocking(move || {
         let is_complete = replicator
             .rows()
             .is_some_and(|rows| is_published(rows.snapshot().as_ref(), &local));
-        let file = File::open(local)?;
-        Ok((file.metadata()?, file, is_complete))
+        let file = File::open(&local)?;
+        Ok((file.size()?, Arc::new(file), is_complete))
     });
     let opened = opened.await;
     let call = async |request| link.call(&request, Bytes::new()).await.map(drop);
     let (size, file, is_complete) = match opened {
-        Ok((metadata, file, is_complete)) if metadata.is_file() => {
-            (metadata.len(), Arc::new(file), is_complete)
-        }
-        Ok(_) => {
+        Ok(opened) => opened,
+        Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
             return call(Request::File(FileOp::CreateDir(path.to_owned()))).await;
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -249,17 +251,13 @@ pub(crate) fn is_published(view: &dyn View, path: &Path) -> bool {
     let (Some(directory), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
         return false;
     };
-    !directory.ends_with("log") && Fingerprints::new(view, directory).is_ok_and(|all| all.of(name).is_some())
+    !directory.ends_with("log")
+        && Fingerprints::new(view, &Files, directory).is_ok_and(|all| all.of(name).is_some())
 }
 
 /// Reads the payload for a range. Bytes behind the end are zeros: the next round copies the truncation.
 fn read_chunk(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
-    let (mut bytes, mut done) = (vec![0; length], 0);
-    while let Some(rest) = bytes.get_mut(done..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, offset + done as u64)? {
-            0 => break,
-            read => done += read,
-        }
-    }
+    let mut bytes = vec![0; length];
+    file.read_at(&mut bytes, offset)?;
     Ok(payload_of(&bytes))
 }

@@ -1,22 +1,25 @@
 //! Requests the configurations of the groups from the metadata cluster, and proposes changes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Instant;
 
-use bytes::Bytes;
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{GROUPS, Overview};
-use filegrid_meta::raft::Client;
+use filegrid_meta::node_api::Overview;
 use tokio::sync::{Mutex, Notify};
 
-use crate::limits::{MEMBER_TIMEOUT, TICK};
+use crate::limits::{MEMBER_TIMEOUT, OVERVIEW_AGE_MAX, TICK};
+use crate::since;
+use crate::system::{self, Network};
 
 /// Client of the members for all replicas of a node.
 pub(crate) struct ClusterClient {
-    client: Client,
+    pub network: Network,
     node: u64,
     overview: RefCell<Option<Rc<Overview>>>,
+    /// Time of its arrival.
+    heard: Cell<Option<Instant>>,
     /// Held during a request for the overview, so that no older one replaces a newer one.
     turn: Mutex<()>,
     /// Wakes the replicas after a change of the overview, or of a link.
@@ -24,11 +27,12 @@ pub(crate) struct ClusterClient {
 }
 
 impl ClusterClient {
-    pub(crate) fn new(client: Client, node: u64) -> Self {
+    pub(crate) fn new(network: Network, node: u64) -> Self {
         Self {
-            client,
+            network,
             node,
             overview: RefCell::default(),
+            heard: Cell::new(None),
             turn: Mutex::default(),
             changed: Notify::new(),
         }
@@ -37,6 +41,13 @@ impl ClusterClient {
     /// Returns the last overview; `None` before the first one of this process.
     pub(crate) fn overview(&self) -> Option<Rc<Overview>> {
         self.overview.borrow().clone()
+    }
+
+    /// Returns true if the members have replied a moment ago.
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.heard
+            .get()
+            .is_some_and(|heard| since(heard) < OVERVIEW_AGE_MAX)
     }
 
     /// Waits for a change, or until timers must be checked.
@@ -48,11 +59,8 @@ impl ClusterClient {
     pub(crate) async fn refresh(&self) {
         let request = async {
             let _turn = self.turn.lock().await;
-            let reply = self
-                .client
-                .call_leader_with_timeout(GROUPS, Bytes::new(), MEMBER_TIMEOUT);
-            // Members of earlier versions refuse the request.
-            let overview: Overview = serde_json::from_slice(&reply.await.ok()?).ok()?;
+            let overview = self.network.overview().await?;
+            self.heard.set(Some(system::now()));
             if self.overview().as_deref() != Some(&overview) {
                 self.overview.replace(Some(Rc::new(overview)));
                 self.changed.notify_waiters();
@@ -70,13 +78,8 @@ impl ClusterClient {
             command,
         };
         let command = StoreCommand::Registry(RegistryCommand::ChangeGroup { id: group, change });
-        let Ok(bytes) = command.encode() else { return };
-        let proposal = self.client.propose_with_timeout(&bytes, MEMBER_TIMEOUT);
-        let result = tokio::time::timeout(2 * MEMBER_TIMEOUT, proposal).await;
-        let reply = result
-            .ok()
-            .and_then(Result::ok)
-            .and_then(|result| Reply::decode(&result.answer).ok());
+        let reply = tokio::time::timeout(2 * MEMBER_TIMEOUT, self.network.propose(&command)).await;
+        let reply = reply.ok().flatten();
         tracing::debug!(?command, ?reply, "proposed a change of a group");
         self.refresh().await;
         // A command that is refused again and again must not keep the cluster busy.

@@ -5,17 +5,16 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use filegrid_base::clock;
-use filegrid_cluster::relay::connect_to_node;
-use filegrid_common::rpc::{Reader, Security, Writer};
-use filegrid_net::GroupPreface;
+use filegrid_common::rpc::{Reader, Writer};
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::time::{sleep, timeout};
 
+use crate::Shared;
 use crate::frame::{Frame, Request, number_of};
 use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, TICK};
 use crate::link::{Link, Payload, Queues};
 use crate::replicator::Replicator;
+use crate::{since, system};
 
 /// Size of the buffers in both directions: small frames share a record of TLS and a system call.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
@@ -54,17 +53,28 @@ impl ReplicaConnection {
     /// Connects to the replica on a node, and adds its link.
     pub(crate) async fn open(
         replicator: &Arc<Replicator>,
-        security: &Security,
+        shared: &Shared,
         (node, address): (u64, &str),
         (group, epoch): (u64, u64),
     ) -> io::Result<Self> {
         let open = async {
-            let preface = GroupPreface::Replication(group).write();
-            let (reader, writer) = connect_to_node(security, node, address, &preface).await?;
+            let (reader, writer) = shared.cluster.network.connect(node, address, group).await?;
             let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
             let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
-            let greeted = clock::monotonic();
-            Frame::write(&mut writer, 1, &Request::Hello { group, epoch }.encode(), &[]).await?;
+            let greeted = system::now();
+            let settings = shared.options.shared_settings.clone();
+            Frame::write(
+                &mut writer,
+                1,
+                &Request::Hello {
+                    group,
+                    epoch,
+                    settings,
+                }
+                .encode(),
+                &[],
+            )
+            .await?;
             writer.flush().await?;
             let replica = number_of(&Frame::read(&mut reader).await?.payload)?;
             let (number, queues) = replicator.add_link(node, greeted);
@@ -126,10 +136,10 @@ async fn receive(link: &LinkRef, reader: &mut BufReader<Reader>) -> io::Result<I
 /// Sends heartbeats, whose replies renew the lease.
 async fn beat(link: &LinkRef) -> io::Result<Infallible> {
     loop {
-        let sent = clock::monotonic();
+        let sent = system::now();
         let free_bytes = number_of(&link.call(&Request::Heartbeat, Bytes::new()).await?)?;
         link.with(|link| (link.confirmed, link.free_bytes) = (sent, free_bytes))?;
-        sleep(HEARTBEAT_INTERVAL.saturating_sub(sent.elapsed())).await;
+        sleep(HEARTBEAT_INTERVAL.saturating_sub(since(sent))).await;
     }
 }
 

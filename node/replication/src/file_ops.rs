@@ -1,17 +1,15 @@
 //! Executes the operations of a primary's store on the disk of another replica. Everything here blocks.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_common::atomic_file::sync_parent;
+use filegrid_store::StoredFiles;
 
 use crate::frame::{FileOp, check_path, invalid};
 use crate::limits::PAYLOAD_MAX_BYTES;
 use crate::staging::Staging;
+use crate::system::fs::{self, File};
 
 /// Executes an operation below `root`. During a catch-up, files are those of `staging`.
 ///
@@ -29,13 +27,10 @@ pub(crate) fn execute(
     };
     match op {
         // This replica may have a file that a crash has left, and the primary has not.
-        FileOp::Create(path) => options().create(true).truncate(true).open(file(path)?).map(drop),
+        FileOp::Create(path) => File::create(&file(path)?)?.set_size(0),
         FileOp::CreateDir(path) if staging.is_some() => create_directories(&directory(path)?),
-        FileOp::CreateDir(path) => match fs::create_dir(directory(path)?) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            created => created,
-        },
-        FileOp::SyncDir(path) => File::open(directory(path)?)?.sync_all(),
+        FileOp::CreateDir(path) => create_directory(&directory(path)?),
+        FileOp::SyncDir(path) => fs::sync_dir(&directory(path)?),
         FileOp::Rename(from, to) => fs::rename(file(from)?, file(to)?),
         FileOp::Remove(path) => ignore_missing(fs::remove_file(file(path)?)),
         FileOp::Write {
@@ -45,17 +40,17 @@ pub(crate) fn execute(
             is_durable,
         } => {
             fill(payload, *length)?;
-            match write(&file(path)?, *offset, payload, *is_durable) {
+            match fs::write(&file(path)?, *offset, payload, *is_durable) {
                 // The upload was cancelled, and its removal has come first. A sync would fail.
                 written if !is_durable => ignore_missing(written),
                 written => written,
             }
         }
-        FileOp::Sync(path) => options().open(file(path)?)?.sync_data(),
+        FileOp::Sync(path) => File::open_to_write(&file(path)?)?.sync(),
         FileOp::Allocate { path, offset, length } => {
-            allocate(&options().open(file(path)?)?, *offset, *length)
+            File::open_to_write(&file(path)?)?.allocate(*offset, *length)
         }
-        FileOp::Truncate { path, length } => options().open(file(path)?)?.set_len(*length),
+        FileOp::Truncate { path, length } => File::open_to_write(&file(path)?)?.set_size(*length),
     }
 }
 
@@ -72,55 +67,64 @@ fn fill(payload: &mut AlignedBuf, length: usize) -> io::Result<()> {
     }
 }
 
-/// Writes past the page cache where that is possible: nobody reads a backup.
-fn write(path: &Path, offset: u64, bytes: &[u8], is_durable: bool) -> io::Result<()> {
-    let flags = if is_durable { libc::O_DSYNC } else { 0 };
-    let is_aligned = offset.is_multiple_of(BLOCK_BYTES as u64) && bytes.len().is_multiple_of(BLOCK_BYTES);
-    let direct = if is_aligned { libc::O_DIRECT } else { 0 };
-    let file = match options().custom_flags(flags | direct).open(path) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => options().custom_flags(flags).open(path),
-        opened => opened,
-    };
-    file?.write_all_at(bytes, offset)
-}
-
 /// Reads a range of a file; empty if that fails.
 pub(crate) fn read(path: &Path, offset: u64, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length.min(PAYLOAD_MAX_BYTES)];
-    let read = File::open(path).and_then(|file| file.read_exact_at(&mut bytes, offset));
-    read.map_or_else(|_| Vec::new(), |()| bytes)
-}
-
-pub(crate) fn options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).mode(0o600);
-    options
-}
-
-pub(crate) fn allocate(file: &File, offset: u64, length: u64) -> io::Result<()> {
-    if length == 0 {
-        return Ok(());
+    match Files.read_at(path, &mut bytes, offset) {
+        Ok(read) if read == length => bytes,
+        Ok(_) | Err(_) => Vec::new(),
     }
-    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), offset, length) {
-        // Without `fallocate`, writes allocate the space.
-        Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-        allocated => Ok(allocated?),
+}
+
+/// The files of all replicas, for their fingerprints.
+pub(crate) struct Files;
+
+impl StoredFiles for Files {
+    fn size(&self, path: &Path) -> io::Result<u64> {
+        File::open(path)?.size()
+    }
+
+    fn read_at(&self, path: &Path, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        File::open(path)?.read_at(buffer, offset)
+    }
+}
+
+/// Returns the names of the files and of the directories in a directory.
+pub(crate) fn list(directory: &Path) -> io::Result<(Vec<String>, Vec<String>)> {
+    let (mut files, mut directories) = (Vec::new(), Vec::new());
+    for (name, is_directory) in fs::list(directory)? {
+        if is_directory {
+            &mut directories
+        } else {
+            &mut files
+        }
+        .push(name);
+    }
+    Ok((files, directories))
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    match fs::create_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created,
     }
 }
 
 /// Creates a directory and those above it, durably.
 pub(crate) fn create_directories(path: &Path) -> io::Result<()> {
-    let missing: Vec<_> = path
-        .ancestors()
-        .take_while(|path| !path.as_os_str().is_empty() && !path.exists())
-        .collect();
-    fs::create_dir_all(path)?;
-    missing.into_iter().try_for_each(sync_parent)
+    let Some(parent) = path.parent() else {
+        return Ok(());
+    };
+    if fs::exists(path)? {
+        return Ok(());
+    }
+    create_directories(parent)?;
+    create_directory(path)?;
+    fs::sync_dir(parent)
 }
 
-pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
-    let disk = rustix::fs::statvfs(path)?;
-    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    fs::sync_dir(path.parent().unwrap_or(path))
 }
 
 pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

@@ -6,16 +6,20 @@
 //! has the number of its request, no JSON, and perhaps a payload. A request with the number 0 gets none. A replica that
 //! cannot execute a request closes the connection.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::ControlFlow;
 use std::path::{Component, Path, PathBuf};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_store::Fingerprint;
 use filegrid_store::kv::KvBatch;
+use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use crate::hand_over::Seal;
 use crate::limits::{PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
 
 /// Length of a value that stands for the removal of its row.
@@ -25,7 +29,13 @@ const REMOVED: u32 = u32::MAX;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// First request of a connection. The reply is the ID of the replica (8).
-    Hello { group: u64, epoch: u64 },
+    Hello {
+        group: u64,
+        epoch: u64,
+        /// Checksums of the settings that all nodes must share, by name.
+        #[serde(default)]
+        settings: BTreeMap<String, u32>,
+    },
     /// The reply is the free space of the disk in bytes (8).
     Heartbeat,
     /// The reply only shows that the sender is still primary.
@@ -40,6 +50,8 @@ pub(crate) enum Request {
     },
     /// The payload is a batch of rows. Batches apply in order.
     Rows,
+    /// The payload is a [`RowRange`] as JSON, which the rows must match after all earlier batches.
+    CheckRows,
     /// Makes all earlier rows durable.
     Persist,
     /// Begins a catch-up: rows and writes go to a new tree and to staged files.
@@ -58,6 +70,12 @@ pub(crate) enum Request {
     Discard(PathBuf),
     /// Ends a catch-up: replaces the tree and the files in one step that survives a crash.
     Switch,
+    /// Ends an epoch: makes the rows durable, and notes that the replica is as the primary has left it.
+    Seal(Seal),
+    /// Continues a replica that was sealed in an epoch, in place of a catch-up. The payload is the file `state`.
+    ///
+    /// The reply is empty, or one byte if the replica has no such seal.
+    Resume { epoch: u64 },
 }
 
 /// Operation of the store on its disk.
@@ -86,8 +104,41 @@ pub(crate) enum FileOp {
     },
 }
 
+impl FileOp {
+    /// Returns the path that the operation changes, or the first of two.
+    pub(crate) fn path(&self) -> &Path {
+        match self {
+            Self::Create(path)
+            | Self::CreateDir(path)
+            | Self::SyncDir(path)
+            | Self::Rename(path, _)
+            | Self::Remove(path)
+            | Self::Sync(path)
+            | Self::Write { path, .. }
+            | Self::Allocate { path, .. }
+            | Self::Truncate { path, .. } => path,
+        }
+    }
+}
+
 /// Name and fingerprint of a file, for [`Request::Compare`].
 pub(crate) type Listed = (String, Option<Fingerprint>);
+
+/// Checksum of consecutive rows.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RowRange {
+    pub from: Vec<u8>,
+    /// First key behind them; `None` at the end of the tree.
+    rest: Option<Vec<u8>>,
+    crc32: u32,
+}
+
+impl RowRange {
+    pub(crate) fn of(from: Vec<u8>, rows: &[u8], rest: Option<Vec<u8>>) -> Self {
+        let crc32 = crc32fast::hash(rows);
+        Self { from, rest, crc32 }
+    }
+}
 
 impl Request {
     pub(crate) fn encode(&self) -> Bytes {
@@ -199,6 +250,25 @@ pub(crate) fn put_row(to: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     to.put_u32_le(value.map_or(REMOVED, length));
     to.put_slice(key);
     to.put_slice(value.unwrap_or_default());
+}
+
+/// Encodes the rows from a key on, until they have `bytes_max`. Also returns the key of the next one. Blocks.
+pub(crate) fn scan_rows(
+    view: &dyn View,
+    from: &[u8],
+    bytes_max: usize,
+) -> io::Result<(Vec<u8>, Option<Vec<u8>>)> {
+    let (mut rows, mut rest) = (Vec::new(), None);
+    let scanned = view.scan(from, &[u8::MAX], &mut |key, value| {
+        if rows.len() >= bytes_max {
+            rest = Some(key.to_vec());
+            return ControlFlow::Break(());
+        }
+        put_row(&mut rows, key, Some(value));
+        ControlFlow::Continue(())
+    });
+    scanned.map_err(io::Error::other)?;
+    Ok((rows, rest))
 }
 
 /// Decodes the payload of [`Request::Rows`]; `None` if it is malformed.

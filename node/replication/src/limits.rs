@@ -60,6 +60,12 @@ pub const TRANSFER_DRAIN: Duration = Duration::from_secs(2);
 /// Time for which a primary tries to pass on its role.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Time for which the successor waits for the replicas that can stay in sync. Clients wait too.
+pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Age of the overview beyond which a primary keeps its role: without the members it could not even take it back.
+pub(crate) const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(750);
+
 /// Time beyond its drain after which a primary that stops no longer waits for its backups.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(10);
 
@@ -100,3 +106,18 @@ pub(crate) const ROUNDS_MAX_COUNT: usize = 20;
 
 /// Bytes of rows that a replica has received and not applied, at which it stops reading.
 pub(crate) const UNAPPLIED_MAX_BYTES: usize = 64 << 20;
+
+/// Time from the end of a catch-up to the first search for damage on the backup.
+pub(crate) const SCRUB_DELAY: Duration = Duration::from_secs(5);
+
+/// Pause between two searches for damage on a backup.
+pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(600);
+
+/// Bytes of rows that one request lets a backup compare. Changes wait while the primary reads them.
+pub(crate) const CHECKED_ROWS_BYTES: usize = 32 << 10;
+
+/// Time to read these rows beyond which they are not compared. Heartbeats would wait too.
+pub(crate) const CHECKED_ROWS_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Number of rows of blobs that a backup reads at a time when it searches for damage.
+pub(crate) const SCRUB_STEP_COUNT: usize = 1000;

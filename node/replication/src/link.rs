@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use bytes::Bytes;
-use filegrid_base::clock;
 use futures::channel::oneshot;
 use tokio::sync::mpsc;
 
@@ -14,6 +13,7 @@ use crate::frame::{FileOp, Request};
 use crate::limits::{
     BACKUP_SILENCE_MAX, DISK_STALL_MAX, LEARNER_REQUEST_MAX, LEARNER_SILENCE_MAX, REQUEST_MAX,
 };
+use crate::{since, system};
 
 /// Range that stands for all bytes of a file.
 pub(crate) const WHOLE: Range<u64> = 0..u64::MAX;
@@ -92,7 +92,7 @@ impl Link {
             bulk,
             pending: BTreeMap::new(),
             last_request: 0,
-            heard: clock::monotonic(),
+            heard: system::now(),
             progressed: greeted,
         };
         let queues = Queues {
@@ -136,7 +136,7 @@ impl Link {
         self.last_request += 1;
         let pending = Pending {
             reply,
-            since: clock::monotonic(),
+            since: system::now(),
             is_file_op: matches!(request, Request::File(_)),
         };
         self.pending.insert(self.last_request, pending);
@@ -165,7 +165,7 @@ impl Link {
         match std::mem::replace(&mut self.phase, phase) {
             Phase::Copying(changed) => return changed,
             Phase::Switching(held) => {
-                self.progressed = clock::monotonic();
+                self.progressed = system::now();
                 held.into_iter()
                     .for_each(|(message, is_bulk)| self.queue(message, is_bulk));
             }
@@ -201,7 +201,7 @@ impl Link {
 
     /// Passes on the reply to a request.
     pub(crate) fn receive(&mut self, number: u64, payload: Bytes) {
-        self.heard = clock::monotonic();
+        self.heard = system::now();
         if let Some(pending) = self.pending.remove(&number) {
             if pending.is_file_op {
                 self.progressed = self.heard;
@@ -218,19 +218,19 @@ impl Link {
         } else {
             (LEARNER_SILENCE_MAX, LEARNER_REQUEST_MAX)
         };
-        if self.heard.elapsed() > silence_max {
+        if since(self.heard) > silence_max {
             return Err("it is silent");
         }
         let mut pending = self.pending.values();
         if pending
             .clone()
             .next()
-            .is_some_and(|oldest| oldest.since.elapsed() > request_max)
+            .is_some_and(|oldest| since(oldest.since) > request_max)
         {
             return Err("it has not executed a request in time");
         }
         let oldest_op = pending.find(|pending| pending.is_file_op);
-        let is_stalled = oldest_op.is_some_and(|op| op.since.max(self.progressed).elapsed() > DISK_STALL_MAX);
+        let is_stalled = oldest_op.is_some_and(|op| since(op.since.max(self.progressed)) > DISK_STALL_MAX);
         if is_stalled && matches!(self.phase, Phase::Live) {
             return Err("its disk completes no write");
         }

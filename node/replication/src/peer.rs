@@ -6,14 +6,17 @@ use std::io;
 use std::rc::Rc;
 use std::time::Instant;
 
-use filegrid_base::{clock, metrics};
+use filegrid_base::metrics;
 use tokio::time::sleep;
 
 use crate::catch_up::catch_up;
 use crate::connection::{LinkRef, ReplicaConnection};
 use crate::limits::{CATCH_UP_BACKOFF, RECONNECT_PAUSE};
 use crate::primary::Lead;
-use crate::rules::{Contact, PeerView, may_release};
+use crate::rules::{Contact, PeerView, Rule, may_release};
+use crate::scrub::check_rows;
+use crate::system::is_broken;
+use crate::{since, system};
 
 /// Another replica of a group whose primary is on this node.
 pub(crate) struct Peer {
@@ -29,7 +32,7 @@ impl Peer {
         Rc::new(Self {
             node,
             contact: Cell::new(Contact::Down),
-            since: Cell::new(clock::monotonic()),
+            since: Cell::new(system::now()),
             promoted_at: Cell::new(None),
         })
     }
@@ -37,13 +40,18 @@ impl Peer {
     pub(crate) fn view(&self) -> PeerView {
         PeerView {
             contact: self.contact.get(),
-            age: self.since.get().elapsed(),
+            age: since(self.since.get()),
         }
     }
 
     fn set(&self, lead: &Lead, contact: Contact) {
-        self.contact.set(contact);
-        self.since.set(clock::monotonic());
+        // A replica whose catch-ups keep failing is missing as much as one that is down.
+        if [self.contact.replace(contact), contact]
+            .iter()
+            .any(|one| matches!(one, Contact::Current(_)))
+        {
+            self.since.set(system::now());
+        }
         lead.replica.shared.cluster.changed.notify_waiters();
     }
 
@@ -51,23 +59,26 @@ impl Peer {
     pub(crate) async fn run(self: Rc<Self>, lead: Rc<Lead>, epoch: u64) {
         let (shared, group) = (&lead.replica.shared, lead.replica.group);
         let (name, node) = (format!("{group:016x}"), format!("{:016x}", self.node));
-        let mut backoff = CATCH_UP_BACKOFF;
+        let (mut backoff, mut is_fenced) = (CATCH_UP_BACKOFF, false);
         loop {
             let overview = shared.cluster.overview().unwrap_or_default();
             let address = overview
                 .nodes
                 .get(&self.node)
                 .map_or("", |node| node.relay.as_str());
-            let (replicator, security) = (&lead.replicator, &shared.options.security);
             let connection =
-                ReplicaConnection::open(replicator, security, (self.node, address), (group, epoch));
+                ReplicaConnection::open(&lead.replicator, shared, (self.node, address), (group, epoch));
             let Ok(connection) = connection.await else {
                 sleep(RECONNECT_PAUSE).await;
                 continue;
             };
+            if !std::mem::replace(&mut is_fenced, true) && lead.is_serving.get() {
+                lead.replicator.note_late_contact();
+            }
             self.set(&lead, Contact::Up);
             let (link, id) = (connection.link.clone(), connection.replica);
             let Err(error) = tokio::select! {
+                biased;
                 failed = connection.run() => failed,
                 failed = self.promote(&lead, &link, id) => failed,
             };
@@ -84,22 +95,39 @@ impl Peer {
         }
     }
 
-    /// Lets the replica catch up once the node serves the group.
+    /// Makes the replica current, and then searches it for damage.
     async fn promote(&self, lead: &Lead, link: &LinkRef, id: u64) -> io::Result<Infallible> {
+        let shared = &lead.replica.shared;
+        if lead.heirs.resume(self.node, link).await? {
+            // It is in sync as a learner is whose promotion has succeeded.
+            self.promoted_at.set(Some(0));
+        } else {
+            self.catch_up(lead, link).await?;
+        }
+        self.set(lead, Contact::Current(id));
+        match &shared.scrub_pace {
+            Some(pace) if !is_broken(Rule::CatchUpFirst) => check_rows(link, pace).await,
+            Some(_) | None => std::future::pending().await,
+        }
+    }
+
+    /// Lets the replica catch up once the node serves the group.
+    async fn catch_up(&self, lead: &Lead, link: &LinkRef) -> io::Result<()> {
         let shared = &lead.replica.shared;
         while !lead.is_serving.get() {
             shared.cluster.tick().await;
         }
-        let begun = clock::monotonic();
-        catch_up(link, &shared.pace).await?;
+        let begun = system::now();
+        if !is_broken(Rule::CatchUpFirst) {
+            catch_up(link, &shared.catch_up_pace).await?;
+        }
         tracing::info!(
             group = format!("{:016x}", lead.replica.group),
             node = format!("{:016x}", self.node),
-            duration_ms = begun.elapsed().as_millis(),
+            duration_ms = since(begun).as_millis(),
             "a replica has caught up"
         );
-        self.set(lead, Contact::Current(id));
-        std::future::pending().await
+        Ok(())
     }
 
     /// Lets the store continue without the replica, once that cannot become primary.

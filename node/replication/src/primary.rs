@@ -8,22 +8,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use filegrid_base::clock;
 use filegrid_common::registry::{Group, ReplicaCommand};
+use filegrid_store::kv::KvStore;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
+use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
-    CLOSE_TIMEOUT, FAILED_START_PAUSE, RETURN_DELAY, RETURN_DELAY_MAX, STOP_GRACE, TICK, TRANSFER_DRAIN,
-    TRANSFER_TIMEOUT,
+    CLOSE_TIMEOUT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX, STOP_GRACE, TICK,
+    TRANSFER_DRAIN, TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
 use crate::replica::Replica;
 use crate::replicator::Replicator;
-use crate::rules::Situation;
+use crate::rules::{Contact, Situation};
+use crate::staging;
+use crate::system::blocking;
 use crate::term::{Progress, Term};
-use crate::{blocking, staging};
+use crate::{since, system};
 
 /// Time for which the node that has created a group must be current before it gets the role back.
 #[derive(Default)]
@@ -34,13 +37,13 @@ impl ReturnDelay {
         let recent = self
             .0
             .get()
-            .filter(|(_, moved)| moved.elapsed() < 2 * RETURN_DELAY_MAX);
+            .filter(|(_, moved)| since(*moved) < 2 * RETURN_DELAY_MAX);
         recent.map_or(RETURN_DELAY, |(delay, _)| delay)
     }
 
     fn note_move(&self) {
         self.0
-            .set(Some((RETURN_DELAY_MAX.min(4 * self.get()), clock::monotonic())));
+            .set(Some((RETURN_DELAY_MAX.min(4 * self.get()), system::now())));
     }
 }
 
@@ -53,6 +56,7 @@ pub(crate) struct Lead {
     pub replicator: Arc<Replicator>,
     /// True from the moment at which the node serves clients.
     pub is_serving: Cell<bool>,
+    pub heirs: Heirs,
     start: u64,
     /// ID of the replica at the start. It changes if the directory is lost.
     id: u64,
@@ -79,9 +83,18 @@ enum End {
 /// Serves the group under the start with a nonce, until the role or the process ends.
 pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
     let (opener, is_open) = watch::channel(false);
+    let (group, node) = (replica.configuration(), replica.shared.options.node);
+    let is_in_sync = |other: &u64| {
+        *other != node
+            && group
+                .as_ref()
+                .is_some_and(|group| group.in_sync.contains_key(other))
+    };
+    let seal = replica.seal.lock().take();
     let lead = Rc::new(Lead {
+        heirs: Heirs::of(seal, is_in_sync),
         replica: Rc::clone(replica),
-        replicator: Replicator::new(&replica.directory, &replica.shared.options),
+        replicator: Replicator::new(&replica.directory(), &replica.shared.options),
         is_serving: Cell::new(false),
         start,
         id: replica.id(),
@@ -93,7 +106,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
     });
     let term = Term {
         group: replica.group,
-        directory: replica.directory.clone(),
+        directory: replica.directory(),
         start,
         is_claimed,
         has_others: lead
@@ -104,6 +117,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
         is_open,
     };
     let has_failed = tokio::select! {
+        biased;
         has_failed = lead.serve(term) => has_failed,
         never = lead.keep_configuration() => match never {},
     };
@@ -192,8 +206,16 @@ impl Lead {
                 Duration::ZERO
             }
             End::Transfer => {
+                tracing::info!(group = name, "passing on the role of primary");
                 replica.return_delay.note_move();
                 TRANSFER_DRAIN
+            }
+            // All clients of the group wait until the role has moved.
+            End::Exit
+                if shared.cluster.is_reachable()
+                    && self.decide(|now| now.successor().is_some()) == Some(true) =>
+            {
+                TRANSFER_DRAIN.min(shared.options.drain)
             }
             End::Exit => shared.options.drain,
         };
@@ -204,20 +226,49 @@ impl Lead {
             }
             std::future::pending().await
         };
-        tokio::select! {
-            _ = shared.run(move |runner| runner.stop(group, drain)) => {}
-            () = give_up => {}
+        let is_planned = matches!(end, End::Transfer | End::Exit) && !self.peers.borrow().is_empty();
+        let rows = self.replicator.rows().filter(|_| is_planned);
+        let is_closed = tokio::select! {
+            biased;
+            is_closed = shared.runner().stop(group, drain) => is_closed,
+            () = give_up => false,
+        };
+        if let Some(rows) = &rows
+            && is_closed
+        {
+            let _ = timeout(TRANSFER_TIMEOUT, self.seal(Arc::clone(rows))).await;
         }
+        // The tree closes with the last reference.
+        let _ = blocking(move || Ok(rows.map(drop))).await;
         let _ = timeout(TRANSFER_TIMEOUT, self.transfer(matches!(end, End::Failure(_)))).await;
         matches!(end, End::Failure(_))
     }
 
+    /// Lets the replicas that are current stay in sync with the next primary. The logs must be closed.
+    async fn seal(&self, rows: Arc<dyn KvStore>) {
+        let Some(group) = self.configuration().filter(|group| group.in_sync.len() > 1) else {
+            return;
+        };
+        let is_running = |node: &u64| *node != group.primary || !self.replica.shared.stop.is_stopped();
+        let seal = Seal {
+            epoch: group.epoch,
+            holders: group.in_sync.keys().copied().filter(is_running).collect(),
+        };
+        if seal_all(&self.replicator, rows, &seal).await {
+            *self.replica.seal.lock() = Some(seal);
+        }
+    }
+
     async fn start_node(&self, term: Term) -> Result<(), String> {
+        let (cluster, begun) = (&self.replica.shared.cluster, system::now());
+        while self.heirs.are_awaited() && since(begun) < HAND_OVER_TIMEOUT {
+            cluster.tick().await;
+        }
+        self.heirs.give_up();
         let directory = term.directory.clone();
         let recovered = blocking(move || staging::recover(&directory)).await;
         recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
-        let started = self.replica.shared.run(|runner| runner.start(term)).await;
-        started.unwrap_or_else(|| Err("the start has panicked".to_owned()))?;
+        self.replica.shared.runner().start(term).await?;
         self.is_serving.set(true);
         self.replica.shared.cluster.changed.notify_waiters();
         if let Some(group) = self.configuration() {
@@ -242,7 +293,8 @@ impl Lead {
             if shared.stop.is_stopped() {
                 return End::Exit;
             }
-            if self.decide(|now| now.should_transfer(replica.return_delay.get())) == Some(true) {
+            let should_transfer = self.decide(|now| now.should_transfer(replica.return_delay.get()));
+            if should_transfer == Some(true) && shared.cluster.is_reachable() {
                 return End::Transfer;
             }
             shared.cluster.tick().await;
@@ -312,8 +364,18 @@ impl Lead {
             self.end();
             return None;
         }
+        let settings = self
+            .replica
+            .shared
+            .cluster
+            .overview()
+            .and_then(|overview| overview.replication);
+        if let Some((settings, group)) = settings.zip(group.as_ref()) {
+            self.replicator
+                .require_copies(settings.min_in_sync, group.in_sync.keys().copied().collect());
+        }
         if is_recovered
-            && group.as_ref().is_none_or(|group| group.in_sync.len() == 1)
+            && group.as_ref().is_none_or(|group| self.has_all_in_sync(group))
             && let Some(opener) = &*self.opener.borrow()
         {
             opener.send_replace(true);
@@ -322,9 +384,14 @@ impl Lead {
             return self.first_claim(is_current);
         };
         self.connect(&group);
-        let command = self
-            .decide(|now| now.next_command())?
-            .filter(|_| is_current && is_recovered)?;
+        let next = |now: &Situation<'_>| {
+            if is_recovered {
+                now.next_command()
+            } else {
+                now.command_during_recovery()
+            }
+        };
+        let command = self.decide(next)?.filter(|_| is_current)?;
         if let ReplicaCommand::AddInSync { node, .. } = &command {
             self.peers
                 .borrow()
@@ -334,6 +401,20 @@ impl Lead {
                 .set(Some(group.version));
         }
         Some((group.version, command))
+    }
+
+    /// Returns true if each replica that counts as in sync executes the operations of this epoch.
+    fn has_all_in_sync(&self, group: &Group) -> bool {
+        let peers = self.peers.borrow();
+        let is_current = |node, id| {
+            peers
+                .get(node)
+                .is_some_and(|(peer, _)| peer.view().contact == Contact::Current(id))
+        };
+        group
+            .in_sync
+            .iter()
+            .all(|(node, id)| *node == group.primary || is_current(node, *id))
     }
 
     /// Returns the command that gives the epoch to a start that has begun without it, or creates the group.

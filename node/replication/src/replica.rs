@@ -7,24 +7,31 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use filegrid_base::{clock, metrics};
-use filegrid_common::credentials::random_node;
+use filegrid_base::metrics;
 use filegrid_common::registry::{Group, ReplicaCommand};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::backup::{Ended, Greeting, Session};
+use crate::hand_over::SealSlot;
 use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX, REMOVED_KEEP};
 use crate::primary::{self, ReturnDelay};
 use crate::replica_file::ReplicaFile;
-use crate::{Shared, blocking};
+use crate::rules::Rule;
+use crate::staging::Distrusted;
+use crate::system::{blocking, fs, is_broken, random_id};
+use crate::{Shared, placement};
+use crate::{since, system};
 
 /// The replica of one group on this node.
 pub(crate) struct Replica {
     pub shared: Rc<Shared>,
     /// ID of the group.
     pub group: u64,
-    pub directory: PathBuf,
+    /// Directory of the replica. That of another node's group is chosen when its file is first stored.
+    directory: RefCell<PathBuf>,
+    distrusted: Distrusted,
+    pub seal: SealSlot,
     file: RefCell<ReplicaFile>,
     /// Held by the thread that writes the file, which outlives a cancelled [`Self::store`].
     writing: Arc<Mutex<()>>,
@@ -58,23 +65,34 @@ impl Following {
 }
 
 impl Replica {
-    pub(crate) fn new(shared: &Rc<Shared>, group: u64, stored: Option<ReplicaFile>) -> io::Result<Rc<Self>> {
+    pub(crate) fn new(
+        shared: &Rc<Shared>,
+        group: u64,
+        stored: Option<(PathBuf, ReplicaFile)>,
+    ) -> io::Result<Rc<Self>> {
+        let (directory, stored) = stored.unzip();
         Ok(Rc::new(Self {
             shared: Rc::clone(shared),
             group,
-            directory: shared.options.directory_of(group),
+            directory: RefCell::new(directory.unwrap_or_else(|| shared.options.data.clone())),
+            distrusted: Distrusted::default(),
+            seal: SealSlot::default(),
             is_stored: Cell::new(stored.is_some()),
             file: RefCell::new(stored.map_or_else(ReplicaFile::fresh, Ok)?),
             writing: Arc::default(),
-            checked: Cell::new(clock::monotonic()),
+            checked: Cell::new(system::now()),
             reported: RefCell::default(),
-            paused_until: Cell::new(clock::monotonic()),
+            paused_until: Cell::new(system::now()),
             return_delay: ReturnDelay::default(),
         }))
     }
 
     pub(crate) fn id(&self) -> u64 {
         self.file.borrow().id
+    }
+
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.directory.borrow().clone()
     }
 
     /// Returns true if this node has created the group.
@@ -96,7 +114,7 @@ impl Replica {
 
     /// Leaves the role to other replicas for some time.
     pub(crate) fn pause_claims(&self, pause: Duration) {
-        self.paused_until.set(clock::monotonic() + pause);
+        self.paused_until.set(system::now() + pause);
     }
 
     /// Runs until the node stops.
@@ -104,7 +122,7 @@ impl Replica {
         // Nobody can have replaced the only replica, so it needs no cluster to start.
         let mut needs_claim = !self.is_own() || self.file.borrow().has_others();
         while !self.shared.stop.is_stopped() {
-            let Ok(start) = random_node() else {
+            let Ok(start) = random_id() else {
                 return self
                     .shared
                     .options
@@ -124,7 +142,7 @@ impl Replica {
     /// Returns false unless the replica has the confirmed configuration of the last overview.
     pub(crate) async fn observe(&self) -> bool {
         let (cluster, node) = (&self.shared.cluster, self.shared.options.node);
-        if self.checked.get().elapsed() >= HEARTBEAT_INTERVAL {
+        if since(self.checked.get()) >= HEARTBEAT_INTERVAL {
             self.check_directory().await;
         }
         let (Some(overview), known) = (cluster.overview(), self.configuration()) else {
@@ -167,19 +185,49 @@ impl Replica {
 
     /// Gives the replica a new ID if its directory was lost.
     async fn check_directory(&self) {
-        self.checked.set(clock::monotonic());
+        self.checked.set(system::now());
         if !self.is_stored.get() {
             return;
         }
-        let path = ReplicaFile::path(&self.directory);
-        if blocking(move || path.try_exists())
+        let path = ReplicaFile::path(&self.directory());
+        if blocking(move || fs::exists(&path))
             .await
             .is_ok_and(|exists| !exists)
-            && let Ok(fresh) = ReplicaFile::fresh()
         {
             self.report("the directory of a replica was removed; the replica begins anew");
+            self.begin_anew();
+        }
+    }
+
+    /// Gives the replica a new ID, and forgets its files.
+    fn begin_anew(&self) {
+        self.seal.lock().take();
+        if let Ok(fresh) = ReplicaFile::fresh() {
             self.file.replace(fresh);
             self.is_stored.set(false);
+        }
+    }
+
+    /// Lets a learner whose disk has failed begin anew on another one.
+    async fn leave_failed_disk(&self) {
+        let (options, directory, group) = (&self.shared.options, self.directory(), self.group);
+        // The files of a replica in sync may be the last ones, and the disk may return.
+        let is_learner = || {
+            self.configuration()
+                .is_some_and(|group| group.learners.contains(&options.node))
+        };
+        if self.is_own() || options.more_data.is_empty() || !is_learner() {
+            return;
+        }
+        let shelves = placement::shelves(options);
+        let has_better = blocking(move || {
+            let has_failed = placement::probe(&directory, group)
+                .is_err_and(|error| error.kind() != io::ErrorKind::StorageFull);
+            Ok(has_failed && placement::choose(&shelves, group)? != directory)
+        });
+        if has_better.await.unwrap_or(false) && is_learner() {
+            self.report("the disk of a replica has failed; the replica begins anew on another one");
+            self.begin_anew();
         }
     }
 
@@ -187,17 +235,27 @@ impl Replica {
     pub(crate) async fn store(&self, group: Option<Group>) -> bool {
         let writing = Arc::clone(&self.writing).lock_owned().await;
         self.check_directory().await;
-        let (file, directory) = (ReplicaFile { id: self.id(), group }, self.directory.clone());
-        let stored = file.clone();
+        let (file, id) = (ReplicaFile { id: self.id(), group }, self.group);
+        let (stored, mut directory) = (file.clone(), self.directory());
+        let shelves =
+            (!self.is_own() && !self.is_stored.get()).then(|| placement::shelves(&self.shared.options));
         let write = move || {
             let _writing = writing;
-            stored.write(&directory)
+            if let Some(shelves) = shelves {
+                directory = placement::choose(&shelves, id)?;
+            }
+            stored.write(&directory).map(|()| directory)
         };
-        if let Err(error) = blocking(write).await {
-            self.report(&format!("cannot store the configuration of a group: {error}"));
-            // A full disk must not stop a group. The stored configuration already makes a start ask the cluster.
-            if !self.is_stored.get() || !self.file.borrow().has_others() {
-                return false;
+        match blocking(write).await {
+            // The replica has begun anew meanwhile.
+            _ if self.id() != file.id => return false,
+            Ok(directory) => drop(self.directory.replace(directory)),
+            Err(error) => {
+                self.report(&format!("cannot store the configuration of a group: {error}"));
+                // A full disk must not stop a group. The stored configuration already makes a start ask the cluster.
+                if !self.is_stored.get() || !self.file.borrow().has_others() {
+                    return false;
+                }
             }
         }
         self.is_stored.set(true);
@@ -207,7 +265,7 @@ impl Replica {
 
     /// Serves the primary until this replica has the epoch for `start`. Returns false if the node stops.
     async fn follow(self: &Rc<Self>, greetings: &mut mpsc::Receiver<Greeting>, start: u64) -> bool {
-        let (shared, begun) = (&self.shared, clock::monotonic());
+        let (shared, begun) = (&self.shared, system::now());
         let (heard, mut epoch) = (Rc::new(Cell::new(begun)), 0);
         let (mut following, mut greeting) = (Following::default(), None::<Greeting>);
         let (mut needs_standby, mut has_claimed, mut was_silent) = (self.is_own(), false, false);
@@ -216,7 +274,7 @@ impl Replica {
             let group = self.observe().await.then(|| self.configuration()).flatten();
             let known_epoch = self.configuration().map_or(0, |group| group.epoch);
             if std::mem::replace(&mut epoch, known_epoch) != epoch {
-                heard.set(clock::monotonic());
+                heard.set(system::now());
             }
             if following
                 .task
@@ -252,12 +310,13 @@ impl Replica {
                 Some(_) => {}
                 None => greeting = None,
             }
-            let is_decided = shared.cluster.overview().is_some() || begun.elapsed() >= FIRST_OVERVIEW_WAIT;
+            let is_decided = shared.cluster.overview().is_some() || since(begun) >= FIRST_OVERVIEW_WAIT;
             if needs_standby && is_decided && !is_claiming {
                 needs_standby = false;
-                shared.run(|runner| runner.stand_by()).await;
+                shared.runner().stand_by().await;
             }
             tokio::select! {
+                biased;
                 () = shared.cluster.tick() => {}
                 Some(next) = greetings.recv() => greeting = Some(next),
             }
@@ -269,15 +328,16 @@ impl Replica {
     /// Returns true if this replica should request to become primary.
     fn may_claim(&self, group: &Group, heard: Instant) -> bool {
         let node = self.shared.options.node;
-        let may_lead = group.may_lead(node, self.id());
+        let may_lead =
+            group.may_lead(node, self.id()) || (is_broken(Rule::OnlyInSyncLeads) && group.has_replica(node));
         if !may_lead && group.in_sync.keys().eq([&node]) {
             self.report(
                 "the only replica of a group that was in sync has lost its data; \
                  choose one with `filegridctl group force-primary`",
             );
         }
-        let is_due = group.primary == node || heard.elapsed() >= PRIMARY_SILENCE_MAX;
-        may_lead && is_due && clock::monotonic() >= self.paused_until.get()
+        let is_due = group.primary == node || since(heard) >= PRIMARY_SILENCE_MAX;
+        may_lead && is_due && system::now() >= self.paused_until.get()
     }
 
     async fn claim(&self, group: &Group, start: u64) {
@@ -309,16 +369,29 @@ impl Replica {
             *greeting = None;
             return self.shared.cluster.refresh().await;
         }
-        heard.set(clock::monotonic());
+        heard.set(system::now());
         let Some(greeting) = greeting.take_if(|_| following.stop()) else {
             return;
         };
-        let session = Session::new(&self.directory, self.shared.options.low_water_bytes);
+        let (distrusted, seal) = (Arc::clone(&self.distrusted), Arc::clone(&self.seal));
+        let session = Session::new(
+            &self.directory(),
+            self.shared.options.low_water_bytes,
+            distrusted,
+            seal,
+        );
         following.session = Arc::downgrade(&session);
         let (replica, heard, id) = (Rc::clone(self), Rc::clone(heard), self.id());
         let task = spawn_local(async move {
-            match session.serve(greeting, id, &heard).await {
-                Ended::Failure(error) => replica.report(&format!("cannot write a replica: {error}")),
+            let _alarm = replica.compare_settings(&greeting);
+            match session
+                .serve(greeting, id, &heard, replica.shared.scrub_pace.as_ref())
+                .await
+            {
+                Ended::Failure(error) => {
+                    replica.report(&format!("a replica must catch up again: {error}"));
+                    replica.leave_failed_disk().await;
+                }
                 // The primary may have passed on its role.
                 Ended::Connection => replica.shared.cluster.refresh().await,
             }
@@ -326,21 +399,35 @@ impl Replica {
         following.task = Some((task, (group.epoch, id)));
     }
 
+    /// Reports settings that differ from those of the primary. The metric shows them while the result exists.
+    fn compare_settings(&self, greeting: &Greeting) -> Option<metrics::SettingsAlarm> {
+        let differs =
+            |(name, own): &(&String, &u32)| greeting.settings.get(*name).is_some_and(|theirs| theirs != *own);
+        let settings = self.shared.options.shared_settings.iter();
+        let names: Vec<_> = settings.filter(differs).map(|(name, _)| name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            tracing::warn!(
+                node = format!("{:016x}", greeting.node),
+                settings = names.join(", "),
+                "settings differ from those of another node, which clients notice after a failover; make them equal"
+            );
+            metrics::SettingsAlarm::raise()
+        })
+    }
+
     /// Removes the directory of a replica that its group has dropped long ago.
     async fn remove_when_old(&self) {
         if !self.is_stored.get() {
             return;
         }
-        let directory = self.directory.clone();
+        let directory = self.directory();
         let removed = blocking(move || {
-            let age = ReplicaFile::path(&directory).metadata()?.modified()?.elapsed();
-            let is_old = age.is_ok_and(|age| age >= REMOVED_KEEP);
-            is_old.then(|| std::fs::remove_dir_all(&directory)).transpose()
+            let is_old = fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
+            is_old.then(|| fs::remove_dir_all(&directory)).transpose()
         });
-        if let (Ok(Some(())), Ok(fresh)) = (removed.await, ReplicaFile::fresh()) {
-            tracing::info!(path = %self.directory.display(), "removed the files of a former replica");
-            self.file.replace(fresh);
-            self.is_stored.set(false);
+        if let Ok(Some(())) = removed.await {
+            tracing::info!(path = %self.directory().display(), "removed the files of a former replica");
+            self.begin_anew();
         }
     }
 }

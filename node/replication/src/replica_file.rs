@@ -3,13 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use filegrid_common::atomic_file;
-use filegrid_common::credentials::random_node;
-use filegrid_common::data_version::require_groups;
 use filegrid_common::registry::Group;
 use serde::{Deserialize, Serialize};
 
 use crate::file_ops::create_directories;
+use crate::system::{fs, new_replica_id};
 
 /// Contents of the file, as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,13 +24,13 @@ impl ReplicaFile {
 
     /// Returns a replica that nobody knows.
     pub(crate) fn fresh() -> io::Result<Self> {
-        let id = random_node().map_err(io::Error::other)?;
+        let id = new_replica_id()?;
         Ok(Self { id, group: None })
     }
 
     /// Reads the file; `None` if it is missing. Blocks.
     pub(crate) fn read(directory: &Path) -> io::Result<Option<Self>> {
-        match std::fs::read(Self::path(directory)) {
+        match fs::read(Self::path(directory)) {
             Ok(json) => Ok(Some(serde_json::from_slice(&json)?)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -42,8 +40,8 @@ impl ReplicaFile {
     /// Creates or replaces the file durably. Blocks.
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
         create_directories(directory)?;
-        require_groups(directory).map_err(io::Error::other)?;
-        atomic_file::replace(&Self::path(directory), &serde_json::to_vec(self)?)
+        fs::require_groups(directory)?;
+        fs::replace(&Self::path(directory), &serde_json::to_vec(self)?)
     }
 
     /// Returns true if the group has other replicas, so that only the cluster knows which one is primary.

@@ -36,10 +36,14 @@ struct ReplicatedFile {
 impl Replicator {
     /// Runs an operation here, and on the other replicas if it has succeeded.
     async fn after<T>(&self, op: FileOp, local: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        let mut sent = self.begin()?;
-        let done = local.await?;
-        self.send(&mut sent, &Request::File(op), Bytes::new);
-        sent.wait().await.map(|()| done)
+        let (mut sent, finish) = (self.begin()?, self.track(&op));
+        let done = local.await;
+        if done.is_ok() {
+            self.send(&mut sent, &Request::File(op), Bytes::new);
+            sent.wait().await?;
+        }
+        finish();
+        done
     }
 
     /// Runs a sync here and on the other replicas at the same time.
@@ -121,7 +125,11 @@ impl Disk for ReplicatedDisk {
         })
     }
 
-    fn read_replica<'a>(&'a self, path: &'a Path, range: Range<u64>) -> Fut<'a, Option<Bytes>> {
+    fn lacks_copies(&self) -> bool {
+        self.replicator.lacks_copies()
+    }
+
+    fn read_replica<'a>(&'a self, index: usize, path: &'a Path, range: Range<u64>) -> Fut<'a, Option<Bytes>> {
         Box::pin(async move {
             let length = usize::try_from(range.end - range.start).ok()?;
             let request = Request::Read {
@@ -129,7 +137,7 @@ impl Disk for ReplicatedDisk {
                 offset: range.start,
                 length,
             };
-            let bytes = self.replicator.call_any(&request)?.await.ok()?;
+            let bytes = self.replicator.call_one(index, &request)?.await.ok()?;
             (bytes.len() == length).then_some(bytes)
         })
     }
@@ -146,19 +154,20 @@ impl DiskFile for ReplicatedFile {
                 Ok(sent) => sent,
                 Err(error) => return (Err(error), buffer),
             };
-            let request = Request::File(FileOp::Write {
+            let op = FileOp::Write {
                 path: self.path.clone(),
                 offset,
                 length: buffer.len(),
                 is_durable: self.is_durable,
-            });
+            };
+            let (finish, request) = (self.replicator.track(&op), Request::File(op));
             self.replicator.send(&mut sent, &request, || payload_of(&buffer));
             let (written, buffer) = self.local.write_at(buffer, offset).await;
             if written.is_err() {
                 return (written, buffer);
             }
             self.replicator.send(&mut sent, &request, || payload_of(&buffer));
-            (sent.wait().await, buffer)
+            (sent.wait().await.map(|()| finish()), buffer)
         })
     }
 

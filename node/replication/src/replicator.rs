@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
-use filegrid_base::clock;
 use filegrid_base::primary::Primary;
 use filegrid_store::kv::{KvBatch, KvError, KvStore};
 use filegrid_tree::View;
@@ -16,9 +15,10 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 
 use crate::ReplicaOptions;
-use crate::frame::{Request, put_row};
+use crate::frame::{FileOp, Request, put_row};
 use crate::limits::LEASE;
 use crate::link::{Awaited, Link, Phase, Queues};
+use crate::system;
 
 /// Links of a primary in one epoch. All threads of its store share it.
 pub(crate) struct Replicator {
@@ -38,6 +38,13 @@ pub(crate) struct Replicator {
     /// End of the lease, in microseconds since `created`.
     lease_us: AtomicU64,
     has_ended: Arc<AtomicBool>,
+    /// Number of replicas that a change needs before a client gets its reply.
+    copies_min: AtomicU8,
+    /// Nodes of the replicas that may become primary.
+    in_sync: Mutex<Vec<u64>>,
+    late_contacts: AtomicU64,
+    /// Operations on files other than blobs that may have reached only some replicas.
+    unfinished: AtomicU64,
 }
 
 /// Replies that one operation waits for.
@@ -73,9 +80,13 @@ impl Replicator {
             last_link: AtomicU64::new(0),
             row_order: RwLock::new(()),
             rows: OnceLock::new(),
-            created: clock::monotonic(),
+            created: system::now(),
             lease_us: AtomicU64::new(u64::MAX),
             has_ended: Arc::default(),
+            copies_min: AtomicU8::new(1),
+            in_sync: Mutex::default(),
+            late_contacts: AtomicU64::new(0),
+            unfinished: AtomicU64::new(0),
         })
     }
 
@@ -126,6 +137,20 @@ impl Replicator {
         }
     }
 
+    /// Counts an operation as unfinished until the result is called. A blob that differs is only an orphan.
+    pub(crate) fn track(&self, op: &FileOp) -> impl FnOnce() + use<'_> {
+        let count = u64::from(!op.path().iter().any(|name| name == "blobs"));
+        self.unfinished.fetch_add(count, Ordering::AcqRel);
+        move || {
+            self.unfinished.fetch_sub(count, Ordering::AcqRel);
+        }
+    }
+
+    /// Returns true if no operation was cancelled or has failed halfway.
+    pub(crate) fn has_finished_all(&self) -> bool {
+        self.unfinished.load(Ordering::Acquire) == 0
+    }
+
     /// Sets the local tree, without keeping it open.
     pub(crate) fn set_rows(&self, rows: &Arc<dyn KvStore>) {
         let _ = self.rows.set(Arc::downgrade(rows));
@@ -172,13 +197,33 @@ impl Replicator {
         required.map(|link| link.free_bytes).min().unwrap_or(u64::MAX)
     }
 
-    /// Sends a request to a replica that is current, if there is one.
-    pub(crate) fn call_any(&self, request: &Request) -> Option<Awaited> {
+    /// Sets the number of replicas that a change needs, and the nodes whose replicas count.
+    pub(crate) fn require_copies(&self, count: u8, in_sync: Vec<u64>) {
+        *self.in_sync.lock() = in_sync;
+        self.copies_min.store(count, Ordering::Release);
+    }
+
+    /// Returns true if too few replicas have the operations that have completed.
+    pub(crate) fn lacks_copies(&self) -> bool {
+        let others_min = usize::from(self.copies_min.load(Ordering::Acquire)).saturating_sub(1);
+        let counts = |(node, link): &(&u64, &Link)| {
+            matches!(link.phase, Phase::Live) && self.in_sync.lock().contains(node)
+        };
+        others_min > 0 && self.links.lock().iter().filter(counts).count() < others_min
+    }
+
+    /// Notes that a replica has accepted the epoch for the first time, although the node serves already.
+    pub(crate) fn note_late_contact(&self) {
+        self.late_contacts.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Sends a request to the current replica with an index, if there are so many.
+    pub(crate) fn call_one(&self, index: usize, request: &Request) -> Option<Awaited> {
         let mut links = self.links.lock();
-        let link = links
+        let mut live = links
             .values_mut()
-            .find(|link| matches!(link.phase, Phase::Live))?;
-        Some(link.replicate(request, Bytes::new()))
+            .filter(|link| matches!(link.phase, Phase::Live));
+        Some(live.nth(index)?.replicate(request, Bytes::new()))
     }
 
     /// Adds the link to a node, which has none. `greeted` is the time at which its greeting was sent.
@@ -230,7 +275,11 @@ impl Replicator {
 impl Primary for Replicator {
     fn has_lease(&self) -> bool {
         let end = self.lease_us.load(Ordering::Acquire);
-        !self.has_ended.load(Ordering::Acquire) && (end == u64::MAX || self.micros(clock::monotonic()) < end)
+        !self.has_ended.load(Ordering::Acquire) && (end == u64::MAX || self.micros(system::now()) < end)
+    }
+
+    fn late_contacts(&self) -> u64 {
+        self.late_contacts.load(Ordering::Acquire)
     }
 
     fn confirm(&self) -> BoxFuture<'static, bool> {

@@ -7,6 +7,20 @@ use filegrid_common::registry::{Group, ReplicaCommand};
 use filegrid_meta::node_api::Overview;
 
 use crate::limits::LEARNER_SILENCE_MAX;
+use crate::system::is_broken;
+
+/// Rule that the simulation can break. `docs/reasons/replication.md` has the numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// 4: only a replica in sync may become primary.
+    OnlyInSyncLeads,
+    /// 6: the store waits for a lost backup until the cluster has removed it.
+    WaitForRemoval,
+    /// 6: the same for a learner whose promotion was requested.
+    WaitForPromoted,
+    /// 11: a learner is promoted only after its catch-up.
+    CatchUpFirst,
+}
 
 /// Connection of the primary to another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +38,7 @@ pub(crate) enum Contact {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerView {
     pub contact: Contact,
-    /// Time since `contact` has changed.
+    /// Time since it has become or ceased to be current, or since the epoch has begun.
     pub age: Duration,
 }
 
@@ -40,6 +54,11 @@ pub(crate) struct Situation<'a> {
 /// `promoted_at` is the last version for which its promotion was requested. That request may succeed as long as the
 /// group has this version.
 pub(crate) fn may_release(group: &Group, node: u64, promoted_at: Option<u64>) -> bool {
+    if is_broken(Rule::WaitForRemoval)
+        || (is_broken(Rule::WaitForPromoted) && !group.in_sync.contains_key(&node))
+    {
+        return true;
+    }
     promoted_at.is_none_or(|version| group.version > version && !group.in_sync.contains_key(&node))
 }
 
@@ -63,6 +82,15 @@ impl Situation<'_> {
 
     fn is_leaving(&self, node: u64) -> bool {
         self.overview.nodes.get(&node).is_some_and(|node| node.is_leaving)
+    }
+
+    /// Returns the removal of the replicas that a recovery waits for. Others stay in sync, in case it fails.
+    pub(crate) fn command_during_recovery(&self) -> Option<ReplicaCommand> {
+        let broken: Vec<_> = self
+            .others()
+            .filter(|node| self.contact(*node) == Contact::Broken)
+            .collect();
+        (!broken.is_empty()).then_some(ReplicaCommand::RemoveInSync(broken))
     }
 
     /// Returns the next change of the configuration, for a primary whose logs are recovered.
@@ -164,10 +192,9 @@ impl Situation<'_> {
         let Some(successor) = self.successor().filter(|node| !self.is_drained(*node)) else {
             return false;
         };
-        let is_steady = self
-            .peers
-            .get(&successor)
-            .is_some_and(|peer| peer.age >= return_delay);
+        let is_steady =
+            |peer: &PeerView| matches!(peer.contact, Contact::Current(_)) && peer.age >= return_delay;
+        let is_steady = self.peers.get(&successor).is_some_and(is_steady);
         self.is_drained(self.group.primary) || (successor == self.group.id && is_steady)
     }
 }

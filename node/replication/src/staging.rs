@@ -9,58 +9,66 @@
 //!
 //! Without `next/switch` the old state is whole, and `next` is removed. With it the switch is completed.
 
-use std::collections::{BTreeSet, HashSet};
-use std::fs::{self, File};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use filegrid_common::atomic_file::{self, sync_parent};
 use filegrid_store::Fingerprints;
-use filegrid_store::kv::{FjallStore, KvStore as _};
+use filegrid_store::kv::KvStore as _;
 use parking_lot::Mutex;
 
-use crate::catch_up::{is_published, list};
-use crate::file_ops::{allocate, create_directories, ignore_missing, options};
+use crate::catch_up::is_published;
+use crate::file_ops::{Files, create_directories, ignore_missing, list, sync_parent};
 use crate::frame::{Listed, check_path};
+use crate::system::fs::{self, File, Tree};
 
 const NEXT: &str = "next";
 const FILES: &str = "next/files";
 const NEXT_TREE: &str = "next/tree";
 const MARK: &str = "next/switch";
 
+/// Names of the blobs that a replica has found damaged, each with true once a catch-up has copied it again.
+pub(crate) type Distrusted = Arc<Mutex<BTreeMap<String, bool>>>;
+
 /// A catch-up on the side of the learner. All methods block.
 pub(crate) struct Staging {
     root: PathBuf,
     /// Tree of the old state; `None` if there is none, or it is damaged.
-    old_tree: Mutex<Option<FjallStore>>,
+    old_tree: Mutex<Option<Tree>>,
     /// Files of the old state that the primary does not have.
     discarded: Mutex<BTreeSet<PathBuf>>,
+    distrusted: Distrusted,
 }
 
 impl Staging {
-    pub(crate) fn new(root: &Path) -> Self {
+    pub(crate) fn new(root: &Path, distrusted: Distrusted) -> Self {
         Self {
             root: root.to_owned(),
             old_tree: Mutex::default(),
             discarded: Mutex::default(),
+            distrusted,
         }
     }
 
+    /// Makes the next catch-up copy a blob. Returns false if one has, so that the primary has no better bytes.
+    pub(crate) fn distrust(&self, name: String) -> bool {
+        !*self.distrusted.lock().entry(name).or_insert(false)
+    }
+
     /// Begins a catch-up, and returns the new, empty tree.
-    pub(crate) fn begin(&self) -> io::Result<FjallStore> {
+    pub(crate) fn begin(&self) -> io::Result<Tree> {
         recover(&self.root)?;
         let (old, mark) = (self.root.join("tree"), self.root.join("tree.rebuild"));
-        if old.exists() && !mark.exists() {
-            match FjallStore::open(&old) {
+        if fs::exists(&old)? && !fs::exists(&mark)? {
+            match fs::open_tree(&old) {
                 Ok(tree) => *self.old_tree.lock() = Some(tree),
-                Err(error) if !mark.exists() => return Err(io::Error::other(error)),
+                Err(error) if !fs::exists(&mark)? => return Err(error),
                 Err(_) => {}
             }
         }
         create_directories(&self.root.join(FILES))?;
-        // A tree whose directory exists gets no copy, which the segments of the primary would not match.
-        create_directories(&self.root.join(NEXT_TREE))?;
-        FjallStore::open(&self.root.join(NEXT_TREE)).map_err(io::Error::other)
+        fs::create_tree(&self.root.join(NEXT_TREE))
     }
 
     /// Returns the place of a staged file.
@@ -80,13 +88,14 @@ impl Staging {
         self.discarded
             .lock()
             .extend(others.map(|name| directory.join(name)));
-        let view = self.old_tree.lock().as_ref().map(FjallStore::snapshot);
+        let view = self.old_tree.lock().as_ref().map(Tree::snapshot);
         // Without fingerprints everything is copied.
         let own = view
             .as_ref()
-            .and_then(|view| Fingerprints::new(view.as_ref(), &path).ok());
+            .and_then(|view| Fingerprints::new(view.as_ref(), &Files, &path).ok());
         let is_equal = |(name, theirs): &Listed| {
-            theirs.is_some() && own.as_ref().and_then(|own| own.of(name)) == *theirs
+            let is_trusted = self.distrusted.lock().get(name) != Some(&false);
+            is_trusted && theirs.is_some() && own.as_ref().and_then(|own| own.of(name)) == *theirs
         };
         let indexes = files.iter().enumerate().filter(|(_, file)| !is_equal(file));
         Ok(indexes.map(|(index, _)| index).collect())
@@ -100,8 +109,8 @@ impl Staging {
         spare_bytes: u64,
     ) -> io::Result<()> {
         let (own, staged) = (self.root.join(path), self.staged(path));
-        let is_staged = staged.exists();
-        if !is_staged && crate::file_ops::free_bytes(&self.root)? < spare_bytes.saturating_add(size) {
+        let is_staged = fs::exists(&staged)?;
+        if !is_staged && fs::free_bytes(&self.root)? < spare_bytes.saturating_add(size) {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 "the disk has no room for the replica",
@@ -115,17 +124,17 @@ impl Staging {
                     path.display()
                 )));
             }
-            fs::copy(own, &staged)?;
+            fs::copy(&own, &staged)?;
         }
-        let file = options().create(true).open(&staged)?;
-        file.set_len(size)?;
-        allocate(&file, 0, size)
+        let file = File::create(&staged)?;
+        file.set_size(size)?;
+        file.allocate(0, size)
     }
 
     /// Moves a complete blob to its place, unless a file of the old state refers to the one there.
     pub(crate) fn settle(&self, path: &Path) -> io::Result<()> {
         let own = self.root.join(path);
-        let view = self.old_tree.lock().as_ref().map(FjallStore::snapshot);
+        let view = self.old_tree.lock().as_ref().map(Tree::snapshot);
         if view.is_some_and(|view| is_published(view.as_ref(), &own)) {
             return Ok(());
         }
@@ -135,7 +144,7 @@ impl Staging {
     }
 
     pub(crate) fn discard(&self, path: &Path) -> io::Result<()> {
-        if self.root.join(path).exists() {
+        if fs::exists(&self.root.join(path))? {
             self.discarded.lock().insert(path.to_owned());
         }
         ignore_missing(fs::remove_file(self.staged(path)))
@@ -149,16 +158,20 @@ impl Staging {
         let discarded = std::mem::take(&mut *self.discarded.lock());
         let is_blob = |path: &PathBuf| path.iter().any(|name| name == "blobs");
         let (blobs, others): (Vec<_>, Vec<_>) = discarded.into_iter().partition(is_blob);
-        File::open(self.root.join(FILES))?.sync_all()?;
-        atomic_file::replace(&self.root.join(MARK), &serde_json::to_vec(&others)?)?;
+        fs::sync_dir(&self.root.join(FILES))?;
+        fs::replace(&self.root.join(MARK), &serde_json::to_vec(&others)?)?;
         complete(&self.root, &others)?;
+        self.distrusted
+            .lock()
+            .values_mut()
+            .for_each(|is_copied| *is_copied = true);
         // The primary has found its own copy of such a blob damaged, so this one may be the last.
         let is_damaged_there = |blob: &&PathBuf| {
             let (log, name) = (
                 blob.iter().next().unwrap_or_default(),
                 blob.file_name().unwrap_or_default(),
             );
-            self.root.join(log).join("damaged").join(name).exists()
+            fs::exists(&self.root.join(log).join("damaged").join(name)).unwrap_or(true)
         };
         Ok(blobs
             .iter()
@@ -190,7 +203,7 @@ fn complete(root: &Path, removed: &[PathBuf]) -> io::Result<()> {
         fs::rename(root.join(FILES).join(name), &path)?;
         changed.extend(path.parent().map(Path::to_owned));
     }
-    if root.join(NEXT_TREE).exists() {
+    if fs::exists(&root.join(NEXT_TREE))? {
         for name in ["tree.copy", "tree.rebuild"] {
             ignore_missing(fs::remove_file(root.join(name)))?;
         }
@@ -198,97 +211,8 @@ fn complete(root: &Path, removed: &[PathBuf]) -> io::Result<()> {
         fs::rename(root.join(NEXT_TREE), root.join("tree"))?;
     }
     for directory in changed {
-        File::open(directory)?.sync_all()?;
+        fs::sync_dir(&directory)?;
     }
     fs::remove_file(root.join(MARK))?;
     sync_parent(&root.join(MARK))
-}
-
-#[cfg(test)]
-mod tests {
-    use filegrid_store::kv::KvBatch;
-
-    use super::*;
-
-    const KEPT: &str = "shard-00/log/kept";
-    const CHANGED: &str = "shard-00/log/changed";
-    const GONE: &str = "shard-00/log/gone";
-
-    fn write_row(tree: &FjallStore, value: &[u8]) {
-        let mut batch = KvBatch::default();
-        batch.put(b"row".to_vec(), value.to_vec());
-        tree.write(batch).unwrap();
-        futures::executor::block_on(tree.persist()).unwrap();
-    }
-
-    /// Returns a replica with an old state, and a new one that is staged completely.
-    fn staged_replica() -> (tempfile::TempDir, Staging) {
-        let root = tempfile::tempdir().unwrap();
-        fs::create_dir_all(root.path().join("shard-00/log")).unwrap();
-        for path in [KEPT, CHANGED, GONE] {
-            fs::write(root.path().join(path), "old").unwrap();
-        }
-        write_row(&FjallStore::open(&root.path().join("tree")).unwrap(), b"old");
-        let staging = Staging::new(root.path());
-        write_row(&staging.begin().unwrap(), b"new");
-        staging.stage(Path::new(CHANGED), (2, false), 0).unwrap();
-        staging.discard(Path::new(GONE)).unwrap();
-        (root, staging)
-    }
-
-    fn state_of(root: &Path) -> [Option<String>; 4] {
-        let mut row = None;
-        let view = FjallStore::open(&root.join("tree")).unwrap().snapshot();
-        view.get(b"row", &mut |value| row = String::from_utf8(value.to_vec()).ok())
-            .unwrap();
-        let [kept, changed, gone] = [KEPT, CHANGED, GONE].map(|path| fs::read(root.join(path)).ok());
-        let text = |bytes: Option<Vec<u8>>| bytes.map(|bytes| String::from_utf8(bytes).unwrap());
-        [row, text(kept), text(changed), text(gone)]
-    }
-
-    fn new_state() -> [Option<String>; 4] {
-        [Some("new"), Some("old"), Some("ol"), None].map(|text| text.map(str::to_owned))
-    }
-
-    #[test]
-    fn an_unfinished_catch_up_leaves_the_old_state() {
-        let (root, staging) = staged_replica();
-        drop(staging);
-        recover(root.path()).unwrap();
-        assert_eq!(
-            state_of(root.path()),
-            ["old"; 4].map(|text| Some(text.to_owned()))
-        );
-        assert!(!root.path().join(NEXT).exists());
-    }
-
-    #[test]
-    fn a_switch_replaces_tree_and_files() {
-        let (root, staging) = staged_replica();
-        staging.switch().unwrap();
-        assert!(!root.path().join("tree.copy").exists());
-        assert_eq!(state_of(root.path()), new_state());
-    }
-
-    #[test]
-    fn an_interrupted_switch_is_completed() {
-        for steps in 0..=4 {
-            let (root, staging) = staged_replica();
-            let (root, staged) = (root.path(), staging.staged(Path::new(CHANGED)));
-            drop(staging);
-            fs::write(root.join(MARK), serde_json::to_vec(&[GONE]).unwrap()).unwrap();
-            let all: [&dyn Fn() -> io::Result<()>; 4] = [
-                &|| fs::remove_file(root.join(GONE)),
-                &|| fs::rename(&staged, root.join(CHANGED)),
-                &|| {
-                    fs::remove_file(root.join("tree.copy"))
-                        .and(fs::rename(root.join("tree"), root.join("next/old-tree")))
-                },
-                &|| fs::rename(root.join(NEXT_TREE), root.join("tree")),
-            ];
-            all.iter().take(steps).for_each(|step| step().unwrap());
-            recover(root).unwrap();
-            assert_eq!(state_of(root), new_state(), "after {steps} steps");
-        }
-    }
 }

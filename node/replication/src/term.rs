@@ -91,17 +91,17 @@ impl Term {
             .to_owned())
     }
 
-    /// Blocks until no other replica counts as in sync: recovery may have kept changes that they lack.
+    /// Waits until no replica counts as in sync that may lack a change which the recovery has kept.
     ///
     /// Call it after the logs are recovered, and before anybody sees their changes.
     ///
     /// # Errors
     ///
     /// If the epoch ends first.
-    pub fn open(&self) -> Result<(), String> {
+    pub async fn open(&self) -> Result<(), String> {
         self.progress.is_recovered.store(true, Ordering::Release);
         let mut is_open = self.is_open.clone();
-        let opened = futures::executor::block_on(is_open.wait_for(|is_open| *is_open));
+        let opened = is_open.wait_for(|is_open| *is_open).await;
         opened
             .map(drop)
             .map_err(|_| "this replica is no longer the primary of its group".to_owned())

@@ -17,7 +17,7 @@ use filegrid_tree::AssociationId;
 use crate::config::{self, Config, Overrides};
 use crate::host::Host;
 
-pub use self::init::{Init, init};
+pub use self::init::{Init, init, invite};
 pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
 pub use self::restore::{Restore, restore};
 pub use self::sftp_stdio::{SftpStdio, sftp_stdio};
@@ -41,7 +41,9 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Writes the configuration of a server that other machines reach. Asks for what no option names.
-    Init(Init),
+    Init(Box<Init>),
+    /// Prints a command that joins one more machine to the cluster. Run it on the first machine.
+    Invite,
     /// Creates an API user and prints its keys. A running node accepts them within a second.
     AddUser(AddUser),
     /// Replaces the operator's token and prints the new one. A running node accepts it within a second.
@@ -73,8 +75,8 @@ impl Cli {
     ///
     /// Describes the invalid setting.
     pub fn config(&self) -> Result<Config, String> {
-        // An existing file may be invalid, and `init` replaces it.
-        if matches!(self.command, Some(Command::Init(_))) {
+        // These read the file themselves: it may be missing, or `init` replaces an invalid one.
+        if matches!(self.command, Some(Command::Init(_) | Command::Invite)) {
             return config::load(None, std::iter::empty(), Overrides::default());
         }
         let file = self

@@ -3,6 +3,7 @@
 mod cors_origins;
 mod passive;
 mod settings;
+mod shared;
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct RawConfig {
     /// Directory for all data of the node.
     pub data: PathBuf,
+    /// Directories on further disks, for the replicas of other nodes' groups.
+    pub more_data: Vec<PathBuf>,
     /// Address of the REST API.
     pub listen: String,
     /// Address of the REST API over TLS.
@@ -166,6 +168,7 @@ impl Default for RawConfig {
     fn default() -> Self {
         Self {
             data: PathBuf::from("filegrid-data"),
+            more_data: Vec::new(),
             listen: "127.0.0.1:8080".to_owned(),
             listen_tls: "127.0.0.1:8443".to_owned(),
             admin: "127.0.0.1:8081".to_owned(),

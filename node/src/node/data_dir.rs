@@ -2,7 +2,7 @@
 
 use std::fs::{DirBuilder, File, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use filegrid_common::atomic_file::sync_parent;
 use filegrid_common::credentials::random_node;
 use filegrid_common::data_version::check_version;
 use filegrid_lifecycle::recovery;
+use filegrid_replication::Term;
 use filegrid_store::disk::{Ballast, Disk, RealDisk};
 use filegrid_store::{NodeState, Shared, StoreError, log_directory};
 
@@ -39,6 +40,28 @@ pub(crate) fn open(data: &Path) -> Result<File, String> {
     check_version(data)?;
     tracing::info!(path = %data.display(), "opened the data directory");
     Ok(lock)
+}
+
+/// Opens the directories on further disks, and leaves out those that fail. Returns each with its lock.
+pub(crate) fn open_more(directories: &[PathBuf]) -> Result<Vec<(PathBuf, File)>, String> {
+    let mut opened = Vec::new();
+    for directory in directories {
+        // A missing directory is not created: its disk may not be mounted.
+        match File::create(directory.join("lock")) {
+            Ok(lock) if lock.try_lock().is_ok() => opened.push((directory.clone(), lock)),
+            Ok(_) => {
+                let directory = directory.display();
+                return Err(format!(
+                    "more_data: {directory} is named twice, or in use by another filegrid"
+                ));
+            }
+            Err(error) => {
+                let path = directory.display();
+                tracing::error!(%path, %error, "cannot use a disk of more_data; its replicas begin anew elsewhere");
+            }
+        }
+    }
+    Ok(opened)
 }
 
 /// Reserves the disk space that a start needs, before it writes anything.
@@ -152,7 +175,7 @@ pub(super) fn confirm_start_number(
          continuing with the next unused number"
     );
     let raised = state.raised(number).map_err(|error| error.to_string())?;
-    save(data, &raised)?;
+    save(data, &raised, None)?;
     Ok((raised, true))
 }
 
@@ -214,9 +237,14 @@ pub(super) fn first_sequences(
         .map_err(|error| format!("cannot start without data: {error}"))
 }
 
-/// Saves the state of the node.
-pub(super) fn save(data: &Path, state: &NodeState) -> Result<(), String> {
-    on_disk(|disk| async move { state.save(&disk, data).await })
+/// Saves the state of the node, and with a term also on the replicas that are current.
+pub(super) fn save(data: &Path, state: &NodeState, term: Option<&Term>) -> Result<(), String> {
+    on_disk(|mut disk| async move {
+        if let Some(term) = term {
+            disk = term.disk(disk);
+        }
+        state.save(&disk, data).await
+    })
 }
 
 /// Runs an operation on a runtime of its own, while no shard runs.

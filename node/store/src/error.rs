@@ -38,6 +38,9 @@ pub enum StoreError {
         "cannot take the change: the metadata cluster lacks too many changes, or is away for too long; try again later"
     )]
     Behind,
+    /// Fewer replicas are in sync than the operator requires.
+    #[error("cannot take the change: too few nodes could keep a copy of it; try again later")]
+    TooFewCopies,
     /// The association has too many unfinished upload resources.
     #[error(
         "there are {} unfinished uploads already: finish or cancel some",
@@ -127,7 +130,7 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Full => Self::StorageFull,
-            StoreError::Behind | StoreError::NotReady => Self::Unavailable {
+            StoreError::Behind | StoreError::TooFewCopies | StoreError::NotReady => Self::Unavailable {
                 detail: error.to_string(),
                 retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
             },

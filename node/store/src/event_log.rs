@@ -337,7 +337,7 @@ impl EventLog {
         self.last(association)
     }
 
-    /// Returns at most `max` events after a position, fewer if they are long.
+    /// Returns at most `max` events after a position, fewer if they are long or have a gap.
     ///
     /// # Errors
     ///
@@ -363,6 +363,15 @@ impl EventLog {
         let (mut damaged, mut bytes) = (false, 0);
         view.scan(&from, &to, &mut |key, value| {
             match StoredEvent::decode(key, value) {
+                // Lost events leave a gap, which the next page reports.
+                Some(event)
+                    if page
+                        .events
+                        .last()
+                        .is_some_and(|last| last.sequence + 1 < event.sequence) =>
+                {
+                    return continue_if(false);
+                }
                 Some(event) => page.events.push(event),
                 None => damaged = true,
             }

@@ -3,15 +3,16 @@
 //! Equal fingerprints mean that one file can stand for the other. A file without one must be copied.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
-use filegrid_tree::{Row, View, keys};
+use filegrid_tree::{BlobId, Extent, Id, Row, View, keys};
 
+use crate::blob::blob_path;
+use crate::blob_index::{self, BlobRow};
 use crate::committer::{applied_position, live_segments, read_row};
+use crate::kv::continue_if;
 use crate::log::{BATCH_HEADER_BYTES, BatchHeader, segment_name};
 use crate::orphan_gc::blob_named;
 use crate::{BlobLocation, StoreError};
@@ -22,9 +23,27 @@ const READ_BYTES: usize = 1 << 20;
 /// Fingerprint of a file.
 pub type Fingerprint = [u8; 16];
 
+/// Blocking access to the files of a `DATA`.
+pub trait StoredFiles {
+    /// Returns the length of a file in bytes.
+    ///
+    /// # Errors
+    ///
+    /// If the file is missing, or the disk fails.
+    fn size(&self, path: &Path) -> io::Result<u64>;
+
+    /// Fills a buffer. Returns fewer bytes only at the end of the file.
+    ///
+    /// # Errors
+    ///
+    /// As for [`StoredFiles::size`].
+    fn read_at(&self, path: &Path, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+}
+
 /// Finds the fingerprints of the files in one directory of a `DATA`.
 pub struct Fingerprints<'a> {
     view: &'a dyn View,
+    files: &'a dyn StoredFiles,
     directory: &'a Path,
     /// For a directory of segments: the highest generation of each start that the tree has applied.
     last_generations: Option<HashMap<u64, u64>>,
@@ -36,12 +55,17 @@ impl<'a> Fingerprints<'a> {
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn new(view: &'a dyn View, directory: &'a Path) -> Result<Self, StoreError> {
+    pub fn new(
+        view: &'a dyn View,
+        files: &'a dyn StoredFiles,
+        directory: &'a Path,
+    ) -> Result<Self, StoreError> {
         let log = directory.parent().filter(|_| directory.ends_with("log"));
         let log = log.and_then(|log| log.file_name()?.to_str()?.strip_prefix("shard-")?.parse().ok());
-        let last_generations = log.map(|log| last_generations(view, directory, log));
+        let last_generations = log.map(|log| last_generations(view, files, directory, log));
         Ok(Self {
             view,
+            files,
             directory,
             last_generations: last_generations.transpose()?,
         })
@@ -52,65 +76,111 @@ impl<'a> Fingerprints<'a> {
     pub fn of(&self, name: &str) -> Option<Fingerprint> {
         let path = self.directory.join(name);
         let mut digest = Context::new(&SHA256);
-        digest.update(&path.metadata().ok()?.len().to_le_bytes());
+        digest.update(&self.files.size(&path).ok()?.to_le_bytes());
         match &self.last_generations {
-            Some(last_generations) => add_segment(&mut digest, &path, last_generations).ok()?,
-            None => self.add_blob(&mut digest, name)?,
+            Some(last_generations) => add_segment(&mut digest, self.files, &path, last_generations).ok()?,
+            None => {
+                for extent in extents_of(self.view, blob_named(name)?)? {
+                    for number in [extent.offset, extent.length, u64::from(extent.crc32)] {
+                        digest.update(&number.to_le_bytes());
+                    }
+                }
+            }
         }
         digest.finish().as_ref().first_chunk().copied()
     }
+}
 
-    /// Adds the checksums that a file has of a blob. That of an unfinished upload has none.
-    fn add_blob(&self, digest: &mut Context, name: &str) -> Option<()> {
-        let blob = blob_named(name)?;
-        let row = read_row(self.view, blob).ok()?;
-        let row = row.filter(|row| row.place == BlobLocation::File)?;
-        let (directory, name) = row.references.iter().find(|(_, name)| !name.is_empty())?;
-        let mut file = None;
-        let read = self.view.get(&keys::row(*directory, name), &mut |bytes| {
-            file = Row::decode(bytes).ok()
-        });
-        let Some(Row::File(file)) = read.ok().and(file) else {
-            return None;
-        };
-        for extent in file.extents.iter().filter(|extent| extent.blob == blob) {
-            for number in [extent.offset, extent.length, u64::from(extent.crc32)] {
-                digest.update(&number.to_le_bytes());
-            }
-        }
-        Some(())
-    }
+/// Returns the ranges that a file has of a large blob. That of an unfinished upload has none. Blocks.
+#[must_use]
+pub fn extents_of(view: &dyn View, blob: BlobId) -> Option<Vec<Extent>> {
+    let row = read_row(view, blob).ok()?;
+    let row = row.filter(|row| row.place == BlobLocation::File)?;
+    let (directory, name) = row.references.iter().find(|(_, name)| !name.is_empty())?;
+    let mut file = None;
+    let read = view.get(&keys::row(*directory, name), &mut |bytes| {
+        file = Row::decode(bytes).ok()
+    });
+    let Some(Row::File(file)) = read.ok().and(file) else {
+        return None;
+    };
+    Some(
+        file.extents
+            .into_iter()
+            .filter(|extent| extent.blob == blob)
+            .collect(),
+    )
+}
+
+/// Returns the large ones among the next `count` blobs after an ID, and the last of all; `None` at the end. Blocks.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn large_blobs_after(
+    view: &dyn View,
+    after: BlobId,
+    count: usize,
+) -> Result<(Vec<BlobId>, Option<BlobId>), StoreError> {
+    let (mut from, mut large, mut last, mut left) = (blob_index::key(after), Vec::new(), None, count);
+    from.push(0);
+    view.scan(&from, b"c", &mut |key, value| {
+        last = key.last_chunk().map(|id| Id(*id));
+        large.extend(
+            last.filter(|_| BlobRow::decode(value).is_some_and(|row| row.place == BlobLocation::File)),
+        );
+        left -= 1;
+        continue_if(left > 0)
+    })?;
+    Ok((large, last))
+}
+
+/// Returns the path that a large blob has in the directory of a log.
+#[must_use]
+pub fn large_blob_path(log: &Path, blob: BlobId) -> PathBuf {
+    blob_path(&log.join("blobs"), blob)
 }
 
 /// Adds the first header of a segment that its start has filled, and all bytes of any other.
 ///
 /// Replicas may differ in the batches that were being written when a start ended.
-fn add_segment(digest: &mut Context, path: &Path, last_generations: &HashMap<u64, u64>) -> io::Result<()> {
+fn add_segment(
+    digest: &mut Context,
+    files: &dyn StoredFiles,
+    path: &Path,
+    last_generations: &HashMap<u64, u64>,
+) -> io::Result<()> {
     let is_full = |header: &BatchHeader| {
         let last = last_generations.get(&(header.generation >> 32));
         last.is_some_and(|last| header.generation < *last)
     };
-    if let Some(header) = first_header(path).filter(is_full) {
+    if let Some(header) = first_header(files, path).filter(is_full) {
         digest.update(&header.generation.to_le_bytes());
         digest.update(&header.crc.to_le_bytes());
         return Ok(());
     }
-    let (mut file, mut buffer) = (File::open(path)?, vec![0; READ_BYTES]);
-    while let length @ 1.. = file.read(&mut buffer)? {
+    let (mut offset, mut buffer) = (0, vec![0; READ_BYTES]);
+    while let length @ 1.. = files.read_at(path, &mut buffer, offset)? {
+        offset += length as u64;
         digest.update(buffer.get(..length).unwrap_or_default());
     }
     Ok(())
 }
 
 /// Returns the highest generation of each start whose records the tree has applied.
-fn last_generations(view: &dyn View, directory: &Path, log: u8) -> Result<HashMap<u64, u64>, StoreError> {
+fn last_generations(
+    view: &dyn View,
+    files: &dyn StoredFiles,
+    directory: &Path,
+    log: u8,
+) -> Result<HashMap<u64, u64>, StoreError> {
     let Some(applied) = applied_position(view, log)? else {
         return Ok(HashMap::new());
     };
     let live = live_segments(view, log)?;
     let headers = live
         .keys()
-        .filter_map(|segment| first_header(&directory.join(segment_name(*segment))));
+        .filter_map(|segment| first_header(files, &directory.join(segment_name(*segment))));
     // A segment may have been recycled since the tree was read.
     let generations = headers
         .map(|header| header.generation)
@@ -123,8 +193,8 @@ fn last_generations(view: &dyn View, directory: &Path, log: u8) -> Result<HashMa
     Ok(last)
 }
 
-fn first_header(path: &Path) -> Option<BatchHeader> {
+fn first_header(files: &dyn StoredFiles, path: &Path) -> Option<BatchHeader> {
     let mut bytes = [0; BATCH_HEADER_BYTES];
-    File::open(path).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+    files.read_at(path, &mut bytes, 0).ok()?;
     BatchHeader::decode(&bytes).filter(|header| header.offset == 0)
 }

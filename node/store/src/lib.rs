@@ -105,7 +105,9 @@ pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
-pub use self::fingerprint::{Fingerprint, Fingerprints};
+pub use self::fingerprint::{
+    Fingerprint, Fingerprints, StoredFiles, extents_of, large_blob_path, large_blobs_after,
+};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
+use filegrid_common::limits::REPLICAS_MAX_COUNT;
 use filegrid_tree::{AssociationId, Extent};
 
 use crate::blob::blob_path;
@@ -17,31 +18,39 @@ impl Store {
     pub(crate) async fn repair(&self, association: AssociationId, extent: &Extent) -> bool {
         let directory = log_directory(&self.0.shared.data, self.log_of(association));
         let path = blob_path(&directory.join("blobs"), extent.blob);
-        let repair = async {
+        let repair = async |replica| {
             // The writes reach all replicas, so wrong bytes must be found before.
-            self.fetch(&path, extent, None).await?;
+            self.fetch(replica, &path, extent, None).await?;
             let how = OpenHow {
                 direct: false,
                 ..OpenHow::WRITE
             };
             let file = self.0.disk.open(&path, how).await.ok()?;
-            self.fetch(&path, extent, Some(&file)).await?;
+            self.fetch(replica, &path, extent, Some(&file)).await?;
             file.sync_data().await.ok()
         };
-        let is_repaired = repair.await.is_some();
-        if is_repaired {
-            metrics::mine().blobs_repaired.add(1);
-            tracing::warn!(blob = %extent.blob, "repaired a damaged blob from another replica; check this disk");
+        for replica in 0..usize::from(REPLICAS_MAX_COUNT) {
+            if repair(replica).await.is_some() {
+                metrics::mine().blobs_repaired.add(1);
+                tracing::warn!(blob = %extent.blob, "repaired a damaged blob from another replica; check this disk");
+                return true;
+            }
         }
-        is_repaired
+        false
     }
 
     /// Reads an extent from another replica, perhaps into a file. `None` unless it is intact.
-    async fn fetch(&self, path: &Path, extent: &Extent, to: Option<&Rc<dyn DiskFile>>) -> Option<()> {
+    async fn fetch(
+        &self,
+        replica: usize,
+        path: &Path,
+        extent: &Extent,
+        to: Option<&Rc<dyn DiskFile>>,
+    ) -> Option<()> {
         let (mut sum, end) = (crc32fast::Hasher::new(), extent.offset + extent.length);
         for offset in (extent.offset..end).step_by(CHECKSUM_SLICE_BYTES) {
             let range = offset..end.min(offset + CHECKSUM_SLICE_BYTES as u64);
-            let bytes = self.0.disk.read_replica(path, range).await?;
+            let bytes = self.0.disk.read_replica(replica, path, range).await?;
             sum.update(&bytes);
             if let Some(file) = to {
                 let mut buffer = AlignedBuf::with_capacity(bytes.len());

@@ -3,6 +3,7 @@
 //! It must not know Raft, so that the lower crates of the node cannot use it.
 
 pub mod atomic_file;
+pub mod authority_directory;
 pub mod backoff;
 pub mod calendar;
 pub mod chunk;

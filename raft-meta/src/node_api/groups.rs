@@ -3,16 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use filegrid_common::registry::{Group, Node, Replication};
-use filegrid_common::rpc::{Identity, RpcError};
+use filegrid_common::registry::{Group, Node, Registry, Replication};
+use filegrid_common::rpc::{CallError, Destination, Identity, RpcError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::NodeService;
+use super::{GROUPS, NodeService};
+use crate::raft::Client;
 
 /// Time without a request after which a node does not count as running.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// Time for a member to show that it knows groups.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Groups and nodes, at least as new as any member had them before the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,37 +31,68 @@ pub struct Overview {
     pub running: BTreeSet<u64>,
 }
 
+impl Overview {
+    /// Returns the overview of a registry.
+    #[must_use]
+    pub fn of(registry: &Registry, running: BTreeSet<u64>) -> Self {
+        let unannounced = |id| Node {
+            id,
+            ..Node::default()
+        };
+        let node = |id| {
+            registry
+                .node(id)
+                .map_or_else(|| unannounced(id), |node| (**node).clone())
+        };
+        Self {
+            replication: registry.replication(),
+            groups: registry.groups().map(|group| (group.id, group.clone())).collect(),
+            nodes: registry.taken_over().map(|id| (id, node(id))).collect(),
+            running,
+        }
+    }
+
+    /// Returns a node that is stopped, does not know groups or has no relay, unless it is being removed.
+    #[must_use]
+    pub fn missing_node(&self) -> Option<u64> {
+        let is_missing = |node: &&Node| !self.running.contains(&node.id) && !node.is_leaving;
+        self.nodes.values().find(is_missing).map(|node| node.id)
+    }
+}
+
+/// Returns a member that is stopped or does not know groups. An older one would stop at their first command.
+pub async fn member_without_groups(client: &Client, members: &[Destination]) -> Option<u64> {
+    for member in members {
+        match timeout(
+            MEMBER_TIMEOUT,
+            client.call_member(member, GROUPS, Vec::new().into()),
+        )
+        .await
+        {
+            Ok(Ok(_) | Err(CallError::Refused(RpcError::NotLeader(_) | RpcError::NotNow(_)))) => {}
+            _ => return Some(member.member),
+        }
+    }
+    None
+}
+
 /// Time of the last request of each node.
 #[derive(Default)]
 pub(super) struct Requests(Mutex<BTreeMap<u64, Instant>>);
 
 impl NodeService {
     /// Returns the overview, if this member leads.
-    pub(super) async fn overview(&self, from: &Identity) -> Result<Overview, RpcError> {
+    pub(crate) async fn overview(&self, from: &Identity) -> Result<Overview, RpcError> {
         self.member().check_leader().map_err(RpcError::NotLeader)?;
         self.catch_up().await?;
         let registry = self.store().registry();
-        let mut overview = Overview {
-            replication: registry.replication(),
-            groups: registry.groups().map(|group| (group.id, group.clone())).collect(),
-            ..Overview::default()
-        };
         let mut requests = self.requests.0.lock();
         requests.retain(|_, time| time.elapsed() < SILENCE_MAX);
         requests.extend(from.node_id().map(|node| (node, Instant::now())));
-        if from.node_id().is_none() || overview.replication.is_some() || !overview.groups.is_empty() {
-            overview.running = requests.keys().copied().collect();
-            let node = |id| {
-                registry.node(id).map_or_else(
-                    || Node {
-                        id,
-                        ..Node::default()
-                    },
-                    |node| (**node).clone(),
-                )
-            };
-            overview.nodes = registry.taken_over().map(|id| (id, node(id))).collect();
+        let has_groups = registry.replication().is_some() || registry.groups().next().is_some();
+        if from.node_id().is_some() && !has_groups {
+            return Ok(Overview::default());
         }
-        Ok(overview)
+        Ok(Overview::of(&registry, requests.keys().copied().collect()))
     }
 }

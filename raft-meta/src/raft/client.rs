@@ -18,6 +18,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(REPLY_TIMEOUT_S);
 /// Timeout for changes of members: a new member has to catch up first.
 const CHANGE_MAX: Duration = Duration::from_secs(MEMBERS_CHANGE_TIMEOUT_S);
 
+/// Interval at which [`Client::learn_members`] requests the list of members.
+const LEARN_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Sends requests to any reachable member, or to the leader if needed.
 pub struct Client<C = Dialer> {
     carrier: C,
@@ -25,7 +28,9 @@ pub struct Client<C = Dialer> {
 }
 
 struct Known {
+    /// The configured members, then those that the cluster has named.
     members: Vec<Destination>,
+    configured_count: usize,
     /// Counter that selects the member for the next request.
     next: usize,
     leader: Option<Destination>,
@@ -56,6 +61,7 @@ impl<C: Transport> Client<C> {
         Self {
             carrier,
             known: Mutex::new(Known {
+                configured_count: members.len(),
                 members,
                 next: 0,
                 leader: None,
@@ -64,6 +70,25 @@ impl<C: Transport> Client<C> {
     }
 
     /// Returns the member for requests that any member can serve.
+    /// Keeps learning the members that are not configured, so that those may fail. Never returns.
+    pub async fn learn_members(&self) {
+        loop {
+            tokio::time::sleep(LEARN_INTERVAL).await;
+            let Ok(member) = self.any() else { continue };
+            if let Ok(Ok(status)) = timeout(ANSWER_MAX, self.status(&member)).await {
+                let mut known = self.known.lock();
+                let (count, mut others) = (known.configured_count, status.destinations());
+                let before = known.members.split_off(count);
+                others.retain(|other| known.members.iter().all(|one| one.member != other.member));
+                let has_changed = others != before;
+                known.members.extend(others);
+                if has_changed {
+                    known.next = known.members.iter().position(|one| *one == member).unwrap_or(0);
+                }
+            }
+        }
+    }
+
     fn any(&self) -> Result<Destination, CallError> {
         let known = self.known.lock();
         let member = known.members.get(known.next % known.members.len().max(1));

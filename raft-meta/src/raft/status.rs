@@ -1,6 +1,7 @@
 //! Status of a member.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use filegrid_common::rpc::Destination;
 use filegrid_common::rpc::{get_text, put_text};
 use openraft::{LogIdOptionExt, RaftMetrics, ServerState};
 
@@ -43,6 +44,16 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns the addresses of all members.
+    #[must_use]
+    pub fn destinations(&self) -> Vec<Destination> {
+        let destination = |one: &MemberStatus| Destination {
+            member: one.id,
+            address: one.address.clone(),
+        };
+        self.members.iter().map(destination).collect()
+    }
+
     pub(super) fn of(metrics: &RaftMetrics<u64, MemberAddress>) -> Self {
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();

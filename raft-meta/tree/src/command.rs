@@ -278,7 +278,7 @@ pub enum Command {
         /// Directories, each before those in it.
         directories: Vec<RecoveredDirectory>,
     },
-    /// Creates the lost root directory of the association again, unless it exists.
+    /// Creates the lost root directory of the association again, unless it exists, and skips lost events.
     RecoverRoot {
         /// Row that it had.
         row: DirRow,

@@ -16,15 +16,36 @@ fn get_json(node: &Server, target: &str) -> Value {
     until(200, || node.request(&node.token, "GET", target, &[], b"")).json()
 }
 
+fn cursor_of(node: &Server) -> String {
+    get_json(node, "/events?cursor=now")["cursor"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+/// Returns the target of a signed link that stores one file.
+fn upload_link(node: &Server, name: &str) -> String {
+    let link = until(201, || {
+        node.json(
+            &node.token,
+            "/api/links",
+            &json!({"method": "upload", "paths": ["/"], "fileName": name}),
+        )
+    });
+    let url = link.json()["url"].as_str().unwrap().to_owned();
+    format!("/{}", url.splitn(4, '/').last().unwrap())
+}
+
+fn use_link(node: &Server, target: &str) -> u16 {
+    node.request("", "PUT", target, &[], b"1").status
+}
+
 #[test]
 fn everything_continues_after_the_loss_of_the_primary_and_its_disk() {
     let mut cluster = Cluster::start(2, &[("webhook_networks", "127.0.0.0/8")]);
     let (first, receiver) = (&cluster.nodes[0], Receiver::start());
     store_events(first);
-    let cursor = get_json(first, "/events?cursor=now")["cursor"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let cursor = cursor_of(first);
     let webhook = json!({"url": receiver.url(), "types": ["file.created"]});
     assert_eq!(first.json(&first.token, "/webhooks", &webhook).status, 201);
     ftp::account(first, NAME, "/", "RW");
@@ -92,6 +113,26 @@ fn everything_continues_after_the_loss_of_the_primary_and_its_disk() {
 }
 
 #[test]
+fn links_and_locks_continue_on_the_new_primary() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    let first = &cluster.nodes[0];
+    let [used, unused] = ["used", "unused"].map(|name| upload_link(first, name));
+    assert_eq!(use_link(first, &used), 200);
+    first.put("/locked", b"1");
+    let lock = br#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"#;
+    let locked = first.request(&first.token, "LOCK", "/dav/locked", &[], lock);
+    let condition = format!("({})", locked.field("lock-token").unwrap());
+
+    cluster.kill(0);
+    let second = &cluster.nodes[1];
+    let put = |fields: &[(&str, &str)]| second.request(&second.token, "PUT", "/dav/locked", fields, b"2");
+    until(423, || put(&[]));
+    assert_eq!(put(&[("If", &condition)]).status, 204);
+    assert_eq!(use_link(second, &used), 410);
+    assert_eq!(use_link(second, &unused), 200);
+}
+
+#[test]
 fn a_primary_that_wakes_up_returns_no_old_file() {
     let cluster = Cluster::replicated(2, &[]);
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -119,9 +160,14 @@ fn a_primary_that_wakes_up_returns_no_old_file() {
 #[test]
 fn a_learner_keeps_its_old_state_for_the_operator() {
     let mut cluster = Cluster::replicated(2, &[]);
+    store_events(&cluster.nodes[0]);
+    let early = cursor_of(&cluster.nodes[0]);
     put_files(&cluster.nodes[0], 1);
+    let link = upload_link(&cluster.nodes[0], "once");
     cluster.kill(1);
     put_files(&cluster.nodes[0], 2);
+    assert_eq!(use_link(&cluster.nodes[0], &link), 200);
+    let late = cursor_of(&cluster.nodes[0]);
     cluster.kill(0);
     cluster.replace_disk(0);
     for text in ["has lost its data", "this node has lost"] {
@@ -138,9 +184,25 @@ fn a_learner_keeps_its_old_state_for_the_operator() {
     cluster
         .member
         .wait(cluster.member.operator().change_group(cluster.ids[0], force));
-    assert_files(&cluster.nodes[1], &[1]);
+    let node = &cluster.nodes[1];
+    assert_files(node, &[1]);
+    // No number of a lost event gets another meaning, and a used link stays used.
+    put_files(node, 3);
+    let status_after =
+        |cursor: &str| node.request(&node.token, "GET", &format!("/events?cursor={cursor}"), &[], b"");
+    assert_eq!(status_after(&late).status, 410);
+    let page = status_after(&early);
+    assert!(page.status == 410 || page.json()["items"].as_array().unwrap().len() == 3);
+    assert_eq!(use_link(node, &link), 410);
+    let (link, cursor) = (upload_link(node, "new"), cursor_of(node));
     cluster.wait_for_primary(0);
-    assert_files(&cluster.nodes[0], &[1]);
+    let node = &cluster.nodes[0];
+    assert_files(node, &[1, 3]);
+    assert_eq!(use_link(node, &link), 200);
+    assert_eq!(
+        get_json(node, &format!("/events?cursor={cursor}"))["items"][0]["subject"],
+        "/new"
+    );
 }
 
 #[test]
@@ -227,4 +289,25 @@ fn a_changed_byte_is_repaired_from_the_backup() {
     });
     assert_eq!(std::fs::read(&blob).unwrap()[500_000], bytes[500_000]);
     assert!(until(200, || node.get("/large")).body == bytes);
+}
+
+#[test]
+fn a_backup_finds_its_changed_byte_and_catches_up() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    cluster.nodes[1].expect_log("is damaged: it does not match its checksum");
+    let bytes = random_bytes(1_000_000, 1);
+    cluster.nodes[0].put("/large", &bytes);
+    // A catch-up syncs the rows. Without the row of the file, the next one would copy it anyway.
+    cluster.kill(1);
+    cluster.wait_until(|group| group.in_sync.len() == 1);
+    cluster.nodes[1].start_again();
+    cluster.wait_until(|group| group.in_sync.len() == 2);
+    cluster.kill(1);
+    let blob = blobs(cluster.nodes[1].data()).pop().unwrap();
+    let file = std::fs::File::options().write(true).open(&blob).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, &[!bytes[500_000]], 500_000).unwrap();
+    cluster.nodes[1].start_again();
+    cluster.wait_until(|_| std::fs::read(&blob).is_ok_and(|stored| stored[500_000] == bytes[500_000]));
+    let metrics = cluster.nodes[1].probe("/metrics").text();
+    assert!(metrics.contains("\nfilegrid_replica_conflicts_total 1\n"));
 }

@@ -1,8 +1,8 @@
 //! Tests of groups: copies of every file on several nodes, and failover.
 
 mod failover;
-mod faults;
 mod operations;
+mod survival;
 
 use filegrid_common::registry::Group;
 use filegrid_harness::signal::{self, Signal};
@@ -91,12 +91,21 @@ impl Cluster {
         panic!("{:x?}\n{}", self.group(), logs.join("\n"));
     }
 
-    /// Waits until a node is primary, and another replica has caught up with it.
+    /// Waits until a node is primary, and another replica is in sync with it.
     #[track_caller]
     fn wait_for_primary(&self, node: usize) {
-        let is_primary = |group: &Group| group.primary == self.ids[node] && group.start != 0;
-        // The epoch begins with the old replicas in sync.
-        self.wait_until(|group| is_primary(group) && group.in_sync.len() >= 2 && group.version > group.epoch);
+        self.wait_until(|group| group.primary == self.ids[node] && self.is_served_twice(group));
+    }
+
+    /// Returns true if the primary serves, and has a backup. An epoch may begin with old replicas in sync.
+    fn is_served_twice(&self, group: &Group) -> bool {
+        let line = format!(
+            "as its primary group=\"{:016x}\" epoch={}\n",
+            group.id, group.epoch
+        );
+        let serves =
+            group.version > group.epoch || self.nodes[self.index_of(group.primary)].log().contains(&line);
+        serves && group.in_sync.len() >= 2 && self.group().as_ref() == Some(group)
     }
 
     fn kill(&mut self, node: usize) {

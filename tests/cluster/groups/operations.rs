@@ -1,7 +1,7 @@
 //! Tests of the operator's procedures.
 
 use filegrid_common::registry::GroupChange;
-use filegrid_harness::{poll, until};
+use filegrid_harness::{Server, poll, until};
 use serde_json::Value;
 
 use super::{Cluster, assert_files, put_files};
@@ -39,7 +39,7 @@ fn groups_are_enabled_only_when_all_nodes_run() {
     });
     cluster
         .member
-        .refuses(operator.set_replication(Some(4), None), "must be 1 to 3");
+        .refuses(operator.set_replication(|all| all.replicas = 4), "must be 1 to 3");
 }
 
 #[test]
@@ -55,6 +55,23 @@ fn a_stop_and_a_drain_move_the_primary() {
         cluster.nodes[1].operator_client(),
         format!("{:016x}", cluster.ids[0]),
     );
+    cluster.wait_until(|_| {
+        cluster
+            .member
+            .store()
+            .registry()
+            .groups()
+            .all(|group| group.in_sync.len() == 2)
+    });
+    let caught_up = format!("caught up group=\"{id}\"");
+    let catch_ups = || {
+        cluster
+            .nodes
+            .iter()
+            .map(|node| node.log().matches(&caught_up).count())
+            .sum::<usize>()
+    };
+    let before = catch_ups();
     admin.drain(&id, true).unwrap();
     cluster.wait_for_primary(1);
     put_files(&cluster.nodes[0], 3);
@@ -62,6 +79,7 @@ fn a_stop_and_a_drain_move_the_primary() {
     admin.drain(&id, false).unwrap();
     cluster.wait_for_primary(0);
     assert_files(&cluster.nodes[0], &[1, 2, 3]);
+    assert_eq!(catch_ups(), before, "a drain must copy nothing");
     assert!(
         cluster.nodes[1]
             .probe("/metrics")
@@ -77,17 +95,21 @@ fn a_lost_replica_is_replaced_and_a_node_is_removed() {
     put_files(&cluster.nodes[0], 1);
     let lost = cluster.backup();
     let spare = 3 - lost;
-    cluster.member.wait(operator.set_replication(None, Some(1)));
+    cluster
+        .member
+        .wait(operator.set_replication(|all| all.replace_after_s = 1));
     cluster.kill(lost);
     cluster.wait_until(|group| group.in_sync.contains_key(&cluster.ids[spare]) && group.learners.is_empty());
-    cluster.member.wait(operator.set_replication(None, Some(600)));
+    cluster
+        .member
+        .wait(operator.set_replication(|all| all.replace_after_s = 600));
 
     cluster.nodes[lost].start_again();
     cluster
         .member
         .wait(operator.remove_node(cluster.ids[0], Some(2 * PATIENCE)));
     cluster.nodes[0].stop_in_order();
-    cluster.wait_until(|group| group.in_sync.len() == 2 && group.version > group.epoch);
+    cluster.wait_until(|group| group.in_sync.len() == 2 && cluster.is_served_twice(group));
     // Either replica has everything.
     let primary = cluster.index_of(cluster.group().unwrap().primary);
     cluster.kill(primary);
@@ -95,7 +117,7 @@ fn a_lost_replica_is_replaced_and_a_node_is_removed() {
 }
 
 #[test]
-fn three_replicas_survive_the_loss_of_two() {
+fn an_operator_moves_a_replica() {
     let mut cluster = Cluster::replicated(3, &[]);
     let third = 3 - cluster.backup();
     let add = GroupChange::AddReplica(cluster.ids[third]);
@@ -104,10 +126,46 @@ fn three_replicas_survive_the_loss_of_two() {
         .wait(cluster.member.operator().change_group(cluster.ids[0], add));
     put_files(&cluster.nodes[0], 1);
     cluster.wait_until(|group| group.in_sync.len() == 3);
-    put_files(&cluster.nodes[0], 2);
-    cluster.wait_until(|group| group.in_sync.len() == 3);
+    let remove = GroupChange::RemoveReplica(cluster.ids[3 - third]);
+    cluster
+        .member
+        .wait(cluster.member.operator().change_group(cluster.ids[0], remove));
     cluster.kill(0);
-    cluster.kill(3 - third);
-    assert_files(&cluster.nodes[third], &[1, 2]);
-    until(200, || cluster.nodes[third].upload(&[("f", "a", b"1")], None));
+    assert_files(&cluster.nodes[third], &[1]);
+    assert_eq!(cluster.group().unwrap().primary, cluster.ids[third]);
+}
+
+#[test]
+fn changes_need_as_many_copies_as_the_operator_requires() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    let operator = cluster.member.operator();
+    let require = |count| operator.set_replication(move |all| all.min_in_sync = count);
+    cluster
+        .member
+        .refuses(require(3), "must be 1 to the number of replicas");
+    cluster.member.wait(require(2));
+    put_files(&cluster.nodes[0], 1);
+    // The node learns the setting before it learns of the removal.
+    cluster.kill(1);
+    cluster.wait_until(|group| group.in_sync.len() == 1);
+    let node = &cluster.nodes[0];
+    let refused = until(503, || node.upload(&[("f", "a", b"1")], None));
+    assert!(refused.text().contains("too few nodes could keep a copy"));
+    assert_files(node, &[1]);
+    cluster.nodes[1].start_again();
+    put_files(&cluster.nodes[0], 2);
+}
+
+#[test]
+fn a_backup_reports_settings_that_differ() {
+    let mut cluster = Cluster::replicated(2, &[("sftp", "off")]);
+    let has_alarms = |node: &Server, count: u8| {
+        let line = format!("\nfilegrid_replica_settings_differ {count}\n");
+        node.probe("/metrics").text().contains(&line)
+    };
+    assert!(has_alarms(&cluster.nodes[1], 0));
+    cluster.nodes[1].set("external_url", "https://other.example.com");
+    cluster.nodes[1].stop_and_restart();
+    poll(|| has_alarms(&cluster.nodes[1], 1));
+    assert!(cluster.nodes[1].log().contains("settings=\"external_url\""));
 }

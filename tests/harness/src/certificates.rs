@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::rpc::{Identity, Security};
 use filegrid_meta::config::{Config, Listen, credentials};
 use filegrid_meta::server::MemberServer;
-use filegridctl::ca::AuthorityDirectory;
 
 use crate::Server;
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
@@ -145,7 +145,7 @@ impl Shared {
 
 /// Receiver with all attempts so far. Its threads end with the test program.
 pub struct Receiver {
-    port: u16,
+    address: SocketAddr,
     shared: Arc<Shared>,
 }
 
@@ -157,8 +157,13 @@ impl Receiver {
 
     /// Starts a receiver with these responses. The number is that of earlier attempts with the same event.
     pub fn start_with(respond: impl Fn(&Attempt, usize) -> Reply + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
+        Self::start_at("127.0.0.1", respond)
+    }
+
+    /// Starts a receiver like [`Receiver::start_with`], at an address of the present network namespace.
+    pub fn start_at(host: &str, respond: impl Fn(&Attempt, usize) -> Reply + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind((host, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared {
             attempts: Mutex::default(),
             arrived: Condvar::new(),
@@ -171,12 +176,12 @@ impl Receiver {
                 std::thread::spawn(move || shared.serve(&stream));
             }
         });
-        Self { port, shared }
+        Self { address, shared }
     }
 
     /// Returns the URL for a webhook.
     pub fn url(&self) -> String {
-        format!("http://127.0.0.1:{}/events", self.port)
+        format!("http://{}/events", self.address)
     }
 
     /// Returns all attempts so far.

@@ -86,13 +86,24 @@ pub(super) enum ClusterSetting {
         /// Seconds.
         seconds: u64,
     },
+    /// Number of replicas that must have a change before it is confirmed. With fewer, changes get 503.
+    #[command(name = "min_in_sync")]
+    MinInSync {
+        /// 1 to the number of replicas.
+        count: u8,
+    },
 }
 
 impl ClusterSetting {
     pub(super) async fn run(&self, operator: &OperatorClient) -> Result<CommandOutput, String> {
         match *self {
-            Self::Replicas { count } => operator.set_replication(Some(count), None).await,
-            Self::ReplaceAfterS { seconds } => operator.set_replication(None, Some(seconds)).await,
+            Self::Replicas { count } => operator.set_replication(|all| all.replicas = count).await,
+            Self::ReplaceAfterS { seconds } => {
+                operator
+                    .set_replication(|all| all.replace_after_s = seconds)
+                    .await
+            }
+            Self::MinInSync { count } => operator.set_replication(|all| all.min_in_sync = count).await,
         }
     }
 }

@@ -6,6 +6,7 @@
 mod health;
 mod histogram;
 mod openmetrics;
+mod settings_alarm;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +18,7 @@ use crate::clock;
 pub use self::health::{GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, UsageHealth, WebhookHealth};
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};
+pub use self::settings_alarm::SettingsAlarm;
 
 /// Monotonic counter with a single writing thread.
 #[derive(Debug, Default)]
@@ -220,6 +222,8 @@ pub struct Counters {
     pub failovers: Counter,
     /// Number of backups that a primary of this node has lost.
     pub replicas_removed: Counter,
+    /// Blobs and rows of backups that were damaged.
+    pub replica_conflicts: Counter,
     /// Number of times that an object at a storage target had a wrong size or checksum.
     pub objects_damaged: Counter,
     /// Number of large blobs without a row that were moved to quarantine.

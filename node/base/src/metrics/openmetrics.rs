@@ -267,6 +267,16 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     counter(to, "failovers", help, None, |all| &all.failovers)?;
     let help = "Backups that a primary of this node has lost";
     counter(to, "replicas_removed", help, None, |all| &all.replicas_removed)?;
+    let help = "Damaged blobs and differing rows that backups on this node have found";
+    counter(to, "replica_conflicts", help, None, |all| &all.replica_conflicts)?;
+    let help = "Replicas on this node whose primary has other settings or host keys";
+    gauge(
+        to,
+        "replica_settings_differ",
+        help,
+        None,
+        super::SettingsAlarm::count(),
+    )?;
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
     let help = "Blob files without a row that were moved to quarantine";

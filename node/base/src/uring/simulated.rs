@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests run this module")]
 
-use tokio::runtime::{Builder, LocalOptions};
-use tokio::task::JoinHandle;
+use tokio::runtime::Builder;
+use tokio::task::{JoinHandle, LocalSet};
 
 use super::runtime::ON_EPOLL;
 use crate::clock;
@@ -14,12 +14,14 @@ use crate::clock;
 pub fn run_simulated<T>(now_ms: i64, main: impl Future<Output = T>) -> T {
     let mut builder = Builder::new_current_thread();
     let builder = builder.enable_time().start_paused(true);
-    let runtime = builder.build_local(LocalOptions::default()).unwrap();
+    // Tasks of a local runtime could not belong to the set of one simulated process.
+    let (runtime, tasks) = (builder.build().unwrap(), LocalSet::new());
     ON_EPOLL.set(true);
-    let output = runtime.block_on(async {
+    let output = tasks.block_on(&runtime, async {
         clock::simulate(Some(now_ms));
         main.await
     });
+    runtime.block_on(async { drop(tasks) });
     drop(runtime);
     clock::simulate(None);
     ON_EPOLL.set(false);

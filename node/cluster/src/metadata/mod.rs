@@ -503,6 +503,7 @@ async fn live(
     tasks.spawn(Arc::clone(&session).run());
     tasks.spawn(Arc::clone(&session).run_inbox());
     tasks.spawn(Arc::clone(&session).sync_login_throttle());
+    tasks.spawn(Arc::clone(&session).learn_members());
     let ended = {
         let failed = async {
             match &serving {

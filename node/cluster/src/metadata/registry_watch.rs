@@ -40,7 +40,7 @@ impl Session {
             let Err(why) = match self.backend() {
                 MetadataBackend::Embedded(nodes) => self.follow_here(nodes.store()).await,
                 #[cfg(feature = "simulation")]
-                MetadataBackend::Simulated(member) => self.follow_here(&member.0).await,
+                MetadataBackend::Simulated(member) => member.follow(self).await,
                 MetadataBackend::External(client) => self.follow_there(client).await,
             };
             let _ = self.note_unreachable(&why);
@@ -57,22 +57,27 @@ impl Session {
         sign.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             position.mark_unchanged();
-            let known = self.context().registry.current();
-            let (registry, changes) = match store.registry_since(known.position()).0 {
-                RegistryDelta::Changes(changes) => {
-                    let mut registry = (*known).clone();
-                    changes.iter().for_each(|change| registry.put(change.clone()));
-                    (Arc::new(registry), Some(changes))
-                }
-                RegistryDelta::All(registry) => (registry, None),
-            };
-            self.observe(registry, changes, true).await?;
+            self.copy_registry(store).await?;
             tokio::select! {
                 biased;
                 changed = position.changed() => changed.map_err(|error| error.to_string())?,
                 _ = sign.tick() => {}
             }
         }
+    }
+
+    /// Takes the present registry of a member in this process.
+    pub(super) async fn copy_registry(&self, store: &MetadataStore) -> Result<(), String> {
+        let known = self.context().registry.current();
+        let (registry, changes) = match store.registry_since(known.position()).0 {
+            RegistryDelta::Changes(changes) => {
+                let mut registry = (*known).clone();
+                changes.iter().for_each(|change| registry.put(change.clone()));
+                (Arc::new(registry), Some(changes))
+            }
+            RegistryDelta::All(registry) => (registry, None),
+        };
+        self.observe(registry, changes, true).await
     }
 
     async fn follow_there(&self, client: &Client) -> Result<Infallible, String> {

@@ -93,6 +93,13 @@ impl Session {
         self.follow().await;
     }
 
+    /// Learns the members that have joined after the configuration was written.
+    pub(super) async fn learn_members(self: Arc<Self>) {
+        if let MetadataBackend::External(client) = &self.way {
+            client.learn_members().await;
+        }
+    }
+
     async fn enter(&self) -> Result<(), String> {
         // Without logs there is nothing to admit, and nothing to ship.
         if self.us.node == NO_NODE {

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "only tests run this module")]
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,15 +16,29 @@ use filegrid_meta::raft::{ProposalResult, first_mark};
 use filegrid_meta::state_machine::StateMachine as _;
 use filegrid_tree::TreePath;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use super::backend::MetadataBackend;
 use super::lost_tree::Losses;
 use super::session::Session;
 use super::{MetadataClient, SessionContext};
+use crate::limits::REGISTRY_SIGN_MS;
 
 /// Time that a command needs to reach the state machine.
 const PROPOSAL_TIME: Duration = Duration::from_millis(2);
+
+thread_local! {
+    /// Returns true if the session that is running can reach the member.
+    static IS_REACHABLE: Cell<fn() -> bool> = const { Cell::new(|| true) };
+    /// Reports changes of the registry. The store's own channel wakes several sessions in a random order.
+    static CHANGED: Arc<Notify> = Arc::default();
+}
+
+async fn wait_until_reachable() {
+    while !IS_REACHABLE.get()() {
+        tokio::time::sleep(25 * PROPOSAL_TIME).await;
+    }
+}
 
 /// Member that applies each command directly.
 #[derive(Clone)]
@@ -46,20 +62,46 @@ impl SimulatedMember {
             losses: Losses::default(),
         };
         let session = Session::new(MetadataBackend::Simulated(self.clone()), context);
-        tokio::spawn(Arc::clone(&session).run());
-        tokio::spawn(async move {
+        tokio::task::spawn_local(Arc::clone(&session).run());
+        tokio::task::spawn_local(async move {
             while let Some(request) = received.recv().await {
-                tokio::spawn(request(Arc::clone(&session)));
+                tokio::task::spawn_local(request(Arc::clone(&session)));
             }
         });
         Arc::new(client)
     }
 
+    /// Lets this thread's sessions wait until a function returns true.
+    pub fn set_reachable(is_reachable: fn() -> bool) {
+        IS_REACHABLE.set(is_reachable);
+    }
+
     pub(super) async fn propose(&self, command: &[u8]) -> ProposalResult {
         tokio::time::sleep(PROPOSAL_TIME).await;
+        wait_until_reachable().await;
+        self.apply(command)
+    }
+
+    /// Keeps the registry of a session current.
+    pub(super) async fn follow(&self, session: &Session) -> Result<Infallible, String> {
+        let signal = CHANGED.with(Arc::clone);
+        loop {
+            wait_until_reachable().await;
+            let changed = signal.notified();
+            session.copy_registry(&self.0).await?;
+            let _ = tokio::time::timeout(Duration::from_millis(REGISTRY_SIGN_MS), changed).await;
+        }
+    }
+
+    /// Applies an encoded command at once.
+    pub fn apply(&self, command: &[u8]) -> ProposalResult {
         let index = applied_entries(&self.0).unwrap();
         let mark = first_mark(index + 1, 0, &BTreeMap::from([(1, String::new())]));
+        let before = self.0.registry().position();
         let mut replies = self.0.apply(vec![Some(command.to_vec())], &mark).unwrap();
+        if self.0.registry().position() != before {
+            CHANGED.with(|signal| signal.notify_waiters());
+        }
         let answer = replies.remove(0);
         ProposalResult { index, answer }
     }

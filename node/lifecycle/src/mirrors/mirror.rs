@@ -97,6 +97,8 @@ pub(super) struct Mirror {
     oldest: Option<i64>,
     /// Number of recoveries whose files are being compared, or were.
     recoveries: u64,
+    /// Number of returned nodes after which the target was listed.
+    late_contacts: u64,
 }
 
 impl Mirror {
@@ -156,6 +158,7 @@ impl Mirror {
         let mut mirror = Self {
             last_event_at_start: context.events.last(association)?,
             missing: load_missing(&context, key)?,
+            late_contacts: 0,
             rows: RowBuffer::new(&context.events, key.association),
             context,
             key,
@@ -290,6 +293,12 @@ impl Mirror {
         let now = clock::monotonic();
         self.has_unread = true;
         self.oldest = self.missing.oldest();
+        // No target knows epochs, so a former primary may have sent one more request when it woke up.
+        let late_contacts = self.context.registrar.registry().late_contacts();
+        if std::mem::replace(&mut self.late_contacts, late_contacts) != late_contacts {
+            self.listing = None;
+            self.progress.begin_check(self.settings.mode == MirrorMode::Copy);
+        }
         if !self.progress.is_listing && self.progress.is_inspecting {
             self.progress.is_inspecting = self.missing.has_unexpected();
         }

@@ -20,7 +20,7 @@ use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
 use filegrid_store::{Committer, Consumer, StoreError, Submission, forgotten_uses_row};
-use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View};
+use filegrid_tree::{AssociationId, Command, Protocol, RecoveredDirectory, Row, TreePath, View, lookup};
 use serde::{Deserialize, Serialize};
 
 use super::found_object::LostPeriod;
@@ -159,7 +159,17 @@ pub async fn prepare_log(
     lost.retain(|association, _| committer.owns(*association));
     let history = DataHistory::read(view.as_ref(), committer.number())?;
     drop(view);
-    note_start(committer, history, &lost).await?;
+    let losses = registry.group(cluster.node()).map_or(0, |group| group.losses);
+    if losses > history.as_ref().map_or(0, |history| history.losses) {
+        for association in cluster
+            .associations()
+            .into_iter()
+            .filter(|key| committer.owns(*key))
+        {
+            disown_lost_changes(committer, association).await?;
+        }
+    }
+    note_start(committer, history, &lost, losses).await?;
     for (association, tree) in lost.into_iter().filter(|(_, tree)| !tree.has_directories) {
         restore_tree(committer, cluster, association, tree.last_event).await?;
         let state = registry.association_state(association);
@@ -177,14 +187,29 @@ pub async fn prepare_log(
     Ok(())
 }
 
+/// Keeps a forced primary from contradicting changes that it may lack: their events, and uses and ends of links.
+async fn disown_lost_changes(committer: &Committer, association: AssociationId) -> Result<(), Error> {
+    let root = lookup(
+        committer.snapshot_with_sequence().0.as_ref(),
+        association,
+        &TreePath::root(),
+    )?;
+    let Some(Row::Dir(row)) = root else { return Ok(()) };
+    let links = forgotten_uses_row(association, clock::now_ms());
+    committer.write_consumer_rows(vec![links]).await?;
+    let last_event = committer.next_event(association).saturating_add(LOST_CHANGES_GAP);
+    Ok(commit(committer, association, Command::RecoverRoot { row, last_event }).await?)
+}
+
 /// Stores which versions the log cannot know.
 async fn note_start(
     committer: &Committer,
     history: Option<DataHistory>,
     lost: &BTreeMap<AssociationId, LostTree>,
+    losses: u32,
 ) -> Result<(), StoreError> {
     let (latest, now) = (committer.latest_version(), clock::now_us());
-    let history = match history {
+    let mut history = match history {
         None if latest == 0 => {
             let known_until_ms = lost.values().map(|tree| tree.known_until_ms).min();
             DataHistory::begin(now, known_until_ms.map(|ms| ms.max(0).unsigned_abs() * 1000))
@@ -195,6 +220,7 @@ async fn note_start(
             history
         }
     };
+    history.losses = history.losses.max(losses);
     match committer
         .write_consumer_rows(vec![history.row(committer.number())])
         .await

@@ -449,7 +449,7 @@ impl<'c> RuleRun<'c> {
         while self.is_wanted(entry).await {
             let (client, source) = (&self.context.client, self.source.clone());
             match client.commit(association, source, command.clone()).await {
-                Err(StoreError::Behind) => sleep(RETRY_PAUSE).await,
+                Err(StoreError::Behind | StoreError::TooFewCopies) => sleep(RETRY_PAUSE).await,
                 done => return Some(done.map(drop)),
             }
         }

@@ -1,12 +1,14 @@
 //! The written configuration: settings that differ from their defaults, with a comment each.
 
-use std::fs::{File, Permissions};
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use filegrid_common::atomic_file::sync_parent;
 use serde_json::Value;
+use toml::Spanned;
 
 use crate::config::{self, Overrides};
 
@@ -19,13 +21,35 @@ const HEAD: &str = concat!(
 );
 
 /// Text of the configuration.
-#[derive(Default)]
 pub(super) struct ConfigFile(String);
 
+impl Default for ConfigFile {
+    fn default() -> Self {
+        Self(HEAD.to_owned())
+    }
+}
+
+/// Keys and values of a configuration, with their places in its text.
+type Places = BTreeMap<Spanned<String>, Spanned<toml::Value>>;
+
 impl ConfigFile {
-    /// Adds a setting: a text or a list of texts, which TOML writes as JSON does.
-    pub(super) fn add(&mut self, key: &str, value: impl Into<Value>, comment: &str) {
-        self.0 += &format!("\n# {comment}\n{key} = {}\n", value.into());
+    /// Continues the text of an existing file.
+    pub(super) fn parse(text: String) -> Result<Self, String> {
+        toml::from_str::<Places>(&text).map_err(|error| error.to_string())?;
+        Ok(Self(text.trim_end().to_owned() + "\n"))
+    }
+
+    /// Sets a key to a value that TOML writes as JSON does. A new key gets the comment, unless that is empty.
+    pub(super) fn set(&mut self, key: &str, value: impl Into<Value>, comment: &str) {
+        let (places, value) = (
+            toml::from_str::<Places>(&self.0).unwrap_or_default(),
+            value.into(),
+        );
+        match places.iter().find(|(known, _)| known.get_ref() == key) {
+            Some((_, old)) => self.0.replace_range(old.span(), &value.to_string()),
+            None if comment.is_empty() => self.0 += &format!("{key} = {value}\n"),
+            None => self.0 += &format!("\n# {comment}\n{key} = {value}\n"),
+        }
     }
 
     /// Checks the settings as a start of the node does, and writes them. Replaces an existing file.
@@ -35,7 +59,7 @@ impl ConfigFile {
     /// Names the wrong setting, or the file that cannot be written.
     pub(super) fn write(&self, file: &Path) -> Result<(), String> {
         let fresh = file.with_extension("new");
-        create(&fresh, &format!("{HEAD}{}", self.0))?;
+        create(&fresh, &self.0)?;
         if let Err(error) = config::load(Some(&fresh), std::iter::empty(), Overrides::default()) {
             // The file would only be in the way.
             let _ = std::fs::remove_file(&fresh);
@@ -44,6 +68,18 @@ impl ConfigFile {
         let replaced = std::fs::rename(&fresh, file).and_then(|()| sync_parent(file));
         replaced.map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
+}
+
+/// Creates a directory for files with secrets, unless it exists. It inherits the group of a setgid directory.
+pub(super) fn create_directory(path: &Path) -> Result<(), String> {
+    let create = || -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+        if path.metadata()?.mode() & 0o2000 != 0 {
+            std::fs::set_permissions(path, Permissions::from_mode(0o2750))?;
+        }
+        sync_parent(path)
+    };
+    create().map_err(|error| format!("cannot create {}: {error}", path.display()))
 }
 
 /// Creates or overwrites a file with secrets.

@@ -1,6 +1,8 @@
 //! `filegrid init`: configures a server that other machines reach.
 
+mod cluster;
 mod config_file;
+mod join;
 mod machine;
 mod questions;
 
@@ -13,10 +15,12 @@ use filegrid_common::config_loader::INSTALLED;
 use filegrid_net::tls::{CertificateFiles, Tls, create_self_signed};
 use rustix::process::geteuid;
 
+pub use self::cluster::invite;
 use self::config_file::ConfigFile;
 use self::machine::{NameTarget, Service};
 use self::questions::{Answers, CertificateSource};
 use super::Cli;
+use crate::invitation::Token;
 
 /// Ports of passive data connections.
 ///
@@ -49,12 +53,34 @@ pub struct Init {
     /// Serve no FTP.
     #[arg(long)]
     no_ftp: bool,
+    /// Begin a cluster, whose other machines reach this one at this IP address or host name.
+    /// An existing server keeps its settings and its data.
+    #[arg(long, value_name = "ADDRESS", value_parser = cluster_host)]
+    cluster: Option<String>,
+    /// Join a cluster with the token that its first machine has printed, and take the settings from there.
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        conflicts_with_all = ["name", "email", "certificate", "self_signed", "ftp_tls", "no_ftp"]
+    )]
+    join: Option<Token>,
+    /// Store no files on this machine: it only helps the others to decide on a failover.
+    #[arg(long, requires = "join")]
+    no_files: bool,
     /// Replace an existing configuration.
     #[arg(long)]
     force: bool,
     /// Ask nothing. Without other options, use the name of this machine and a self-signed certificate.
     #[arg(long)]
     yes: bool,
+}
+
+fn cluster_host(text: &str) -> Result<String, &'static str> {
+    let is_any = text.parse().is_ok_and(|address: IpAddr| address.is_unspecified());
+    let is_host = !is_any && rustls::pki_types::ServerName::try_from(text).is_ok();
+    is_host
+        .then(|| text.to_owned())
+        .ok_or("expected an address of this machine without a port, such as 10.0.0.1")
 }
 
 /// Writes the configuration, and prints what it has found and what to do next.
@@ -65,20 +91,33 @@ pub struct Init {
 pub fn init(cli: &Cli, options: &Init) -> Result<(), String> {
     let file = absolute(&cli.config.clone().unwrap_or_else(default_file))?;
     let exists = file.exists();
+    let is_installed = file.starts_with(INSTALLED) && machine::has_service_user();
+    let cluster = options.cluster.as_deref().filter(|_| options.join.is_none());
+    if let Some(host) = &options.cluster
+        && host.parse::<IpAddr>().is_ok()
+        && matches!(NameTarget::of(host), NameTarget::Elsewhere(_))
+    {
+        return Err(format!("--cluster: {host} is not an address of this machine"));
+    }
     if exists && !options.force {
+        if let Some(host) = cluster {
+            return cluster::begin(&file, cli.overrides.data.clone(), host, is_installed);
+        }
         let file = file.display();
         return Err(format!(
             "{file} exists already; edit it, or replace it with --force"
         ));
     }
-    let is_installed = file.starts_with(INSTALLED) && machine::has_service_user();
-    let answers = questions::read_answers(options)?;
     let data = match &cli.overrides.data {
         Some(data) => data.clone(),
         None if is_installed => PathBuf::from("/var/lib/filegrid"),
         None => PathBuf::from("filegrid-data"),
     };
     let data = absolute(&data)?;
+    if let Some(token) = &options.join {
+        return join::join(&file, data, token, options, is_installed);
+    }
+    let answers = questions::read_answers(options)?;
     let own = match &answers.certificate {
         CertificateSource::Authority { .. } => None,
         CertificateSource::Files(files) => Some(check_certificate(files, &answers.name, is_installed)?),
@@ -90,7 +129,11 @@ pub fn init(cli: &Cli, options: &Init) -> Result<(), String> {
     add_certificate(&mut settings, &answers, own)?;
     settings.write(&file)?;
     print(format_args!("Wrote {}", file.display()));
-    print_next_steps(&file, &services, is_installed, exists);
+    print_ports(&services);
+    if let Some(host) = cluster {
+        return cluster::begin(&file, None, host, is_installed);
+    }
+    print_start(&file, is_installed, exists);
     Ok(())
 }
 
@@ -164,12 +207,12 @@ fn configuration(answers: &Answers, data: &Path, services: &[Service]) -> Result
         Some(port) => format!("https://{host}:{port}"),
     };
     let mut file = ConfigFile::default();
-    file.add("data", text_of(data)?, "Directory for all data.");
-    file.add("external_url", url, "URL at which clients reach this server.");
+    file.set("data", text_of(data)?, "Directory for all data.");
+    file.set("external_url", url, "URL at which clients reach this server.");
     let any = machine::any_address();
     for service in services {
         let address = SocketAddr::new(any, service.port).to_string();
-        file.add(service.key, address, service.comment);
+        file.set(service.key, address, service.comment);
     }
     let target = NameTarget::of(name);
     target.print(name);
@@ -188,20 +231,20 @@ fn configuration(answers: &Answers, data: &Path, services: &[Service]) -> Result
 
 fn add_ftp(file: &mut ConfigFile, answers: &Answers, target: &NameTarget) {
     let Some(policy) = answers.ftp_tls else {
-        file.add("ftp", "off", "No FTP.");
-        file.add("ftps", "off", "No FTPS.");
+        file.set("ftp", "off", "No FTP.");
+        file.set("ftps", "off", "No FTPS.");
         return;
     };
     let comment = "\"required\" refuses FTP without TLS; \"optional\" accepts it, for old devices.";
-    file.add("ftp_tls", policy, comment);
+    file.set("ftp_tls", policy, comment);
     let comment = "Ports for the data connections of FTP, which the firewall must let through.";
-    file.add("ftp_passive_ports", PASSIVE_PORTS, comment);
+    file.set("ftp_passive_ports", PASSIVE_PORTS, comment);
     if let NameTarget::Elsewhere(IpAddr::V4(_)) = target {
         let own = PRIVATE_NETWORKS.map(|network| format!("{network}=own"));
         let rules = own.into_iter().chain([format!("0.0.0.0/0={}", answers.name)]);
         let comment =
             "Address for these connections: that of the router, except for clients in private networks.";
-        file.add("ftp_public_addresses", rules.collect::<Vec<_>>(), comment);
+        file.set("ftp_public_addresses", rules.collect::<Vec<_>>(), comment);
     }
 }
 
@@ -212,14 +255,14 @@ fn add_certificate(
 ) -> Result<(), String> {
     if let CertificateSource::Authority { email } = &answers.certificate {
         let comment = "Names in the certificate, which Let's Encrypt issues and the server renews.";
-        settings.add("acme_names", vec![answers.name.as_str()], comment);
+        settings.set("acme_names", vec![answers.name.as_str()], comment);
         let comment = "Your address for messages of Let's Encrypt.";
-        settings.add("acme_email", email.as_str(), comment);
+        settings.set("acme_email", email.as_str(), comment);
     }
     if let Some(files) = own {
         let comment = "Certificate and its chain. Changed files are loaded at once.";
-        settings.add("tls_certificates", vec![text_of(&files.chain)?], comment);
-        settings.add("tls_keys", vec![text_of(&files.key)?], "Key of the certificate.");
+        settings.set("tls_certificates", vec![text_of(&files.chain)?], comment);
+        settings.set("tls_keys", vec![text_of(&files.key)?], "Key of the certificate.");
     }
     Ok(())
 }
@@ -229,7 +272,7 @@ fn text_of(path: &Path) -> Result<String, String> {
     text.ok_or_else(|| format!("cannot use {}: it is not valid UTF-8", path.display()))
 }
 
-fn print_next_steps(file: &Path, services: &[Service], is_installed: bool, is_replaced: bool) {
+fn print_ports(services: &[Service]) {
     let mut ports: Vec<_> = services.iter().map(|service| service.port.to_string()).collect();
     if services.iter().any(|service| service.key == "ftp") {
         ports.push(PASSIVE_PORTS.to_owned());
@@ -238,6 +281,9 @@ fn print_next_steps(file: &Path, services: &[Service], is_installed: bool, is_re
         "\nOpen these TCP ports in the firewall: {}",
         ports.join(", ")
     ));
+}
+
+fn print_start(file: &Path, is_installed: bool, is_replaced: bool) {
     let start = match (is_installed, is_replaced) {
         (true, false) => "sudo systemctl enable --now filegrid".to_owned(),
         (true, true) => "sudo systemctl restart filegrid".to_owned(),

@@ -42,6 +42,9 @@ pub(super) struct ResolvedChange {
     pub usage: UsageChange,
 }
 
+/// Interval at which a delayed reply checks the number of replicas.
+const COPIES_POLL: std::time::Duration = std::time::Duration::from_millis(50);
+
 /// Receives the ID of a change when it is durable and applied.
 pub(super) type ReplyReceiver = oneshot::Receiver<Result<ChangeId, StoreError>>;
 
@@ -61,9 +64,7 @@ impl Committer {
 
     fn stage_now(&self, blob: &InlineBlob) -> Result<StagedBlob, StoreError> {
         self.check_writable(WritePriority::Upload)?;
-        if self.shipping.is_full() {
-            return Err(StoreError::Behind);
-        }
+        self.check_backlog()?;
         let appended = self.log.append(&[blob.record()], WritePriority::Upload)?;
         let place = appended.places.first().copied().ok_or_else(no_location)?;
         let pin = self.pins.pin(Pinned::Inline {
@@ -140,7 +141,11 @@ impl Committer {
         }
         let applied = applied?;
         drop(inline_blobs);
-        applied.await.map_err(|_| StoreError::Fenced)?
+        let change = applied.await.map_err(|_| StoreError::Fenced)??;
+        if is_foreground(&command) && !matches!(command, Command::Recover { .. }) {
+            self.wait_for_copies().await;
+        }
+        Ok(change)
     }
 
     /// Resolves a command, and appends its change. Takes `pins` only if that succeeds.
@@ -328,38 +333,62 @@ impl Committer {
         Ok(())
     }
 
-    /// Refuses commands of clients, archives and mirrors while too many changes wait to be shipped.
-    ///
-    /// Background jobs continue.
+    /// Refuses commands of clients, archives and mirrors while they cannot get their copies. Background jobs continue.
     fn check_shipping_limit(&self, command: &Command) -> Result<(), StoreError> {
-        let is_refused = match command {
-            Command::Publish { .. }
-            | Command::MakeDir { .. }
-            | Command::Copy { .. }
-            | Command::Move { .. }
-            | Command::MoveOver { .. }
-            | Command::MoveVersion { .. }
-            | Command::SetTime { .. }
-            | Command::SetProperties { .. }
-            | Command::CreatePlaceholder { .. }
-            | Command::SettlePlaceholder { .. }
-            | Command::Delete { .. }
-            | Command::Remove { .. }
-            | Command::Restore { .. }
-            | Command::EmptyBin
-            | Command::Offload { .. }
-            | Command::Recall { .. }
-            | Command::Recover { .. } => true,
-            Command::SetSha256 { .. }
-            | Command::PurgeBin { .. }
-            | Command::CreateRoot
-            | Command::RecoverRoot { .. }
-            | Command::StoreEvents => false,
-        };
-        if is_refused && self.shipping.is_full() {
+        match command {
+            // A start needs it, and other replicas catch up only afterwards.
+            Command::Recover { .. } if !self.shipping.is_full() => Ok(()),
+            _ if is_foreground(command) => self.check_backlog(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a change of a client can reach the metadata cluster and enough replicas.
+    pub(super) fn check_backlog(&self) -> Result<(), StoreError> {
+        if self.shipping.is_full() {
             return Err(StoreError::Behind);
         }
+        if self.disk.lacks_copies() {
+            return Err(StoreError::TooFewCopies);
+        }
         Ok(())
+    }
+
+    /// Delays the reply for a change during which a replica was lost, until enough others have caught up.
+    ///
+    /// An error would tell the caller that nothing has happened.
+    pub(super) async fn wait_for_copies(&self) {
+        while self.disk.lacks_copies() {
+            filegrid_base::uring::sleep(COPIES_POLL).await;
+        }
+    }
+}
+
+/// Returns true for the commands of clients, archives and mirrors.
+fn is_foreground(command: &Command) -> bool {
+    match command {
+        Command::Publish { .. }
+        | Command::MakeDir { .. }
+        | Command::Copy { .. }
+        | Command::Move { .. }
+        | Command::MoveOver { .. }
+        | Command::MoveVersion { .. }
+        | Command::SetTime { .. }
+        | Command::SetProperties { .. }
+        | Command::CreatePlaceholder { .. }
+        | Command::SettlePlaceholder { .. }
+        | Command::Delete { .. }
+        | Command::Remove { .. }
+        | Command::Restore { .. }
+        | Command::EmptyBin
+        | Command::Offload { .. }
+        | Command::Recall { .. }
+        | Command::Recover { .. } => true,
+        Command::SetSha256 { .. }
+        | Command::PurgeBin { .. }
+        | Command::CreateRoot
+        | Command::RecoverRoot { .. }
+        | Command::StoreEvents => false,
     }
 }
 

@@ -130,9 +130,7 @@ impl Committer {
             let _turn = self.open_copies.turn.lock().await;
             let step = || {
                 self.check_writable(WritePriority::Upload)?;
-                if self.shipping.is_full() {
-                    return Err(StoreError::Behind);
-                }
+                self.check_backlog()?;
                 // The step may have to be repeated.
                 let mut next = staged.clone();
                 let resolved = self.resolve_with(source, association, |view, stamp, ids| {

@@ -381,7 +381,7 @@ impl<'a> EventRows<'a> {
 
 impl Committer {
     /// Returns the sequence of the next event of an association, after those of all queued changes.
-    pub(super) fn next_event(&self, association: AssociationId) -> u64 {
+    pub fn next_event(&self, association: AssociationId) -> u64 {
         let last_events = self.last_events.borrow();
         last_events.get(&association).map_or(1, |last| last + 1)
     }

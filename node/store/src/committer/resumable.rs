@@ -128,6 +128,7 @@ impl Committer {
                 let reply = self.when_fits(association, publish).await?;
                 drop(inline_blobs);
                 reply.await.map_err(|_| StoreError::Fenced)??;
+                self.wait_for_copies().await;
             }
             ResumableOp::End => {
                 self.check_writable(WritePriority::Reclaim)?;

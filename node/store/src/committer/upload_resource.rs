@@ -97,6 +97,10 @@ impl Committer {
         };
         let (key, length) = (resource_key(association, id), continued.map(|(_, length)| length));
         let mut reply = UploadReply { id, change: None };
+        let stores_bytes = matches!(op, UploadOp::Store { .. } | UploadOp::Publish { .. });
+        if stores_bytes && self.disk.lacks_copies() {
+            return Err(StoreError::TooFewCopies);
+        }
         match op {
             UploadOp::Store { info, content } => {
                 let now_ms = clock::now_ms();
@@ -158,6 +162,9 @@ impl Committer {
                 applied.await.map_err(|_| StoreError::Fenced)?;
             }
         }
+        if stores_bytes {
+            self.wait_for_copies().await;
+        }
         Ok(reply)
     }
 
@@ -172,11 +179,10 @@ impl Committer {
         match length {
             Some(length) if uploads.get(key).is_some_and(|known| known.bytes == length) => Ok(()),
             Some(_) => Err(TreeError::Stale("the upload".to_owned()).into()),
-            None if self.shipping.is_full() => Err(StoreError::Behind),
             None if uploads.count_resources(association) >= UPLOAD_RESOURCES_MAX_COUNT => {
                 Err(StoreError::TooManyUploads)
             }
-            None => Ok(()),
+            None => self.check_backlog(),
         }
     }
 

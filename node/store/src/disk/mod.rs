@@ -95,8 +95,18 @@ pub trait Disk {
     /// Returns the space of the filesystem of a path.
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>>;
 
-    /// Reads a range of a file from the disk of another replica; `None` if no replica returns all of it.
-    fn read_replica<'a>(&'a self, _path: &'a Path, _range: Range<u64>) -> Fut<'a, Option<Bytes>> {
+    /// Returns true if the completed operations have reached fewer replicas than the operator requires.
+    fn lacks_copies(&self) -> bool {
+        false
+    }
+
+    /// Reads a range of a file from the other replica with an index; `None` unless that returns all of it.
+    fn read_replica<'a>(
+        &'a self,
+        _index: usize,
+        _path: &'a Path,
+        _range: Range<u64>,
+    ) -> Fut<'a, Option<Bytes>> {
         Box::pin(async { None })
     }
 }

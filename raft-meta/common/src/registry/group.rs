@@ -17,6 +17,21 @@ pub struct Replication {
     pub replicas: u8,
     /// Time after which a missing replica is replaced, in seconds.
     pub replace_after_s: u64,
+    /// Number of replicas that must have a change before a client gets its reply.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub min_in_sync: u8,
+}
+
+fn one() -> u8 {
+    1
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+fn is_one(count: &u8) -> bool {
+    *count == 1
 }
 
 impl Default for Replication {
@@ -24,6 +39,7 @@ impl Default for Replication {
         Self {
             replicas: 2,
             replace_after_s: 600,
+            min_in_sync: 1,
         }
     }
 }
@@ -51,6 +67,9 @@ pub struct Group {
     /// True from a forced primary, which may lack changes, until a replica has caught up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
+    /// Number of forced primaries that may have lacked confirmed changes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub losses: u32,
     /// Nodes that have reported since a restore. The row may be old until all replicas have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported: Option<BTreeSet<u64>>,

@@ -60,6 +60,13 @@ impl CertificateAuthority {
             .map_err(|error| format!("cannot use {}: {error}", path.display()))
     }
 
+    /// Returns the authority whose Ed25519 key is these random bytes.
+    pub(super) fn from_seed(seed: &[u8; 32]) -> Result<Self, Error> {
+        // RFC 8410, section 7.
+        const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+        Self::new(KeyPair::try_from([PKCS8, seed].concat())?)
+    }
+
     fn new(key: KeyPair) -> Result<Self, Error> {
         Ok(Self {
             certificate: own_params().self_signed(&key)?.pem(),

@@ -63,14 +63,9 @@ impl Credentials {
                 path.display()
             )
         })?;
-        let invalid = |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", path.display());
         let authority = CertificateAuthority::from_key_file(path)?;
-        let own = authority.certify(identity).map_err(|error| invalid(&error))?;
-        let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
-        let root = parse(authority.certificate()).map_err(|error| invalid(&error))?;
-        let certificate = parse(&own.certificate).map_err(|error| invalid(&error))?;
-        let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).map_err(|error| invalid(&error))?;
-        Security::new(&[root], vec![certificate], key).map_err(|error| invalid(&error))
+        Security::self_signed(&authority, identity)
+            .map_err(|error| format!("cannot use {}: {error}", path.display()))
     }
 }
 
@@ -144,6 +139,30 @@ impl Security {
         let (chain, key) = key_file::chain_and_key(&files.certificate, &files.key)?;
         Self::new(&authority, chain, key)
             .map_err(|error| format!("cannot use {}: {error}", files.certificate.display()))
+    }
+
+    /// Creates the TLS configurations of a process that shares a secret of random bytes with its peer.
+    ///
+    /// # Errors
+    ///
+    /// A message with the cause, if the system returns no random bytes.
+    pub fn from_seed(seed: &[u8; 32], identity: &Identity) -> Result<Self, String> {
+        let create = || Self::self_signed(&CertificateAuthority::from_seed(seed)?, identity);
+        create().map_err(|error| format!("cannot create a certificate: {error}"))
+    }
+
+    fn self_signed(
+        authority: &CertificateAuthority,
+        identity: &Identity,
+    ) -> Result<Self, Box<dyn std::error::Error>> {
+        let own = authority.certify(identity)?;
+        let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
+        let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes())?;
+        Ok(Self::new(
+            &[parse(authority.certificate())?],
+            vec![parse(&own.certificate)?],
+            key,
+        )?)
     }
 
     /// Creates the TLS configurations from certificates and a key.

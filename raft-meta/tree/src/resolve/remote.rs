@@ -118,16 +118,19 @@ impl Resolver<'_> {
 
     pub(super) fn recover_root(&mut self, row: &DirRow, last_event: u64) -> Result<(), TreeError> {
         let name = root_name(self.association);
-        if self.row(ROOTS, &name)?.is_some() {
-            return Ok(());
-        }
+        let known = self.row(ROOTS, &name)?;
         // The operation takes the number of the last event, so that the next one continues after it.
         let continues = last_event >= self.stamp.first_event;
         if continues {
             self.stamp.first_event = last_event;
+        } else if known.is_some() {
+            return Ok(());
         }
         let event = continues.then_some(EventKind::DirectoryCreated);
-        self.push(Op::put(ROOTS, &name, Row::Dir(row.clone())), event);
+        self.push(
+            Op::put(ROOTS, &name, known.unwrap_or_else(|| Row::Dir(row.clone()))),
+            event,
+        );
         Ok(())
     }
 

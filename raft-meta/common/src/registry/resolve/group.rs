@@ -15,6 +15,10 @@ impl Registry {
             let reason = format!("must be 1 to {REPLICAS_MAX_COUNT}");
             return Err(RegistryError::invalid("replicas", reason));
         }
+        if !(1..=new.replicas).contains(&new.min_in_sync) {
+            let reason = format!("must be 1 to the number of replicas, which is {}", new.replicas);
+            return Err(RegistryError::invalid("min_in_sync", reason));
+        }
         let row = (self.replication() != Some(new)).then_some(RowChange::Put(Row::Replication(new)));
         Ok(done(row.into_iter().collect()))
     }
@@ -100,6 +104,7 @@ impl Registry {
                     learners: BTreeSet::new(),
                     replicas: None,
                     is_forced: false,
+                    losses: 0,
                     reported: None,
                 })
             }
@@ -192,6 +197,8 @@ fn force_primary(group: &mut Group, node: u64) -> Result<(), RegistryError> {
     if !group.has_replica(node) {
         return Err(conflict(group, "has no replica on that node"));
     }
+    // The node may have another disk than the one in sync, and an unconfirmed row may be old.
+    group.losses = group.losses.saturating_add(1);
     if !group.is_confirmed() {
         confirm(group);
     }

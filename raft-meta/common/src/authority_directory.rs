@@ -15,15 +15,23 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use filegrid_common::rpc::{CertificateAuthority, Identity};
-use filegrid_common::{credentials, text_file};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
+
+use crate::rpc::{CertificateAuthority, Identity};
+use crate::{credentials, text_file};
 
 const CERTIFICATE: &str = "authority.pem";
 const KEY: &str = "authority.key";
 const HOST_KEYS: &str = "host-keys";
 /// Name of the file with the secrets key, in the authority's directory and in those of the nodes.
-pub(crate) const SECRETS_KEY: &str = "secrets.key";
+pub const SECRETS_KEY: &str = "secrets.key";
+/// Name of the first operator, and of its directory.
+pub const OPERATOR: &str = "operator";
+/// Names of the host keys, each with the name that it has on a single node.
+const HOST_KEY_NAMES: [(&str, &str); 2] = [
+    ("ssh_host_ed25519_key", "ed25519"),
+    ("ssh_host_ecdsa_key", "ecdsa-p256"),
+];
 
 /// Certificate authority of a cluster, stored in a directory.
 pub struct AuthorityDirectory {
@@ -55,6 +63,45 @@ impl AuthorityDirectory {
         made.host_keys()?;
         made.secrets_key()?;
         Ok(made)
+    }
+
+    /// Creates an authority for a node that may have run alone, with the keys that it has.
+    ///
+    /// `own_key` gets the path of a key in its `DATA`, and returns the text if there is one.
+    ///
+    /// # Errors
+    ///
+    /// As for [`AuthorityDirectory::create`], and those of `own_key`.
+    pub fn adopt(
+        directory: &Path,
+        own_key: impl Fn(&str) -> Result<Option<String>, String>,
+    ) -> Result<Self, String> {
+        let mut keys = vec![(directory.join(SECRETS_KEY), own_key(SECRETS_KEY)?)];
+        for (name, own) in HOST_KEY_NAMES {
+            keys.push((
+                directory.join(HOST_KEYS).join(name),
+                own_key(&format!("ssh/{own}"))?,
+            ));
+        }
+        for (path, text) in keys {
+            if let (Some(parent), Some(text)) = (path.parent(), text) {
+                make_directory(parent)?;
+                write_new(&path, &text)?;
+            }
+        }
+        Self::create(directory)
+    }
+
+    /// Returns a number that no member with a certificate of this directory has.
+    #[must_use]
+    pub fn next_member(&self) -> u64 {
+        let names = std::fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let number =
+            |entry: std::fs::DirEntry| entry.file_name().to_str()?.strip_prefix("member-")?.parse().ok();
+        names
+            .filter_map(number)
+            .max()
+            .map_or(1, |last: u64| last.saturating_add(1))
     }
 
     /// Opens an authority that exists.
@@ -96,19 +143,18 @@ impl AuthorityDirectory {
     /// Message with the file and the cause.
     pub fn host_keys(&self) -> Result<Vec<(&'static str, String)>, String> {
         let directory = self.directory.join(HOST_KEYS);
-        let kinds = [
-            ("ssh_host_ed25519_key", &PKCS_ED25519),
-            ("ssh_host_ecdsa_key", &PKCS_ECDSA_P256_SHA256),
-        ];
+        let kinds = HOST_KEY_NAMES
+            .into_iter()
+            .zip([&PKCS_ED25519, &PKCS_ECDSA_P256_SHA256]);
         if !directory.exists() {
             make_directory(&directory)?;
-            for (name, kind) in kinds {
+            for ((name, _), kind) in kinds {
                 let key = KeyPair::generate_for(kind);
                 let key = key.map_err(|error| format!("cannot create a host key: {error}"))?;
                 write_new(&directory.join(name), &key.serialize_pem())?;
             }
         }
-        let keys = kinds
+        let keys = HOST_KEY_NAMES
             .into_iter()
             .map(|(name, _)| Ok((name, read(&directory.join(name))?)));
         keys.collect()
@@ -144,7 +190,11 @@ fn make_directory(path: &Path) -> Result<(), String> {
 }
 
 /// Creates a file that only its owner may read. An existing file is an error.
-pub(crate) fn write_new(path: &Path, text: &str) -> Result<(), String> {
+///
+/// # Errors
+///
+/// Message with the file and the cause.
+pub fn write_new(path: &Path, text: &str) -> Result<(), String> {
     let mut how = OpenOptions::new();
     let file = how.create_new(true).write(true).mode(0o600).open(path);
     file.and_then(|mut file| {

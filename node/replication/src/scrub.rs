@@ -1,0 +1,127 @@
+//! Finds damage on a backup before a failover needs its bytes. A catch-up then repairs it.
+//!
+//! The backup verifies its blobs against its own rows, and the primary lets it compare those with the primary's.
+
+use std::convert::Infallible;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use filegrid_base::metrics;
+use filegrid_store::kv::KvStore as _;
+use filegrid_store::{extents_of, large_blob_path, large_blobs_after};
+use filegrid_tree::{BlobId, Extent, Id, View};
+use tokio::time::sleep;
+
+use crate::backup::Session;
+use crate::catch_up::{Pace, send_rows};
+use crate::connection::LinkRef;
+use crate::file_ops::list;
+use crate::frame::{Request, RowRange, invalid, scan_rows};
+use crate::limits::{CHECKED_ROWS_BYTES, CHUNK_BYTES, SCRUB_DELAY, SCRUB_PAUSE, SCRUB_STEP_COUNT};
+use crate::system::blocking;
+use crate::system::fs::File;
+
+/// Lets a backup compare all rows with those of the primary, round after round.
+pub(crate) async fn check_rows(link: &LinkRef, pace: &Pace) -> io::Result<Infallible> {
+    sleep(SCRUB_DELAY).await;
+    loop {
+        send_rows(link, pace, Request::CheckRows, CHECKED_ROWS_BYTES).await?;
+        sleep(SCRUB_PAUSE).await;
+    }
+}
+
+/// Executes [`Request::CheckRows`]. Blocks.
+pub(crate) fn compare_rows(view: &dyn View, payload: &[u8]) -> io::Result<()> {
+    let theirs: RowRange = serde_json::from_slice(payload)?;
+    let (rows, rest) = scan_rows(view, &theirs.from, CHECKED_ROWS_BYTES)?;
+    if RowRange::of(theirs.from.clone(), &rows, rest) == theirs {
+        return Ok(());
+    }
+    metrics::mine().replica_conflicts.add(1);
+    Err(invalid("its rows differ from those of the primary"))
+}
+
+/// Verifies the large blobs of a backup, round after round. Returns the first damage.
+pub(crate) async fn check_blobs(session: &Arc<Session>, pace: &Pace) -> io::Result<Infallible> {
+    sleep(SCRUB_DELAY).await;
+    let root = session.root.clone();
+    let mut logs = blocking(move || list(&root)).await?.1;
+    logs.retain(|name| name.starts_with("shard-"));
+    let logs: Vec<_> = logs.iter().map(|name| session.root.join(name)).collect();
+    loop {
+        let mut next = Some(Id([0; 16]));
+        while let Some(after) = next {
+            let step = read_tree(session, move |view| {
+                large_blobs_after(view, after, SCRUB_STEP_COUNT)
+            });
+            let blobs;
+            (blobs, next) = step.await?.map_err(io::Error::other)?;
+            for blob in blobs {
+                check_blob(session, &logs, blob, pace).await?;
+            }
+            pace.spend(CHECKED_ROWS_BYTES).await;
+        }
+        sleep(SCRUB_PAUSE).await;
+    }
+}
+
+async fn read_tree<T: Send + 'static>(
+    session: &Arc<Session>,
+    read: impl FnOnce(&dyn View) -> T + Send + 'static,
+) -> io::Result<T> {
+    let session = Arc::clone(session);
+    blocking(move || {
+        let tree = session
+            .tree()
+            .ok_or_else(|| io::Error::other("the tree is closed"))?;
+        Ok(read(tree.snapshot().as_ref()))
+    })
+    .await
+}
+
+/// Verifies a blob, which is in the directory of one of the logs.
+async fn check_blob(session: &Arc<Session>, logs: &[PathBuf], blob: BlobId, pace: &Pace) -> io::Result<()> {
+    let extents = || read_tree(session, move |view| extents_of(view, blob).unwrap_or_default());
+    for extent in extents().await? {
+        let mut checked = Err(io::ErrorKind::NotFound.into());
+        for log in logs {
+            checked = is_intact(&large_blob_path(log, blob), &extent, pace).await;
+            if !checked
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            {
+                break;
+            }
+        }
+        let cause = match checked {
+            Ok(true) => continue,
+            Ok(false) => "it does not match its checksum".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        // The removal of a deleted file may have overtaken its rows.
+        sleep(SCRUB_DELAY).await;
+        if extents().await?.contains(&extent) && session.staging.distrust(blob.to_string()) {
+            metrics::mine().replica_conflicts.add(1);
+            return Err(invalid(&format!("the blob {blob} is damaged: {cause}")));
+        }
+    }
+    Ok(())
+}
+
+async fn is_intact(path: &Path, extent: &Extent, pace: &Pace) -> io::Result<bool> {
+    let (mut sum, end) = (crc32fast::Hasher::new(), extent.offset + extent.length);
+    for offset in (extent.offset..end).step_by(CHUNK_BYTES) {
+        let length = usize::try_from(end - offset).map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES));
+        let path = path.to_owned();
+        let read = blocking(move || {
+            let mut bytes = vec![0; length];
+            let read = File::open(&path)?.read_at(&mut bytes, offset)?;
+            sum.update(bytes.get(..read).unwrap_or_default());
+            Ok(sum)
+        });
+        sum = read.await?;
+        pace.spend(length).await;
+    }
+    Ok(sum.finalize() == extent.crc32)
+}

@@ -1,0 +1,320 @@
+//! Faults of a run. Each begins in a healthy cluster, and has ended when its function returns.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use filegrid_base::clock;
+use filegrid_common::registry::RegistryCommand;
+use filegrid_store::disk::Disk as _;
+use filegrid_store::disk::sim::Faults;
+use filegrid_store::kv::{KvBatch, KvStore as _};
+
+use super::process::{DATA, LOW_WATER_BYTES};
+use super::run::{Run, Verdict, operate};
+use super::world::{GROUP, MEMBERS, NODES, Storage, Trap, below, choose, delay, healthy, world};
+
+/// Time in which a group must answer after a single fault.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Lines of the trace for the group of the association.
+const TRANSFER: &str = "passing on the role of primary group=\"01\"";
+const CATCH_UP: &str = "a replica has caught up group=\"01\"";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    /// The power fails in the middle of an operation of the disk.
+    PowerCut,
+    Stop,
+    /// The process gets no time. Its clock may stand still, as in a paused virtual machine.
+    Pause,
+    Isolation,
+    /// One link carries nothing in one direction.
+    OneWayCut,
+    MembersAway,
+    Drain,
+    FullDisk,
+    /// One write or sync returns an error.
+    DiskError,
+    StalledDisk,
+    LostDisk,
+    /// The disk is replaced by an earlier snapshot.
+    OlderDisk,
+    /// All machines lose power, and one of them its disk.
+    Blackout,
+    /// A primary is cut off at the worst moment.
+    CutAt(Trap),
+    /// A blob of a backup changes or vanishes, or its rows change.
+    Decay,
+    /// Many faults that overlap. None of them destroys a disk.
+    Storm,
+}
+
+use Fault::{
+    Blackout, CutAt, Decay, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk, MembersAway, OlderDisk,
+    OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
+};
+
+impl Fault {
+    /// Faults that may overlap.
+    #[rustfmt::skip]
+    const PASSING: [Self; 11] = [
+        Kill, PowerCut, Stop, Pause, Isolation, OneWayCut, MembersAway, Drain, FullDisk, DiskError, StalledDisk,
+    ];
+    /// All faults, the more productive ones several times.
+    #[rustfmt::skip]
+    pub(super) const ALL: [Self; 26] = [
+        Kill, PowerCut, Stop, Pause, Isolation, OneWayCut, MembersAway, Drain, FullDisk, DiskError, StalledDisk,
+        LostDisk, OlderDisk, Blackout, Decay, CutAt(Trap::Promotion), CutAt(Trap::LatePromotion), CutAt(Trap::Removal),
+        Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
+    ];
+}
+
+impl Run {
+    pub(super) async fn cause(&mut self, fault: Fault) -> Verdict {
+        let group = self.group();
+        let node = choose(
+            &group
+                .in_sync
+                .into_keys()
+                .chain([group.primary])
+                .collect::<Vec<_>>(),
+        );
+        match fault {
+            Storm => self.storm().await,
+            OlderDisk => self.return_to_older_disk(node).await,
+            Blackout => self.black_out(node).await,
+            CutAt(trap) => self.set_trap(trap).await,
+            Decay => self.decay().await?,
+            _ => {
+                let count = |text| world().trace.count(text);
+                let (transfers, catch_ups) = (count(TRANSFER), count(CATCH_UP));
+                self.begin(fault, node).await;
+                // Faults of the disk take effect with one of its next operations.
+                self.pass(Duration::from_millis(200)).await;
+                let begun = Some(clock::monotonic());
+                // The return of a role needs the members, and is a second event.
+                let is_double = |_: &Self| fault != Drain && count(TRANSFER) > transfers;
+                let has_answered = |run: &Self| run.clients.answered.get() >= begun || is_double(run);
+                self.wait("the group has not answered", ANSWER_MAX, has_answered)
+                    .await?;
+                self.pass(Duration::from_millis(below(8000))).await;
+                if fault == Drain && count(CATCH_UP) > catch_ups {
+                    return Err("a drain has caused a catch-up".to_owned());
+                }
+            }
+        }
+        world().trace.add("the faults end");
+        for node in NODES {
+            self.mend(node);
+        }
+        world().cuts.take();
+        Ok(())
+    }
+
+    async fn begin(&mut self, fault: Fault, node: u64) {
+        let world = world();
+        world.trace.add(format_args!("{fault:?} of {node}"));
+        let (machine, soon) = (world.machine(node), Some(1 + below(choose(&[10, 300]))));
+        let set_faults = |faults| machine.storage.borrow().disk.set_faults(faults);
+        match fault {
+            Kill => self.switch_off(node, below(2) == 0).await,
+            PowerCut => set_faults(Faults {
+                crash_at: soon,
+                ..healthy()
+            }),
+            DiskError => set_faults(Faults {
+                fail_at: soon,
+                ..healthy()
+            }),
+            Stop => self
+                .processes
+                .get(&node)
+                .into_iter()
+                .for_each(|process| process.stop.stop()),
+            Pause if !machine.is_paused.replace(true) && below(2) == 0 => {
+                tokio::task::spawn_local(stop_clock(node));
+            }
+            Isolation => world.isolate(node),
+            OneWayCut => {
+                let other = choose(&[MEMBERS, node % 3 + 1, (node + 1) % 3 + 1]);
+                world
+                    .cuts
+                    .borrow_mut()
+                    .insert(choose(&[(node, other), (other, node)]));
+            }
+            MembersAway => world.isolate(MEMBERS),
+            Drain => operate(RegistryCommand::Drain { node, drained: true }),
+            FullDisk => {
+                let disk = &machine.storage.borrow().disk;
+                let taken = disk
+                    .free_bytes()
+                    .saturating_sub(choose(&[0, LOW_WATER_BYTES / 2]));
+                disk.others_bytes().fetch_add(taken, Ordering::Relaxed);
+            }
+            StalledDisk => machine.is_stalled.set(true),
+            LostDisk => {
+                self.switch_off(node, true).await;
+                machine.storage.replace(Storage::empty(below(u64::MAX)));
+                if below(2) == 0 {
+                    self.switched_off.remove(&node);
+                }
+            }
+            Pause | OlderDisk | Blackout | CutAt(_) | Decay | Storm => {}
+        }
+    }
+
+    /// Ends the faults of a node.
+    fn mend(&mut self, node: u64) {
+        let world = world();
+        let machine = world.machine(node);
+        self.switched_off.remove(&node);
+        machine.is_paused.set(false);
+        machine.waker.take().into_iter().for_each(std::task::Waker::wake);
+        machine.is_stalled.set(false);
+        let disk = machine.storage.borrow().disk.clone();
+        disk.others_bytes().store(0, Ordering::Relaxed);
+        if !disk.is_down() {
+            disk.set_faults(healthy());
+        }
+        world
+            .cuts
+            .borrow_mut()
+            .retain(|(from, to)| *from != node && *to != node);
+        operate(RegistryCommand::Drain { node, drained: false });
+    }
+
+    async fn storm(&mut self) {
+        for _ in 0..4 + below(12) {
+            let node = choose(&[self.group().primary, choose(&NODES)]);
+            if below(5) < 2 {
+                world().trace.add(format_args!("the faults of {node} end"));
+                self.mend(node);
+            } else {
+                self.begin(choose(&Fault::PASSING), node).await;
+            }
+            // Many steps of the protocol take only milliseconds.
+            delay(50).await;
+            self.pass(Duration::from_millis(below(choose(&[1, 500, 6000]))))
+                .await;
+        }
+    }
+
+    async fn return_to_older_disk(&mut self, node: u64) {
+        world().trace.add(format_args!("OlderDisk of {node}"));
+        let older = world().machine(node).storage.borrow().snapshot();
+        self.pass(Duration::from_secs(2)).await;
+        // Only changes that the cluster has can show that a disk is old.
+        self.clients.is_resting.set(true);
+        self.pass(Duration::from_secs(1)).await;
+        self.switch_off(node, false).await;
+        let disk = older.disk.power_cycle(healthy());
+        world().machine(node).storage.replace(Storage { disk, ..older });
+        self.clients.is_resting.set(false);
+    }
+
+    async fn black_out(&mut self, lost: u64) {
+        world()
+            .trace
+            .add(format_args!("Blackout, and LostDisk of {lost}"));
+        world().isolate(MEMBERS);
+        for node in NODES {
+            self.switch_off(node, true).await;
+        }
+        world()
+            .machine(lost)
+            .storage
+            .replace(Storage::empty(below(u64::MAX)));
+    }
+
+    async fn set_trap(&mut self, trap: Trap) {
+        let node = if trap == Trap::Removal {
+            self.group().primary
+        } else {
+            self.backup()
+        };
+        self.begin(Kill, node).await;
+        self.pass(Duration::from_secs(1)).await;
+        world().trap.set(Some(trap));
+        self.mend(node);
+        self.pass(Duration::from_secs(20)).await;
+        world().trap.take();
+    }
+
+    fn backup(&self) -> u64 {
+        let group = self.group();
+        group
+            .in_sync
+            .into_keys()
+            .find(|node| *node != group.primary)
+            .unwrap()
+    }
+
+    /// Damages a backup, which must notice that and catch up.
+    async fn decay(&mut self) -> Verdict {
+        let (node, world) = (self.backup(), world());
+        world.trace.add(format_args!("Decay of {node}"));
+        // The search for damage begins soon after a catch-up, and the primary stays.
+        operate(RegistryCommand::Drain { node, drained: true });
+        self.begin(Kill, node).await;
+        self.pass(Duration::from_secs(1)).await;
+        self.switched_off.remove(&node);
+        let is_back = |run: &Self| run.group().in_sync.contains_key(&node);
+        self.wait("the backup has not returned", 6 * ANSWER_MAX, is_back)
+            .await?;
+        self.pass(Duration::from_millis(500)).await;
+        let reports = || world.trace.count("rows differ") + world.trace.count("is damaged");
+        let before = reports();
+        // No upload may replace the damaged file.
+        self.clients.is_resting.set(true);
+        self.pass(Duration::from_millis(1500)).await;
+        damage(node);
+        self.damaged_count += 1;
+        self.wait("no backup has noticed its damage", 2 * ANSWER_MAX, |_| {
+            reports() > before
+        })
+        .await?;
+        self.clients.is_resting.set(false);
+        Ok(())
+    }
+}
+
+/// Keeps the monotonic clock of a machine still while its process is paused.
+async fn stop_clock(node: u64) {
+    const STEP: Duration = Duration::from_millis(50);
+    loop {
+        tokio::time::sleep(STEP).await;
+        if !world().machine(node).is_paused.get() {
+            return;
+        }
+        world().machine(node).lost_time.update(|time| time + STEP);
+    }
+}
+
+/// Changes or removes a blob of the group on a node, or adds a row.
+fn damage(node: u64) {
+    let world = world();
+    let root = match node {
+        GROUP => PathBuf::from(DATA),
+        _ => Path::new(DATA).join(format!("groups/{GROUP:016x}")),
+    };
+    world.running.set(node);
+    let index = crate::system::fs::read(root.join("tree")).unwrap();
+    let storage = world.machine(node).storage.borrow();
+    let tree = &storage.trees[usize::from_le_bytes(index.try_into().unwrap())];
+    let is_used = |path: &Path| crate::catch_up::is_published(tree.snapshot().as_ref(), path);
+    let blobs = storage
+        .disk
+        .files(|path| path.starts_with(root.join("shard-00/blobs")));
+    let blob = blobs.into_iter().find(|(path, _)| is_used(path));
+    world.running.set(0);
+    match blob.filter(|_| below(2) == 0) {
+        Some((path, _)) if below(2) == 0 => futures::executor::block_on(storage.disk.remove(&path)).unwrap(),
+        Some((path, _)) => storage.disk.flip_bit(&path, 3),
+        None => {
+            let mut batch = KvBatch::default();
+            batch.put(b"zz".to_vec(), Vec::new());
+            tree.write(batch).unwrap();
+        }
+    }
+}

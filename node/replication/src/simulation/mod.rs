@@ -1,0 +1,148 @@
+//! Simulation of a cluster of three nodes with clients and faults. A seed decides the whole run.
+//!
+//! Replicas, committers, log shipping and the members' state machine are the real code. Disks, network and clocks are
+//! simulated, and the members agree without Raft, which has a simulation of its own.
+//!
+//! `SEED=n cargo test --workspace --lib simulation::groups` replays one seed, and prints its trace if it fails.
+//! `FILEGRID_SEEDS=n` runs that many, from `FILEGRID_FIRST_SEED` on.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `run`, `faults` | the course of a run with its checks; the faults |
+//! | `world`, `system` | machines, links and members; their interface to this crate |
+//! | `process`, `node` | a process with its replicas; the store of a primary |
+//! | `clients` | uploads and downloads, and their history |
+
+mod clients;
+mod faults;
+mod node;
+mod process;
+mod run;
+pub(crate) mod world;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use filegrid_base::uring::run_simulated;
+use filegrid_journal::sim::{play_all, seeds};
+
+use self::faults::Fault;
+use self::run::Run;
+use self::world::{Mistake, Trace, Trap, World};
+use crate::rules::Rule;
+
+/// Unix time in milliseconds at which each run begins.
+const BEGIN_MS: i64 = 1_800_000_000_000;
+
+/// Plays a seed. Returns its trace, with the promise that it has broken.
+fn play(seed: u64, mistake: Option<Mistake>, faults: &[Fault]) -> (Vec<String>, Result<(), String>) {
+    let trace = Trace::default();
+    let writer = trace.clone();
+    let log = tracing_subscriber::fmt()
+        .without_time()
+        .with_ansi(false)
+        .with_target(false);
+    let _log = tracing::subscriber::set_default(log.with_writer(move || writer.clone()).finish());
+    let run = async {
+        World::begin(seed, mistake, trace.clone());
+        Run::new().play(faults).await
+    };
+    let played = catch_unwind(AssertUnwindSafe(|| run_simulated(BEGIN_MS, run)));
+    World::end();
+    (trace.take(), played.unwrap_or_else(|_| Err("panic".to_owned())))
+}
+
+#[test]
+fn groups_lose_nothing_and_answer_in_time() {
+    play_all(seeds(20), |seed| {
+        if let (trace, Err(broken)) = play(seed, None, &Fault::ALL) {
+            panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
+        }
+    });
+}
+
+#[test]
+fn a_seed_repeats_its_run() {
+    play_all(0..2, |seed| {
+        let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));
+        let differing = first.iter().zip(&second).find(|(first, second)| first != second);
+        assert_eq!((differing, first.len()), (None, second.len()));
+    });
+}
+
+/// Breaks a rule, and asserts that a run with these faults ends with a complaint that contains a text.
+fn assert_noticed(mistake: Mistake, faults: &[Fault], complaint: &str) {
+    let is_noticed = |seed| {
+        play(seed, Some(mistake), faults)
+            .1
+            .is_err_and(|text| text.contains(complaint))
+    };
+    assert!((0..200).any(is_noticed), "{mistake:?}");
+}
+
+const NOT_LINEARIZABLE: &str = "is not linearizable";
+
+#[test]
+fn notices_commands_for_an_old_version() {
+    assert_noticed(
+        Mistake::IgnoreVersions,
+        &[Fault::CutAt(Trap::LatePromotion)],
+        NOT_LINEARIZABLE,
+    );
+}
+
+#[test]
+fn notices_an_empty_disk_that_counts_for_the_lost_one() {
+    assert_noticed(Mistake::KeepReplicaId, &[Fault::LostDisk], "");
+}
+
+#[test]
+fn notices_a_learner_that_becomes_primary() {
+    assert_noticed(Mistake::Break(Rule::OnlyInSyncLeads), &[Fault::Storm], "");
+}
+
+#[test]
+fn notices_a_primary_that_serves_with_an_older_disk() {
+    assert_noticed(Mistake::IgnoreLoss, &[Fault::OlderDisk], NOT_LINEARIZABLE);
+}
+
+#[test]
+fn notices_a_primary_that_serves_while_others_count_as_in_sync() {
+    assert_noticed(
+        Mistake::OpenAtOnce,
+        &[Fault::CutAt(Trap::Removal)],
+        NOT_LINEARIZABLE,
+    );
+}
+
+#[test]
+fn notices_a_primary_that_does_not_wait_for_a_removal() {
+    assert_noticed(
+        Mistake::Break(Rule::WaitForRemoval),
+        &[Fault::Isolation],
+        NOT_LINEARIZABLE,
+    );
+}
+
+#[test]
+fn notices_a_forgotten_promotion() {
+    assert_noticed(
+        Mistake::Break(Rule::WaitForPromoted),
+        &[Fault::CutAt(Trap::Promotion)],
+        NOT_LINEARIZABLE,
+    );
+}
+
+#[test]
+fn notices_reads_that_trust_a_clock() {
+    assert_noticed(Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
+}
+
+#[test]
+fn notices_a_promotion_without_a_catch_up() {
+    assert_noticed(Mistake::Break(Rule::CatchUpFirst), &[Fault::Kill], "");
+}
+
+#[test]
+fn notices_a_backup_that_does_not_sync() {
+    assert_noticed(Mistake::SkipSyncs, &[Fault::Blackout], "");
+}

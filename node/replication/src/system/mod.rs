@@ -1,0 +1,80 @@
+//! Everything outside the protocol: clock, threads, disks and network.
+//!
+//! No other module reaches them. Tests of this crate replace this module by `simulation/system`, with the same items.
+
+pub(crate) mod fs;
+mod network;
+
+use std::io;
+use std::time::Instant;
+
+use filegrid_base::clock;
+use filegrid_base::runtime_thread::RuntimeThread;
+use filegrid_common::credentials::random_node;
+use tokio::sync::mpsc;
+use tokio::task::LocalSet;
+
+pub(crate) use self::network::{Incoming, Network};
+use crate::rules::Rule;
+use crate::{ReplicaOptions, placement};
+
+/// Starts the thread that runs all replicas of a node. When it stops, they pass on their roles.
+///
+/// `connections` are those that primaries open to the relay port of this node.
+///
+/// # Errors
+///
+/// A message for the operator.
+pub fn start(
+    options: ReplicaOptions,
+    connections: mpsc::UnboundedReceiver<Incoming>,
+) -> Result<RuntimeThread, String> {
+    let stored = placement::find_all(&options)?;
+    RuntimeThread::start("replication", async move |stop| {
+        let run = crate::run(options, stop, stored, connections);
+        LocalSet::new().run_until(run).await;
+    })
+}
+
+pub(crate) fn now() -> Instant {
+    clock::monotonic()
+}
+
+/// Returns a random number that is not 0.
+pub(crate) fn random_id() -> io::Result<u64> {
+    random_node().map_err(io::Error::other)
+}
+
+/// Returns an ID that no other disk has.
+pub(crate) fn new_replica_id() -> io::Result<u64> {
+    random_id()
+}
+
+/// Returns true if the simulation breaks a rule on purpose, to show that it notices.
+pub(crate) const fn is_broken(_: Rule) -> bool {
+    false
+}
+
+/// Starts work on a thread that may block.
+pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {
+    tokio::task::spawn_blocking(work);
+}
+
+/// Runs work on a thread that may block. It continues if the future is dropped.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+/// Passes all items in order to `step`, on one thread that may block, and drops it there.
+pub(crate) fn spawn_worker<T: Send + 'static>(
+    mut items: mpsc::UnboundedReceiver<T>,
+    mut step: impl FnMut(T) + Send + 'static,
+) {
+    spawn_blocking(move || {
+        while let Some(item) = items.blocking_recv() {
+            step(item);
+        }
+    });
+}

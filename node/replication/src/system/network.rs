@@ -1,0 +1,67 @@
+//! Connections to the other nodes and to the members.
+
+use std::io;
+
+use bytes::Bytes;
+use filegrid_cluster::relay::connect_to_node;
+use filegrid_common::rpc::{Dialer, Identity, Reader, Security, Writer};
+use filegrid_meta::cluster_state::{Reply, StoreCommand};
+use filegrid_meta::node_api::{GROUPS, Overview};
+use filegrid_meta::raft::Client;
+use filegrid_net::GroupPreface;
+pub(crate) use filegrid_net::Handoff as Incoming;
+use tokio::net::TcpStream;
+
+use crate::ReplicaOptions;
+use crate::limits::MEMBER_TIMEOUT;
+
+pub(crate) struct Network {
+    members: Client,
+    security: Security,
+}
+
+impl Network {
+    pub(crate) fn new(options: &ReplicaOptions) -> Self {
+        let identity = Identity::node(&format!("{:016x}", options.node));
+        let dialer = Dialer::new(&options.cluster, identity, options.security.clone());
+        Self {
+            members: Client::new(dialer, options.members.clone()),
+            security: options.security.clone(),
+        }
+    }
+
+    /// Connects to the replica of a group on a node.
+    pub(crate) async fn connect(&self, node: u64, address: &str, group: u64) -> io::Result<(Reader, Writer)> {
+        let preface = GroupPreface::Replication(group).write();
+        connect_to_node(&self.security, node, address, &preface).await
+    }
+
+    /// Does the handshake with another node, and returns the ID in its certificate.
+    pub(crate) async fn accept(&self, connection: Incoming) -> io::Result<(u64, Reader, Writer)> {
+        // Until then the connection counts against the limit of the relay port.
+        let _permit = connection.permit;
+        self.security
+            .accept_node(TcpStream::from_std(connection.fd.into())?)
+            .await
+    }
+
+    /// Learns the members that have joined after the configuration was written. Never returns.
+    pub(crate) async fn learn_members(&self) {
+        self.members.learn_members().await;
+    }
+
+    /// Requests the overview from the leader. Members of earlier versions refuse that.
+    pub(crate) async fn overview(&self) -> Option<Overview> {
+        let reply = self
+            .members
+            .call_leader_with_timeout(GROUPS, Bytes::new(), MEMBER_TIMEOUT);
+        serde_json::from_slice(&reply.await.ok()?).ok()
+    }
+
+    /// Proposes a command. Without a reply it may still take effect.
+    pub(crate) async fn propose(&self, command: &StoreCommand) -> Option<Reply> {
+        let bytes = command.encode().ok()?;
+        let result = self.members.propose_with_timeout(&bytes, MEMBER_TIMEOUT).await;
+        Reply::decode(&result.ok()?.answer).ok()
+    }
+}

@@ -1,0 +1,40 @@
+//! Settings that all nodes of a group must share, since each of them may serve it.
+
+use std::collections::BTreeMap;
+
+use filegrid_sftp::HostKeys;
+use serde_json::json;
+
+use super::Config;
+
+impl Config {
+    /// Returns a checksum of each such setting, by its key.
+    pub(crate) fn shared_settings(&self) -> BTreeMap<String, u32> {
+        let raw = &self.raw;
+        let mut values = vec![
+            ("external_url", json!(self.external_url)),
+            ("webhook_networks", json!(raw.webhook_networks)),
+            ("target_networks", json!(raw.target_networks)),
+            (
+                "target_directories",
+                serde_json::to_value(&raw.target_directories).unwrap_or_default(),
+            ),
+            ("events_keep_days", json!(raw.events_keep_days)),
+            ("events_max_mib", json!(raw.events_max_mib)),
+            ("keep_partial_s", json!(raw.keep_partial_s)),
+        ];
+        // The start of the node reports keys that cannot be read.
+        if self.addresses.sftp.is_some()
+            && let Ok(keys) = HostKeys::open(&raw.sftp_host_keys, &self.data)
+        {
+            values.push((
+                "sftp_host_keys",
+                json!(keys.fingerprints().collect::<BTreeMap<_, _>>()),
+            ));
+        }
+        let checksum = |(key, value): (&str, serde_json::Value)| {
+            (key.to_owned(), crc32fast::hash(value.to_string().as_bytes()))
+        };
+        values.into_iter().map(checksum).collect()
+    }
+}

@@ -1,0 +1,334 @@
+//! Random faults of real processes, links and disks, under load by all protocols.
+//!
+//! Each association has a webhook, a mirror and a retention rule. `SEED` chooses the faults, and `FILEGRID_FAULTS`
+//! their number. With a seed that is a multiple of 4 there are three nodes and three replicas, otherwise two. The test
+//! prints the longest time without an answer for each fault.
+
+mod audit;
+mod load;
+
+use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use filegrid_harness::signal::Signal;
+use filegrid_harness::{blobs, poll};
+use filegrid_journal::sim::Random;
+
+use self::audit::{CANARY_BYTES, Consumers};
+use self::load::Load;
+use crate::netns::net::HUB;
+use crate::netns::site::{Program, Site, Volume, curl};
+
+/// Time for which most faults last: longer than a failover.
+const DURATION: Duration = Duration::from_secs(7);
+/// Time after which the test gives up. A slow machine must not fail it.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    Kill,
+    KillAndRestart,
+    Suspend,
+    CutCable,
+    OneWayPartition,
+    DeleteData,
+    FullDisk,
+    FailingDisk,
+    ChangedByte,
+    RestartMembers,
+}
+
+use Fault::{
+    ChangedByte, CutCable, DeleteData, FailingDisk, FullDisk, Kill, KillAndRestart, OneWayPartition,
+    RestartMembers, Suspend,
+};
+
+#[rustfmt::skip]
+const FAULTS: [Fault; 10] = [
+    Kill, KillAndRestart, Suspend, CutCable, OneWayPartition, DeleteData, FullDisk, FailingDisk, ChangedByte,
+    RestartMembers,
+];
+
+#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+fn pause(time: Duration) {
+    std::thread::sleep(time);
+}
+
+#[allow(clippy::disallowed_methods, reason = "the test measures real time")]
+fn now() -> Instant {
+    Instant::now()
+}
+
+#[track_caller]
+fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
+    let begun = now();
+    while !is_so() {
+        assert!(begun.elapsed() < PATIENCE, "gave up waiting until {what}");
+        pause(Duration::from_millis(500));
+    }
+}
+
+/// Cluster under test.
+struct Trial<'a> {
+    site: &'a mut Site,
+    volumes: &'a [Volume],
+    load: &'a Load,
+    random: Random,
+    /// Time for which a process is suspended.
+    suspension: Duration,
+}
+
+impl Trial<'_> {
+    /// Waits until each group has answered after this moment.
+    fn wait_for_answers(&self) {
+        let begun = now();
+        let has_answered = |customer: &load::Customer| customer.answers.lock().unwrap().0 > begun;
+        wait("all groups answer", || {
+            self.load.customers.iter().all(has_answered)
+        });
+    }
+
+    /// Starts all processes that have ended, and waits until the groups have their replicas and answer.
+    fn settle(&mut self) {
+        let mut before = Vec::new();
+        wait("all groups have their replicas", || {
+            self.site
+                .machines
+                .iter_mut()
+                .for_each(|machine| machine.start_all());
+            let groups = self.site.groups();
+            if Site::has_all_copies(&groups, self.volumes.len()) {
+                self.wait_for_answers();
+                return std::mem::replace(&mut before, groups) == before;
+            }
+            before.clear();
+            false
+        });
+    }
+
+    fn cause(&mut self, fault: Fault, index: usize) {
+        let (machine, volume) = (&mut self.site.machines[index], &self.volumes[index]);
+        let (host, net) = (machine.host, std::sync::Arc::clone(&self.site.net));
+        match fault {
+            Kill => {
+                machine.end(Program::Node, Signal::KILL);
+                pause(DURATION);
+            }
+            KillAndRestart => machine.end(Program::Node, Signal::KILL),
+            Suspend => {
+                machine.signal(Program::Node, Signal::STOP);
+                pause(self.suspension);
+                machine.signal(Program::Node, Signal::CONT);
+            }
+            CutCable => {
+                net.disconnect(host);
+                pause(DURATION);
+                net.reconnect(host);
+            }
+            OneWayPartition => {
+                let others = [host % 3 + 1, (host + 1) % 3 + 1];
+                let others = &others[..=usize::from(self.random.one_in(2))];
+                let is_outward = self.random.one_in(2);
+                let links = others
+                    .iter()
+                    .map(|&other| if is_outward { (host, other) } else { (other, host) });
+                links.clone().for_each(|(from, to)| net.drop_packets(from, to));
+                pause(DURATION);
+                links.for_each(|(from, to)| net.pass_packets(from, to));
+            }
+            DeleteData => self.delete_data(index),
+            FullDisk => {
+                volume.fill();
+                pause(DURATION);
+                volume.clear();
+            }
+            FailingDisk => {
+                volume.fail();
+                pause(DURATION);
+                machine.end(Program::Node, Signal::KILL);
+                volume.repair();
+            }
+            ChangedByte => self.change_byte(index),
+            RestartMembers => {
+                let machines = self.site.machines.iter_mut();
+                machines.for_each(|machine| machine.end(Program::Member, Signal::KILL));
+                pause(Duration::from_secs(2));
+            }
+        }
+    }
+
+    fn delete_data(&mut self, index: usize) {
+        self.site.machines[index].end(Program::Node, Signal::KILL);
+        // The command of a new primary may still be on its way.
+        pause(Duration::from_secs(1));
+        let id = self.site.machines[index].id();
+        let groups = self.site.groups();
+        // The role may have just returned to this node. The loss of the only replica in sync would be a second fault.
+        if groups.is_empty()
+            || groups
+                .iter()
+                .any(|group| group["primary"] == id && group["in_sync"] == 1)
+        {
+            return println!("kept DATA, which had the only replica in sync");
+        }
+        for entry in std::fs::read_dir(self.site.machines[index].data()).unwrap() {
+            let path = entry.unwrap().path();
+            std::fs::remove_dir_all(&path)
+                .or_else(|_| std::fs::remove_file(&path))
+                .unwrap();
+        }
+    }
+
+    /// Changes a byte of a large file on one node, and waits for its repair.
+    fn change_byte(&mut self, index: usize) {
+        let machine = &mut self.site.machines[index];
+        let is_canary =
+            |path: &std::path::PathBuf| path.metadata().is_ok_and(|file| file.len() == CANARY_BYTES);
+        let mut canaries: Vec<_> = blobs(&machine.data()).into_iter().filter(is_canary).collect();
+        canaries.sort();
+        let path = &canaries[usize::try_from(self.random.below(canaries.len() as u64)).unwrap()];
+        let offset = self.random.below(CANARY_BYTES);
+        let read = || {
+            std::fs::read(path)
+                .ok()
+                .map(|bytes| bytes[usize::try_from(offset).unwrap()])
+        };
+        let (right, file) = (
+            read().unwrap(),
+            std::fs::File::options().write(true).open(path).unwrap(),
+        );
+        file.write_all_at(&[!right], offset)
+            .and_then(|()| file.sync_all())
+            .unwrap();
+        // A backup searches for damage soon after its start.
+        machine.end(Program::Node, Signal::TERM);
+        machine.start_all();
+        wait("the byte is repaired", || {
+            // A primary finds it during a download over TLS, which passes through the process.
+            for customer in &self.load.customers {
+                let bearer = format!("Authorization: Bearer {}", customer.token);
+                let (status, bytes) = self
+                    .site
+                    .net
+                    .at(HUB, || curl(&["https://10.0.0.1/dav/canary", "-H", &bearer]));
+                assert!(
+                    status != 200 || bytes == audit::canary(),
+                    "a download has wrong bytes"
+                );
+            }
+            pause(Duration::from_millis(500));
+            read() == Some(right)
+        });
+    }
+
+    /// Causes a fault, waits for the recovery, and prints the longest time for which a group has not answered.
+    fn suffer(&mut self, fault: Fault) {
+        let index = usize::try_from(self.random.below(self.volumes.len() as u64)).unwrap();
+        let answers = || {
+            self.load
+                .customers
+                .iter()
+                .map(|customer| customer.answers.lock().unwrap())
+        };
+        answers().for_each(|mut answers| answers.1 = Duration::ZERO);
+        let begun = now();
+        self.cause(fault, index);
+        self.settle();
+        let answers = self
+            .load
+            .customers
+            .iter()
+            .map(|customer| customer.answers.lock().unwrap().1);
+        let (gap, took) = (
+            answers.max().unwrap().as_secs_f64(),
+            begun.elapsed().as_secs_f64(),
+        );
+        println!(
+            "{fault:?} on host {}: no answer for {gap:.1} s, recovered after {took:.1} s",
+            index + 1
+        );
+    }
+}
+
+/// Ends the load also after a panic.
+struct Ending<'a>(&'a Load);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Causes so many faults, each kind once in every ten, and checks everything that the clients have seen.
+fn run(count: u64, suspension: Duration) {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let seed: u64 = number("SEED", 1);
+    let (mut site, nodes) = (Site::new(), if seed.is_multiple_of(4) { 3 } else { 2 });
+    let volumes: Vec<_> = site.machines[..nodes]
+        .iter()
+        .map(|machine| Volume::at(&machine.data()))
+        .collect();
+    site.install();
+    let invitation = site.begin_cluster();
+    site.join(1, &invitation, true);
+    site.complete(nodes == 3);
+    poll(|| {
+        site.operator(&["cluster", "set", "replicas", &nodes.to_string()])
+            .is_some()
+    });
+    wait("the groups begin", || Site::has_all_copies(&site.groups(), nodes));
+    let (consumers, customers) = Consumers::set_up(&site);
+    let (load, net) = (
+        Load::new(customers, site.directory.path()),
+        std::sync::Arc::clone(&site.net),
+    );
+    std::thread::scope(|scope| {
+        let (load, net, _ending) = (&load, &net, Ending(&load));
+        let mut random = Random::new(seed);
+        for (customer, host) in load
+            .customers
+            .iter()
+            .flat_map(|customer| (1..).take(nodes).map(move |host| (customer, host)))
+        {
+            scope.spawn(move || net.at(HUB, || load.probe(customer, host)));
+            let seed = random.next_u64();
+            scope.spawn(move || net.at(HUB, || load.work(customer, host, seed)));
+        }
+        let mut trial = Trial {
+            site: &mut site,
+            volumes: &volumes,
+            load,
+            random,
+            suspension,
+        };
+        trial.settle();
+        let mut left = Vec::new();
+        for _ in 0..number("FILEGRID_FAULTS", count) {
+            if left.is_empty() {
+                left = FAULTS.into();
+            }
+            let fault = left.swap_remove(usize::try_from(trial.random.below(left.len() as u64)).unwrap());
+            trial.suffer(fault);
+            consumers.start_rules(trial.site, load);
+        }
+        let counts = load.customers.iter().flat_map(|customer| &customer.done);
+        wait("each protocol has worked", || {
+            counts.clone().all(|count| count.load(Ordering::Relaxed) > 0)
+        });
+    });
+    consumers.audit(&site, &load);
+    site.machines.iter_mut().for_each(|machine| machine.switch_off());
+}
+
+#[test]
+#[ignore = "needs curl, loop, mkfs.ext4, netns, scp"]
+fn each_kind_of_fault_loses_nothing() {
+    run(10, DURATION);
+}
+
+#[test]
+#[ignore = "takes minutes; needs curl, loop, mkfs.ext4, netns, scp"]
+fn many_faults_lose_nothing() {
+    run(100, Duration::from_secs(30));
+}
