@@ -1,5 +1,5 @@
-# Cluster on one host for trials, for Docker Compose: three members and two nodes. The first member creates the secret
-# that all containers share.
+# Cluster on one host for trials, for Docker Compose: three members, and two nodes with a copy of each file on both.
+# The first member creates the secret that all containers share.
 #
 #     docker load -i dist/filegrid-0.3.0-image-amd64.tar
 #     docker compose -f packaging/compose-cluster.yaml up -d
@@ -16,24 +16,29 @@ x-member: &member
   <<: *common
   entrypoint: [/usr/bin/filegrid-meta]
 
+x-member-settings: &member-settings
+  FILEGRID_META_MEMBERS: &members 1@member-1:8090,2@member-2:8090,3@member-3:8090
+  FILEGRID_META_SECRET_FILE: &secret /shared/cluster.secret
+  FILEGRID_META_REPLICAS: 2
+
 x-node: &node
-  FILEGRID_METADATA_MEMBERS: &members 1@member-1:8090,2@member-2:8090,3@member-3:8090
-  FILEGRID_METADATA_SECRET_FILE: &secret /shared/cluster.secret
+  FILEGRID_METADATA_MEMBERS: *members
+  FILEGRID_METADATA_SECRET_FILE: *secret
   FILEGRID_SECRETS_KEY: /shared/secrets.key
   FILEGRID_RELAY: 0.0.0.0:8092
 
 services:
   member-1:
     <<: *member
-    environment: { FILEGRID_META_ID: 1, FILEGRID_META_MEMBERS: *members, FILEGRID_META_SECRET_FILE: *secret }
+    environment: { <<: *member-settings, FILEGRID_META_ID: 1 }
     volumes: ["shared:/shared", "member-1:/data"]
   member-2:
     <<: *member
-    environment: { FILEGRID_META_ID: 2, FILEGRID_META_MEMBERS: *members, FILEGRID_META_SECRET_FILE: *secret }
+    environment: { <<: *member-settings, FILEGRID_META_ID: 2 }
     volumes: ["shared:/shared", "member-2:/data"]
   member-3:
     <<: *member
-    environment: { FILEGRID_META_ID: 3, FILEGRID_META_MEMBERS: *members, FILEGRID_META_SECRET_FILE: *secret }
+    environment: { <<: *member-settings, FILEGRID_META_ID: 3 }
     volumes: ["shared:/shared", "member-3:/data"]
   node-1:
     <<: *common

@@ -1,5 +1,6 @@
-# Cluster for Kubernetes 1.28 or later: three members and two nodes. The image must be in a registry of yours, and the
-# two secrets must exist. ssh_host_ed25519_key is the host key for SFTP, tls.crt and tls.key are for HTTPS.
+# Cluster for Kubernetes 1.28 or later: three members, and two nodes with a copy of each file on both. The image must be
+# in a registry of yours, and the two secrets must exist. ssh_host_ed25519_key is the host key for SFTP, tls.crt and
+# tls.key are for HTTPS.
 #
 #     openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out cluster.secret
 #     openssl rand -hex 32 > secrets.key
@@ -61,6 +62,7 @@ spec:
                 2@filegrid-meta-2.filegrid-meta:8090,
                 3@filegrid-meta-3.filegrid-meta:8090
             - { name: FILEGRID_META_SECRET_FILE, value: /shared/cluster.secret }
+            - { name: FILEGRID_META_REPLICAS, value: "2" }
           ports: [{ containerPort: 8090 }, { name: metrics, containerPort: 9101 }]
           # After a crash, a start may recover data for minutes.
           startupProbe: { httpGet: { path: /livez, port: metrics }, periodSeconds: 2, failureThreshold: 900 }
@@ -119,6 +121,12 @@ spec:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      # Two copies on one host would fail together.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: { matchLabels: { app: filegrid } }
       # Longer than drain_s, so that transfers can finish.
       terminationGracePeriodSeconds: 90
       containers:
@@ -164,6 +172,14 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 100Gi } }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: filegrid
+spec:
+  maxUnavailable: 1
+  selector: { matchLabels: { app: filegrid } }
 ---
 # Address for clients.
 apiVersion: v1
