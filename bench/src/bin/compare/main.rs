@@ -39,7 +39,7 @@ use crate::contest::{Contest, print_progress};
 use crate::machine::Machine;
 use crate::results::Results;
 use crate::rows::Row;
-use crate::servers::{Install, Role, ServerEnvironment, ServerKind};
+use crate::servers::{Install, Role, ServerEnvironment, ServerKind, cluster};
 
 /// Beginnings of the names of the other servers and floors in a short run.
 const SHORT_SERVERS: [&str; 8] = [
@@ -88,7 +88,7 @@ struct Options {
     /// Measure a filegrid cluster, through the home node and another node
     #[arg(long, group = "cluster")]
     relay: bool,
-    /// Measure a filegrid cluster with one and with two copies of each file
+    /// Measure a filegrid cluster with one, two and three copies of each file, beside Garage and SeaweedFS
     #[arg(long, group = "cluster")]
     replicas: bool,
     /// Measure the latency of one association while another one attacks
@@ -183,10 +183,13 @@ fn main() -> Result<(), String> {
     }
     contest.end();
     if options.relay {
-        println!("{}", report::ratio_table(&all, "direct", "relayed"));
+        println!("{}", report::ratio_table(&all, cluster::DIRECT, cluster::RELAYED));
     }
     if options.replicas {
-        println!("{}", report::ratio_table(&all, "one replica", "two replicas"));
+        println!(
+            "{}",
+            report::ratio_table(&all, cluster::ONE_COPY, cluster::TWO_COPIES)
+        );
     }
     if options.write {
         let note = options.note.unwrap_or_default();
@@ -199,9 +202,9 @@ fn main() -> Result<(), String> {
 /// Returns the servers that the options select, and the rows from which `--rows` selects.
 fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
     let (mut kinds, mut rows) = if options.relay {
-        (servers::cluster::relayed(), rows::of_clusters())
+        (cluster::relayed(), rows::of_clusters())
     } else if options.replicas {
-        (servers::cluster::replicated(), rows::of_clusters())
+        (cluster::replicated(), rows::of_clusters())
     } else {
         (servers::all(), rows::all())
     };
@@ -264,9 +267,11 @@ fn list() -> String {
 /// Lists the servers with their versions, and the skipped ones with the reasons.
 fn servers_of(there: &[&ServerKind], missing: &[&ServerKind]) -> String {
     // A comma in a name begins the settings of a variant.
-    let programs = there.iter().filter(|kind| !kind.name.contains(','));
-    let versions = programs.filter_map(|kind| Some(format!("{} {}", kind.name, (kind.version)()?)));
-    let mut text = format!("Servers: {}.\n", versions.collect::<Vec<_>>().join(", "));
+    let program =
+        |kind: &&ServerKind| Some(format!("{} {}", kind.name.split(',').next()?, (kind.version)()?));
+    let mut versions: Vec<_> = there.iter().filter_map(program).collect();
+    versions.dedup();
+    let mut text = format!("Servers: {}.\n", versions.join(", "));
     if !missing.is_empty() {
         let names = missing
             .iter()

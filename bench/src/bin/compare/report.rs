@@ -218,7 +218,7 @@ fn section(results: &Results) -> String {
 pub(crate) fn ratio_table(all: &[RowResults], first: &str, second: &str) -> String {
     let mut text = format!("| work | unit | {first} | {second} | times |\n|---|---|---:|---:|---:|\n");
     for (measured, metric) in columns(all) {
-        let medians = [Role::Peer, Role::Ours].map(|role| measured.best(metric, &[role]));
+        let medians = [first, second].map(|name| measured.best_of(metric, |entry| entry.server == name));
         if let [Some((_, base)), Some((_, other))] = medians {
             // Writing to a String cannot fail.
             let _ = writeln!(

@@ -1,4 +1,4 @@
-//! filegrid cluster of `tools/example/run`: three members and two nodes with TLS.
+//! filegrid cluster of `tools/example/run`: three members and two or three nodes with TLS.
 //!
 //! The first node is the home of all files.
 
@@ -8,29 +8,39 @@ use std::process::Command;
 use super::filegrid::{add_account, doors, keys};
 use super::login::USER;
 use super::process::Process;
-use super::{Install, PEER, Role, RunningServer, ServerEnvironment, ServerKind, Service, programs};
+use super::{
+    Install, PEER, Role, RunningServer, ServerEnvironment, ServerKind, Service, garage, programs, seaweedfs,
+};
 use crate::http::{Request, authorization, send_request};
 
 /// Number of ports that the example uses, beginning with `PORT`.
-const PORTS: u16 = 29;
+const PORTS: u16 = 39;
+/// Names of the set-ups whose ratios `compare` prints.
+pub(crate) const DIRECT: &str = "the node that has the files";
+pub(crate) const RELAYED: &str = "another node";
+pub(crate) const ONE_COPY: &str = "filegrid, one copy";
+pub(crate) const TWO_COPIES: &str = "filegrid, two copies";
 const SCRIPT: &str = "tools/example/run";
 
 /// Returns the cluster with connections to the home node, and with connections to the other node.
 pub(crate) fn relayed() -> Vec<ServerKind> {
     vec![
-        kind("the node that has the files", Role::Peer, |place| {
-            start(place, 1, 1)
-        }),
-        kind("another node", Role::Ours, |place| start(place, 2, 1)),
+        kind(DIRECT, Role::Peer, |place| start(place, 1, 1)),
+        kind(RELAYED, Role::Ours, |place| start(place, 2, 1)),
     ]
 }
 
-/// Returns the cluster with one copy of each file, and with two.
+/// Returns the cluster with one, two and three copies of each file, and its peers with as many.
 pub(crate) fn replicated() -> Vec<ServerKind> {
-    vec![
-        kind("one replica", Role::Peer, |place| start_busy(place, 1)),
-        kind("two replicas", Role::Ours, |place| start_busy(place, 2)),
-    ]
+    let ours = [
+        kind(ONE_COPY, Role::Variant, |place| start_busy(place, 1)),
+        kind(TWO_COPIES, Role::Ours, |place| start_busy(place, 2)),
+        kind("filegrid, three copies", Role::Variant, |place| {
+            start_busy(place, 3)
+        }),
+    ];
+    let all = [ours, garage::replicated(), seaweedfs::replicated()];
+    all.into_iter().flatten().collect()
 }
 
 fn kind(

@@ -1,5 +1,6 @@
 //! Process of a server.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
@@ -58,6 +59,20 @@ impl Process {
             opened_after: None,
             leftovers: Vec::new(),
         })
+    }
+
+    /// Starts several programs as children of one shell, so that they count and end together.
+    pub(super) fn start_all(commands: &mut [Command], directory: &Path) -> Result<Self, String> {
+        if let [only] = commands {
+            return Self::start(only, directory);
+        }
+        let quoted = |word: &OsStr| format!("'{}' ", word.to_string_lossy().replace('\'', "'\\''"));
+        let line = |command: &Command| {
+            let words = [command.get_program()].into_iter().chain(command.get_args());
+            words.map(quoted).collect::<String>() + "&\n"
+        };
+        let script = commands.iter().map(line).collect::<String>() + "wait";
+        Self::start(Command::new("sh").args(["-c", &script]), directory)
     }
 
     /// Returns the process ID.

@@ -1,4 +1,4 @@
-//! SeaweedFS with a master, a volume server and a filer in one process.
+//! SeaweedFS with a master, a volume server and a filer in one process, and a volume server for each further copy.
 //!
 //! Clients use the HTTP API of the filer, because the S3 gateway ignores the setting `fsync`. The volume server
 //! flushes the content before the reply, but the filer does not flush its database of names.
@@ -25,14 +25,28 @@ pub(super) fn kind() -> ServerKind {
         divisor: 4,
         install: Install::Conda(PACKAGE),
         version: || conda_version(PACKAGE),
-        start,
+        start: start::<1>,
         ..PEER
     }
 }
 
-fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
+/// Returns the server with one, two and three copies of each file's content. The names exist once.
+pub(super) fn replicated() -> [ServerKind; 3] {
+    let with = |name, start| ServerKind {
+        name,
+        start,
+        ..kind()
+    };
+    [
+        with("SeaweedFS, one copy", start::<1> as fn(&_) -> _),
+        with("SeaweedFS, two copies", start::<2>),
+        with("SeaweedFS, three copies", start::<3>),
+    ]
+}
+
+fn start<const COPIES: usize>(place: &ServerEnvironment) -> Result<RunningServer, String> {
     let (master, master_grpc, filer) = (free_address()?, free_address()?, free_address()?);
-    let ports = [
+    let mut ports = vec![
         ("master.port", master),
         ("master.port.grpc", master_grpc),
         ("filer.port", filer),
@@ -54,30 +68,67 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
             "-volume.max=100",
             "-volume.preStopSeconds=0",
         ])
-        .args(ports.map(|(name, address)| format!("-{name}={}", address.port())))
+        .args(
+            ports
+                .iter()
+                .map(|(name, address)| format!("-{name}={}", address.port())),
+        )
         .arg("-dir")
         .arg(place.files()?);
-    let mut process = Process::start(&mut command, &place.directory)?;
+    let (mut commands, master) = (vec![command], format!("-master={master}.{}", master_grpc.port()));
+    for number in 1..COPIES {
+        let (http, grpc, mut command) = (free_address()?, free_address()?, conda_command(PACKAGE, "weed"));
+        command
+            .args([
+                "-logtostderr",
+                "volume",
+                "-ip=127.0.0.1",
+                "-max=100",
+                "-preStopSeconds=0",
+                &master,
+            ])
+            .args([
+                format!("-port={}", http.port()),
+                format!("-port.grpc={}", grpc.port()),
+            ])
+            .arg("-dir")
+            .arg(place.below(&number.to_string())?.directory);
+        commands.push(command);
+        ports.extend([("volume.port", http), ("volume.port.grpc", grpc)]);
+    }
+    let mut process = Process::start_all(&mut commands, &place.directory)?;
     // Each service has a Unix socket, and most of their paths cannot be configured.
-    process.leftovers.extend(ports.map(|(name, address)| {
+    process.leftovers.extend(ports.iter().map(|(name, address)| {
         let service = name.replace(".port", "").replace('.', "-");
         format!("/tmp/seaweedfs-{service}-{}.sock", address.port()).into()
     }));
     process.wait_for_port(filer)?;
     let mut shell = conda_command(PACKAGE, "weed");
     shell
-        .args(["shell", &format!("-master={master}.{}", master_grpc.port())])
+        .args(["shell", &master])
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     account::run(
         &mut shell,
-        &format!("fs.configure -locationPrefix={BASE}/ -fsync -apply\n"),
+        &format!(
+            "fs.configure -locationPrefix={BASE}/ -fsync -replication=00{} -apply\n",
+            COPIES - 1
+        ),
     )?;
     let access = place.http(Store::Put, Directories::Implied, None);
     let door = Endpoint {
         base: BASE.to_owned(),
         ..Endpoint::new(Service::Http, &format!("http://{filer}"), access, FILES)?
     };
+    prepare(&mut process, &door)?;
+    let mut server = RunningServer::new(process, vec![door], None);
+    // Several nodes are never idle.
+    server.settles = COPIES == 1;
+    Ok(server)
+}
+
+/// Creates the volumes, and checks that the filer has the rule for them.
+fn prepare(process: &mut Process, door: &Endpoint) -> Result<(), String> {
     let mut create = |route: &str, body: &[u8]| {
         let request = Request {
             method: "PUT",
@@ -86,7 +137,7 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
             body,
         };
         process.wait_for("upload", || {
-            let head = send_request(&door, &request, &mut |_| {}).ok()?;
+            let head = send_request(door, &request, &mut |_| {}).ok()?;
             (head.status == 201).then_some(())
         })
     };
@@ -102,9 +153,9 @@ fn start(place: &ServerEnvironment) -> Result<RunningServer, String> {
         fields: "",
         body: &[],
     };
-    send_request(&door, &request, &mut |piece| rules.extend_from_slice(piece))?;
+    send_request(door, &request, &mut |piece| rules.extend_from_slice(piece))?;
     if !String::from_utf8_lossy(&rules).contains(BASE) {
         return Err("cannot enable fsync: the filer has not stored the rule".to_owned());
     }
-    Ok(RunningServer::new(process, vec![door], None))
+    Ok(())
 }
