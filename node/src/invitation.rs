@@ -1,4 +1,4 @@
-//! Invitation to a cluster: certificates, keys and settings for one more machine, which a token fetches once.
+//! Invitation to a cluster: certificates, keys and settings that a machine fetches once with a token.
 //!
 //! `filegrid invite` prepares everything in `DATA/invitation`, so the node needs no key of the authority. Both sides
 //! derive their certificates for this one connection from the secret in the token.

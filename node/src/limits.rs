@@ -32,7 +32,9 @@ pub(crate) const STALL_MIN_BYTES: u64 = 1024;
 /// Time that a new primary waits for its admission. It covers an election of the members.
 pub(crate) const PRIMARY_ADMISSION_TIMEOUT_MS: u64 = 10_000;
 
-/// Time for which the token of an invitation works, in seconds. It may stay in the history of a shell for longer.
+/// Time for which the token of an invitation works, in seconds.
+///
+/// It may stay in the history of a shell for longer.
 pub(crate) const INVITATION_LIFETIME_S: u64 = 3600;
 
 /// Timeout of each step by which a machine fetches an invitation, in seconds.

@@ -39,7 +39,7 @@ pub struct Raw {
     pub members: Vec<String>,
     /// Members of an existing cluster that this one joins by itself.
     pub join: Vec<String>,
-    /// Number of replicas with which groups are enabled once there are two nodes; 0 leaves that to the operator.
+    /// Number of replicas with which groups are enabled at the second node; 0 leaves that to the operator.
     pub replicas: u8,
     /// Certificate of the cluster's certificate authority.
     pub tls_authority: String,

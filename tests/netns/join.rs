@@ -1,4 +1,4 @@
-//! Tests of `filegrid init --cluster`, `--join` and `invite`, and of what the resulting clusters survive.
+//! Tests of `filegrid init --cluster`, `--join` and `invite`, and of what such clusters survive.
 
 use std::process::Command;
 

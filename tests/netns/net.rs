@@ -83,7 +83,9 @@ impl Net {
         assert!(ip_in(&self.name(HUB), &format!("link set v{host} down\n")));
     }
 
-    /// Lets the packets from one host to another vanish, by a wrong hardware address. The other direction works.
+    /// Lets the packets from one host to another vanish, by a wrong hardware address.
+    ///
+    /// The other direction works.
     pub(crate) fn drop_packets(&self, from: u8, to: u8) {
         let line = format!("neigh replace 10.0.0.{to} lladdr 02:00:00:00:00:01 dev eth0 nud permanent\n");
         assert!(ip_in(&self.name(from), &line));

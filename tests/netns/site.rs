@@ -1,4 +1,4 @@
-//! Cluster of three machines, set up as an operator does: by `filegrid init` and the commands that it prints.
+//! Cluster of three machines, set up by `filegrid init` and the commands that it prints.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -178,7 +178,9 @@ pub(crate) fn token_of(output: &Output) -> String {
     line.unwrap().split('\'').nth(1).unwrap().to_owned()
 }
 
-/// Sends a request with curl from the present namespace. Returns status and body; the status is 0 without a response.
+/// Sends a request with curl from the present namespace.
+///
+/// Returns status and body; the status is 0 without a response.
 pub(crate) fn curl(arguments: &[&str]) -> (u16, Vec<u8>) {
     let mut command = Command::new("curl");
     command.args([

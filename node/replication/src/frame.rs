@@ -72,7 +72,9 @@ pub(crate) enum Request {
     Switch,
     /// Ends an epoch: makes the rows durable, and notes that the replica is as the primary has left it.
     Seal(Seal),
-    /// Continues a replica that was sealed in an epoch, in place of a catch-up. The payload is the file `state`.
+    /// Continues a replica that was sealed in an epoch, in place of a catch-up.
+    ///
+    /// The payload is the file `state`.
     ///
     /// The reply is empty, or one byte if the replica has no such seal.
     Resume { epoch: u64 },
@@ -252,7 +254,9 @@ pub(crate) fn put_row(to: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     to.put_slice(value.unwrap_or_default());
 }
 
-/// Encodes the rows from a key on, until they have `bytes_max`. Also returns the key of the next one. Blocks.
+/// Encodes the rows from a key on, until they have `bytes_max`.
+///
+/// Also returns the key of the next one. Blocks.
 pub(crate) fn scan_rows(
     view: &dyn View,
     from: &[u8],

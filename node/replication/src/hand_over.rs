@@ -52,7 +52,7 @@ pub(crate) async fn seal_all(replicator: &Replicator, rows: Arc<dyn KvStore>, se
     is_persisted
 }
 
-/// Prepares a sealed replica for the operations of the next primary, whose file `state` has these bytes. Blocks.
+/// Prepares a sealed replica for the next primary, whose file `state` has these bytes. Blocks.
 pub(crate) fn reopen(root: &Path, state: &[u8]) -> io::Result<Tree> {
     // The segments that the copy of a former primary needs are about to be recycled.
     ignore_missing(fs::remove_file(root.join("tree.copy")))?;

@@ -35,7 +35,7 @@ mod scrub;
 #[cfg(test)]
 mod simulation;
 mod staging;
-#[cfg_attr(test, path = "simulation/system/mod.rs")]
+#[cfg(not(test))]
 mod system;
 mod term;
 
@@ -62,6 +62,8 @@ use self::frame::{Frame, Request};
 use self::limits::{CONNECT_TIMEOUT, OVERVIEW_INTERVAL};
 use self::placement::Stored;
 use self::replica::Replica;
+#[cfg(test)]
+use self::simulation::system;
 #[cfg(not(test))]
 pub use self::system::start;
 use self::system::{Incoming, Network};

@@ -399,7 +399,9 @@ impl Replica {
         following.task = Some((task, (group.epoch, id)));
     }
 
-    /// Reports settings that differ from those of the primary. The metric shows them while the result exists.
+    /// Reports settings that differ from those of the primary.
+    ///
+    /// The metric shows them while the result exists.
     fn compare_settings(&self, greeting: &Greeting) -> Option<metrics::SettingsAlarm> {
         let differs =
             |(name, own): &(&String, &u32)| greeting.settings.get(*name).is_some_and(|theirs| theirs != *own);

@@ -84,7 +84,9 @@ impl Situation<'_> {
         self.overview.nodes.get(&node).is_some_and(|node| node.is_leaving)
     }
 
-    /// Returns the removal of the replicas that a recovery waits for. Others stay in sync, in case it fails.
+    /// Returns the removal of the replicas that a recovery waits for.
+    ///
+    /// Others stay in sync, in case it fails.
     pub(crate) fn command_during_recovery(&self) -> Option<ReplicaCommand> {
         let broken: Vec<_> = self
             .others()

@@ -28,7 +28,7 @@ const FILES: &str = "next/files";
 const NEXT_TREE: &str = "next/tree";
 const MARK: &str = "next/switch";
 
-/// Names of the blobs that a replica has found damaged, each with true once a catch-up has copied it again.
+/// Names of the damaged blobs of a replica, each with true once a catch-up has copied it again.
 pub(crate) type Distrusted = Arc<Mutex<BTreeMap<String, bool>>>;
 
 /// A catch-up on the side of the learner. All methods block.
@@ -51,7 +51,9 @@ impl Staging {
         }
     }
 
-    /// Makes the next catch-up copy a blob. Returns false if one has, so that the primary has no better bytes.
+    /// Makes the next catch-up copy a blob.
+    ///
+    /// Returns false if one has, so that the primary has no better bytes.
     pub(crate) fn distrust(&self, name: String) -> bool {
         !*self.distrusted.lock().entry(name).or_insert(false)
     }

@@ -112,7 +112,7 @@ pub fn extents_of(view: &dyn View, blob: BlobId) -> Option<Vec<Extent>> {
     )
 }
 
-/// Returns the large ones among the next `count` blobs after an ID, and the last of all; `None` at the end. Blocks.
+/// Returns the large ones among the next `count` blobs after an ID, and the last of all. Blocks.
 ///
 /// # Errors
 ///

@@ -60,7 +60,9 @@ impl Overview {
     }
 }
 
-/// Returns a member that is stopped or does not know groups. An older one would stop at their first command.
+/// Returns a member that is stopped or does not know groups.
+///
+/// An older one would stop at their first command.
 pub async fn member_without_groups(client: &Client, members: &[Destination]) -> Option<u64> {
     for member in members {
         match timeout(

@@ -1,4 +1,4 @@
-//! One test for each cell of the table "What each set-up survives" in `docs/guides/keep-copies.md`.
+//! One test for each cell of the table of failures in `docs/guides/keep-copies.md`.
 
 use filegrid_harness::{poll, until};
 

@@ -1,4 +1,4 @@
-//! Webhooks, mirrors and retention rules of the trial, and the final comparison of everything with the history.
+//! Webhooks, mirrors and retention rules of the trial, and the final comparison with the history.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -215,7 +215,7 @@ impl Consumers {
     }
 }
 
-/// Asserts that each confirmed upload has one event, and that the webhook has got exactly the events of the feed.
+/// Asserts that each confirmed upload has one event, and that the webhook agrees with the feed.
 fn check_events(site: &Site, customer: &Customer, subscription: &Subscription) {
     let (mut events, mut cursor) = (Vec::new(), subscription.cursor.clone());
     loop {

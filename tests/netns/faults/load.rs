@@ -1,4 +1,4 @@
-//! Real clients of all protocols that use any node, and probes that notice when a group does not answer.
+//! Real clients of all protocols, and probes that notice when a group does not answer.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -147,7 +147,9 @@ impl Load {
         }
     }
 
-    /// Transfers a file. Returns false if the server says that it is missing, and `None` after other failures.
+    /// Transfers a file.
+    ///
+    /// Returns false if the server says that it is missing, and `None` after other failures.
     fn transfer(
         &self,
         customer: &Customer,

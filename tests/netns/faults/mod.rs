@@ -222,7 +222,7 @@ impl Trial<'_> {
         });
     }
 
-    /// Causes a fault, waits for the recovery, and prints the longest time for which a group has not answered.
+    /// Causes a fault, waits for the recovery, and prints the longest time without an answer.
     fn suffer(&mut self, fault: Fault) {
         let index = usize::try_from(self.random.below(self.volumes.len() as u64)).unwrap();
         let answers = || {
@@ -260,7 +260,7 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Causes so many faults, each kind once in every ten, and checks everything that the clients have seen.
+/// Causes so many faults, each kind once in every ten, and checks what the clients have seen.
 fn run(count: u64, suspension: Duration) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let seed: u64 = number("SEED", 1);

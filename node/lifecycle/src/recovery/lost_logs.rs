@@ -187,7 +187,7 @@ pub async fn prepare_log(
     Ok(())
 }
 
-/// Keeps a forced primary from contradicting changes that it may lack: their events, and uses and ends of links.
+/// Skips the events and ends the links of changes that a forced primary may lack.
 async fn disown_lost_changes(committer: &Committer, association: AssociationId) -> Result<(), Error> {
     let root = lookup(
         committer.snapshot_with_sequence().0.as_ref(),

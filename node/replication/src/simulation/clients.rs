@@ -152,7 +152,9 @@ impl Clients {
     }
 }
 
-/// Uploads the file with a value, and returns the sequence of its change. Each fourth one gets a blob file.
+/// Uploads the file with a value, and returns the sequence of its change.
+///
+/// Each fourth one gets a blob file.
 async fn upload(service: &Service, path: TreePath, value: u64) -> Result<u64, StoreError> {
     let (store, bytes) = (&service.store, content(value));
     let (content, inline, _pins) = if value.is_multiple_of(4) {

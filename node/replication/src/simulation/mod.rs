@@ -18,6 +18,7 @@ mod faults;
 mod node;
 mod process;
 mod run;
+pub(crate) mod system;
 pub(crate) mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -92,7 +93,7 @@ fn notices_commands_for_an_old_version() {
 
 #[test]
 fn notices_an_empty_disk_that_counts_for_the_lost_one() {
-    assert_noticed(Mistake::KeepReplicaId, &[Fault::LostDisk], "");
+    assert_noticed(Mistake::KeepReplicaId, &[Fault::LostDisk], NOT_LINEARIZABLE);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Simulated node of a primary: one log with its shipper and its background jobs, started as `node.rs` does.
+//! Simulated node of a primary: one log with its shipper and its jobs, started as `node.rs` does.
 
 use std::error::Error;
 use std::rc::Rc;
@@ -115,7 +115,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
     let mut state = NodeState::next(&local, data, 1, Some(term.group)).await?;
     create_directories(&log_directory(data, 0).join("blobs"))?;
     let note_loss = || {
-        if makes(Mistake::IgnoreLoss) {
+        if makes(Mistake::IgnoreLoss) || makes(Mistake::KeepReplicaId) {
             Ok(())
         } else {
             term.note_loss()

@@ -1,4 +1,4 @@
-//! One run: a cluster begins, suffers faults under load, and must then have everything that it has confirmed.
+//! One run: a cluster begins, suffers faults under load, and must keep what it has confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

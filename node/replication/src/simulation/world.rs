@@ -1,4 +1,4 @@
-//! Everything that outlives a process: machines with their disks and clocks, the links between them, and the members.
+//! Everything that outlives a process: machines with disks and clocks, their links, and the members.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,14 +30,16 @@ pub(crate) const MEMBERS: u64 = 0;
 /// Capacity of each disk.
 pub(crate) const DISK_BYTES: u64 = 1 << 30;
 
-/// Mistake that a run makes on purpose. The numbers are those of the rules in `docs/reasons/replication.md`.
+/// Mistake that a run makes on purpose.
+///
+/// The numbers are those of the rules in `docs/reasons/replication.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// A rule that this crate keeps.
     Break(Rule),
     /// 1: the members accept a command for any version.
     IgnoreVersions,
-    /// 2: each disk of a node gets the same ID.
+    /// 2: each disk of a node gets the same ID. Rule 5 would hide that, and is broken too.
     KeepReplicaId,
     /// 5: a primary serves although the cluster has later changes.
     IgnoreLoss,

@@ -1,4 +1,4 @@
-//! `init --cluster` and `invite`: makes a server the first machine of a cluster, and invites further ones.
+//! `init --cluster` and `invite`: makes a server the first machine of a cluster, and invites others.
 //!
 //! # Layout
 //!
@@ -158,7 +158,9 @@ fn read(path: &Path) -> Result<String, String> {
     text_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
-/// Reads a file of `DATA`, if it exists. Root must not follow a link of the service's user to the files of others.
+/// Reads a file of `DATA`, if it exists.
+///
+/// Root must not follow a link of the service's user to the files of others.
 fn read_own(data: &Path, name: &str) -> Result<Option<String>, String> {
     let (path, mut text) = (data.join(name), String::new());
     let read = File::open(&path).and_then(|mut file| {
@@ -189,7 +191,9 @@ fn load(file: &Path, data: Option<PathBuf>) -> Result<Config, String> {
     config::load(Some(file), std::iter::empty(), options)
 }
 
-/// Turns the server with a configuration into a cluster of one machine. Its files, accounts and keys stay.
+/// Turns the server with a configuration into a cluster of one machine.
+///
+/// Its files, accounts and keys stay.
 pub(super) fn begin(
     file: &Path,
     data: Option<PathBuf>,

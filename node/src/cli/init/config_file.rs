@@ -39,7 +39,9 @@ impl ConfigFile {
         Ok(Self(text.trim_end().to_owned() + "\n"))
     }
 
-    /// Sets a key to a value that TOML writes as JSON does. A new key gets the comment, unless that is empty.
+    /// Sets a key to a value that TOML writes as JSON does.
+    ///
+    /// A new key gets the comment, unless that is empty.
     pub(super) fn set(&mut self, key: &str, value: impl Into<Value>, comment: &str) {
         let (places, value) = (
             toml::from_str::<Places>(&self.0).unwrap_or_default(),
@@ -70,7 +72,9 @@ impl ConfigFile {
     }
 }
 
-/// Creates a directory for files with secrets, unless it exists. It inherits the group of a setgid directory.
+/// Creates a directory for files with secrets, unless it exists.
+///
+/// It inherits the group of a setgid directory.
 pub(super) fn create_directory(path: &Path) -> Result<(), String> {
     let create = || -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;

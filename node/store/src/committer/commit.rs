@@ -333,7 +333,9 @@ impl Committer {
         Ok(())
     }
 
-    /// Refuses commands of clients, archives and mirrors while they cannot get their copies. Background jobs continue.
+    /// Refuses commands of clients, archives and mirrors while they cannot get their copies.
+    ///
+    /// Background jobs continue.
     fn check_shipping_limit(&self, command: &Command) -> Result<(), StoreError> {
         match command {
             // A start needs it, and other replicas catch up only afterwards.

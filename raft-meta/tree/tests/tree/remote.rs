@@ -373,7 +373,15 @@ fn events_continue_after_those_from_before_a_loss() {
     let change = world.run(&recover).unwrap();
     assert_eq!(change.events().map(|events| events.last()), Some(1000));
     assert_eq!(world.root(), Id([50; 16]));
-    assert!(world.run(&recover).unwrap().ops.is_empty());
+    // An existing root stays, and only events that are ahead are skipped.
+    let again = |last_event| Command::RecoverRoot {
+        row: directory(Id([51; 16])),
+        last_event,
+    };
+    assert!(world.run(&again(0)).unwrap().ops.is_empty());
+    let change = world.run(&again(2000)).unwrap();
+    assert_eq!(change.events().map(|events| events.last()), Some(2000));
+    assert_eq!(world.root(), Id([50; 16]));
     let mut world = World::new();
     let recover = Command::RecoverRoot {
         row: directory(Id([50; 16])),

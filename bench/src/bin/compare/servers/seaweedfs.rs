@@ -1,4 +1,4 @@
-//! SeaweedFS with a master, a volume server and a filer in one process, and a volume server for each further copy.
+//! SeaweedFS with a master, a volume server for each copy, and a filer.
 //!
 //! Clients use the HTTP API of the filer, because the S3 gateway ignores the setting `fsync`. The volume server
 //! flushes the content before the reply, but the filer does not flush its database of names.

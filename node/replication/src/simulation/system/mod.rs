@@ -1,6 +1,6 @@
-//! Clock, threads, disks and network of the simulated process that is running. The real module documents each item.
-
-#![allow(clippy::unwrap_used, reason = "only tests run this module")]
+//! Clock, threads, disks and network of the simulated process that is running.
+//!
+//! The real module documents each item.
 
 pub(crate) mod fs;
 mod network;
