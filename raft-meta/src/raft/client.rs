@@ -69,7 +69,6 @@ impl<C: Transport> Client<C> {
         }
     }
 
-    /// Returns the member for requests that any member can serve.
     /// Keeps learning the members that are not configured, so that those may fail. Never returns.
     pub async fn learn_members(&self) {
         loop {
@@ -89,6 +88,13 @@ impl<C: Transport> Client<C> {
         }
     }
 
+    /// Returns the leader that has replied last, unless it has failed since.
+    #[must_use]
+    pub fn leader(&self) -> Option<Destination> {
+        self.known.lock().leader.clone()
+    }
+
+    /// Returns the member for requests that any member can serve.
     fn any(&self) -> Result<Destination, CallError> {
         let known = self.known.lock();
         let member = known.members.get(known.next % known.members.len().max(1));
