@@ -1,5 +1,9 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
+use std::time::Duration;
+
+use filegrid_common::backoff::Backoff;
+
 use filegrid_api::limits::CHANGE_MAX_BYTES;
 use filegrid_files::limits::UPLOAD_INLINE_BLOBS_MAX_BYTES;
 
@@ -45,3 +49,21 @@ pub(crate) const INVITATION_MAX_BYTES: u64 = 16 << 20;
 
 /// Number of machines that run a member when they join. Three tolerate the loss of one.
 pub(crate) const JOINED_MEMBERS_COUNT: usize = 3;
+
+/// Interval at which a move checks the registry and its clients. Requests may be waiting.
+pub(crate) const MOVE_POLL: Duration = Duration::from_millis(25);
+
+/// Pauses after a failed attempt of a move, and after a drain that has held requests back in vain.
+pub(crate) const MOVE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+/// Duration of a round of a move below which the next one may be the last.
+pub(crate) const MOVE_LAST_ROUND_MAX: Duration = Duration::from_secs(2);
+
+/// Time for which a move holds new requests back while running ones finish.
+pub(crate) const MOVE_DRAIN_MAX: Duration = Duration::from_secs(5);
+
+/// Time without a request after which a drain is complete. Other nodes learn of it a moment later.
+pub(crate) const MOVE_QUIET: Duration = Duration::from_millis(250);
+
+/// Time for the last round of a move, after which the source serves its clients again.
+pub(crate) const MOVE_FROZEN_MAX: Duration = Duration::from_secs(10);

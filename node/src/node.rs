@@ -154,7 +154,7 @@ impl Node {
         data_dir::save(&store, &context.shared.state, seat.role.term())?;
         let visits = context
             .gate
-            .load_visits(context.shared.rows.snapshot().as_ref(), clock::now_ms());
+            .load_visits(context.shared.rows.snapshot().as_ref(), None, clock::now_ms());
         visits.map_err(|error| format!("cannot read the downloads of share links: {error}"))?;
         if config.is_passive {
             tracing::info!("passive start: no mirrors, webhooks or retention; storage targets are only read");

@@ -18,7 +18,7 @@ use filegrid_dav::DavService;
 use filegrid_files::Gate;
 use filegrid_ftp::{FtpService, Sessions, relayed_sessions};
 use filegrid_http::exchange::{self, TOO_MANY_CONNECTIONS, serve_plain};
-use filegrid_http::relay::RelayServer;
+use filegrid_http::relay::{MoveHandler, RelayServer};
 use filegrid_lifecycle::recovery;
 use filegrid_net::{Acceptor, Drain, Handoff, HandshakeLimiter, TimeoutSweeper, Timeouts};
 use filegrid_sftp::{SessionStart, SftpService};
@@ -132,7 +132,8 @@ async fn live(
         uring::spawn(shard_load::measure(number).map(|_| ()));
     }
     let services = Services::start(context, number, &store, ssh_sessions);
-    services.listen(context, sockets, relayed)?;
+    let moves = background.start_moves(Rc::clone(&services.ftp.links));
+    services.listen(context, sockets, relayed, moves)?;
     let _ = ready.send(Ok(ShardReady(Vec::new())));
     services.http.take_over(Rc::clone(&services.clients), handoffs);
     background.run().await.map_err(|error| error.to_string())?;
@@ -345,6 +346,7 @@ impl Services {
         context: &NodeContext,
         sockets: Addresses<OwnedFd>,
         relayed: Mailbox<Handoff>,
+        moves: MoveHandler,
     ) -> Result<(), String> {
         self.listen_for_probes(context, sockets.metrics)?;
         let acceptor = |admission, proxies| {
@@ -360,6 +362,7 @@ impl Services {
             shard: Rc::clone(&self.http.shard),
             service: Rc::clone(&self.http.api),
             ftp: relayed_sessions(Rc::clone(&self.ftp)),
+            moves,
             ssh: context.relayed_ssh.clone(),
             tls: context.node_tls.clone(),
             clients: Arc::clone(&context.clients),

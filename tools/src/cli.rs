@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use self::account::Account;
 use self::bin::Bin;
-use self::group::{ClusterSetting, Group};
+use self::group::{ClusterSetting, Group, MoveOptions};
 use self::import::Import;
 use self::limits::{LimitArgs, number};
 use self::named_operator::NamedOperator;
@@ -189,6 +189,8 @@ enum Association {
         /// Key, handle or name of the association.
         association: String,
     },
+    /// Move an association with its files to another node, while clients use it. Needs the members.
+    Move(MoveOptions),
     /// Delete a disabled association with its users, accounts and files.
     Delete {
         /// Key, handle or name of the association.
@@ -413,7 +415,7 @@ impl Cli {
             Topic::Node(command) => command.run(self),
             Topic::Group(command) => self.with_client(async |operator| command.run(operator).await),
             Topic::Lost => node_or_members()?.list_lost(),
-            Topic::Association(command) => association(&node_or_members()?, command),
+            Topic::Association(command) => association(self, &node_or_members()?, command),
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
@@ -483,7 +485,7 @@ impl Cli {
     }
 }
 
-fn association(client: &AdminClient, command: &Association) -> Result<CommandOutput, String> {
+fn association(cli: &Cli, client: &AdminClient, command: &Association) -> Result<CommandOutput, String> {
     let key = |association: &str| client.association_key(Some(association));
     let enabled = |enabled| AssociationChange {
         enabled: Some(enabled),
@@ -496,6 +498,7 @@ fn association(client: &AdminClient, command: &Association) -> Result<CommandOut
             home,
             wait,
         } => client.create_association(name, *key, home.as_deref(), *wait),
+        Association::Move(options) => options.run(cli, client),
         Association::List => client.list_associations(),
         Association::Show { association } => client.show_association(key(association)?),
         Association::Update {

@@ -9,17 +9,18 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, reply_within};
+use crate::moves::describe_move;
 use crate::output::CommandOutput;
 
 /// Time in which a new leader hears of all running nodes.
 const NODES_WAIT: Duration = Duration::from_secs(5);
 
 impl OperatorClient {
-    async fn overview(&self) -> Result<Overview, String> {
+    pub(crate) async fn overview(&self) -> Result<Overview, String> {
         self.request(GROUPS, Vec::new()).await
     }
 
-    async fn change(&self, command: &RegistryCommand) -> Result<(), String> {
+    pub(crate) async fn change(&self, command: &RegistryCommand) -> Result<(), String> {
         let done = self.propose(command).await?;
         done.map(drop).map_err(|refusal| refusal.to_string())
     }
@@ -238,8 +239,18 @@ fn show(overview: &Overview) -> CommandOutput {
             "learners": names(&learners), "in_sync": in_sync, "wanted": wanted, "confirmed": group.is_confirmed(),
         }));
     }
+    let moves = overview
+        .moves
+        .iter()
+        .map(|(key, moving)| describe_move(*key, moving));
+    let moves: Vec<_> = moves
+        .map(|output| {
+            text += &output.text;
+            output.json
+        })
+        .collect();
     CommandOutput::new(
         text,
-        json!({ "replication": overview.replication, "groups": groups }),
+        json!({ "replication": overview.replication, "groups": groups, "moves": moves }),
     )
 }

@@ -16,6 +16,7 @@ mod limits;
 pub mod lost;
 mod member_api;
 pub mod mirror;
+mod moves;
 pub mod named_operator;
 pub mod nodes;
 pub mod output;

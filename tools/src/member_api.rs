@@ -186,7 +186,7 @@ impl MemberApi {
         let mut known = self.known.lock();
         let deadline = Instant::now() + Duration::from_secs(TIMEOUT_S);
         loop {
-            let cause = match self.runtime.block_on(self.follow(known.clone())) {
+            let cause = match self.runtime.block_on(self.operator.follow(known.clone())) {
                 Ok(current) => {
                     known.clone_from(&current);
                     return Ok(current);
@@ -205,14 +205,13 @@ impl MemberApi {
             ));
         }
     }
+}
 
+impl OperatorClient {
     /// Applies the changes since a known registry until it is current.
-    async fn follow(&self, known: Registry) -> Result<Registry, CallError> {
+    pub(crate) async fn follow(&self, known: Registry) -> Result<Registry, CallError> {
         let silent = || CallError::Refused(RpcError::NotNow("the member sends nothing".to_owned()));
-        let watch = self
-            .operator
-            .client
-            .watch(REGISTRY, write_position(known.position()));
+        let watch = self.client.watch(REGISTRY, write_position(known.position()));
         let (mut items, _) = timeout(SILENCE_TIMEOUT, watch).await.map_err(|_| silent())??;
         let mut follower = RegistryFollower::from(known);
         loop {

@@ -24,12 +24,12 @@ impl Api {
     /// # Errors
     ///
     /// [`Error::Unavailable`] if another node has relayed the request already.
-    pub(super) fn remote_home(
+    pub(super) async fn remote_home(
         &self,
         exchange: &Exchange,
         principal: &Principal,
     ) -> Result<Option<u64>, Error> {
-        relay::remote_home(self.registrar.registry(), exchange, principal.association)
+        relay::remote_home(self.registrar.registry(), exchange, principal.association).await
     }
 
     /// Relays a request to another node, or redirects the client to it if the configuration says so.
@@ -62,7 +62,7 @@ impl Api {
         exchange: &mut Exchange,
         principal: &Principal,
     ) -> Option<u64> {
-        let node = self.remote_home(exchange, principal).ok()??;
+        let node = self.remote_home(exchange, principal).await.ok()??;
         // Any request for events does so.
         let query = NodeQuery::new(exchange, "GET", "/events?cursor=now");
         let response = query.send(&self.node_pool, node).await?;

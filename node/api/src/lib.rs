@@ -37,10 +37,11 @@ use filegrid_base::access_log::report_error;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
-use filegrid_base::metrics;
+use filegrid_base::{metrics, uring};
 use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
+use filegrid_common::registry::MovePhase;
 use filegrid_dav::{DavService, is_dav_request};
 use filegrid_files::{Gate, Grant, hide_root};
 use filegrid_http::exchange::{Caller, Exchange, Response, Service};
@@ -168,9 +169,13 @@ impl Api {
         };
         let principal = principal?;
         exchange.log().caller = Caller::User(Rc::clone(&principal));
-        if rules.relay != Relay::Never
-            && let Some(node) = self.remote_home(exchange, &principal)?
-        {
+        if rules.relay == Relay::Never {
+            // These use the store too if this is the home node.
+            self.registrar
+                .registry()
+                .wait_for_move(principal.association, MovePhase::Draining, uring::sleep)
+                .await?;
+        } else if let Some(node) = self.remote_home(exchange, &principal).await? {
             if rules.relay == Relay::Stream {
                 return Box::pin(self.relay_events(exchange, node)).await;
             }

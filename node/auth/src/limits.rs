@@ -42,3 +42,9 @@ pub const LINK_MAX_BYTES: usize = 8000;
 
 /// `Retry-After` of a primary that has lost its backups: about the rest of a failover.
 pub(crate) const FAILOVER_RETRY_S: u64 = 2;
+
+/// Time for which a request waits for the last phases of a move. They end earlier unless a node fails.
+pub(crate) const MOVE_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(20);
+
+/// Interval at which such a request checks the registry.
+pub(crate) const MOVE_POLL: std::time::Duration = std::time::Duration::from_millis(20);

@@ -3,7 +3,7 @@
 //! A node starts with the copy on disk, and uses it while the cluster is away. Before a node has joined a
 //! cluster, this is its own registry.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,14 +12,16 @@ use arc_swap::ArcSwap;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::primary::Primary;
-use filegrid_common::registry::{Registry, RowChange};
+use filegrid_common::registry::{MovePhase, Registry, RowChange};
 use filegrid_common::threads;
 use filegrid_tree::AssociationId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::registry_file::{self, StoredRegistry};
 use super::user_limits::UserLimits;
-use crate::limits::{CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, REGISTRY_CONFIRMED_SAVE_MS};
+use crate::limits::{
+    CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, MOVE_POLL, MOVE_WAIT_MAX, REGISTRY_CONFIRMED_SAVE_MS,
+};
 
 /// Interval at which the thread checks if the copy on disk has to be rewritten.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -123,6 +125,30 @@ impl RegistryCache {
         }
     }
 
+    /// Returns true if the cluster has groups, so that associations can move.
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
+        self.current.load().replication().is_some()
+    }
+
+    /// Returns true if the group of this node has other replicas.
+    #[must_use]
+    pub fn has_replicas(&self) -> bool {
+        let node = self.node.load(Ordering::Acquire);
+        self.current
+            .load()
+            .group(node)
+            .is_some_and(|group| group.nodes().count() > 1)
+    }
+
+    /// Returns true if the machines of all backups have a file.
+    pub async fn backups_see(&self, path: PathBuf) -> bool {
+        match self.primary.get() {
+            Some(primary) => primary.backups_see(path).await,
+            None => true,
+        }
+    }
+
     /// Returns a number that rises when a node returns that may have been the last primary.
     #[must_use]
     pub fn late_contacts(&self) -> u64 {
@@ -212,6 +238,35 @@ impl RegistryCache {
             .load()
             .node(self.host())
             .is_some_and(|node| node.drained)
+    }
+
+    /// Returns true if an association is moving, in this phase or a later one.
+    #[must_use]
+    pub fn has_reached(&self, association: AssociationId, phase: MovePhase) -> bool {
+        self.current.load().has_reached(association, phase)
+    }
+
+    /// Waits while [`Self::has_reached`] holds. Returns true if it had to.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if that takes too long.
+    pub async fn wait_for_move<S: Future>(
+        &self,
+        association: AssociationId,
+        phase: MovePhase,
+        sleep: impl Fn(Duration) -> S,
+    ) -> Result<bool, Error> {
+        let mut waited = Duration::ZERO;
+        while self.has_reached(association, phase) {
+            if waited >= MOVE_WAIT_MAX {
+                return Err(Error::moving());
+            }
+            // Each request contains this future, and nearly none waits.
+            Box::pin(sleep(MOVE_POLL)).await;
+            waited += MOVE_POLL;
+        }
+        Ok(!waited.is_zero())
     }
 
     /// Returns the home node of an association; `None` if it is this node.

@@ -150,6 +150,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns the error for a request that the move of its association prevents.
+    #[must_use]
+    pub fn moving() -> Self {
+        Self::Unavailable {
+            detail: "the files of this association are being moved: try again".to_owned(),
+            retry_after: Duration::from_secs(1),
+        }
+    }
+
     /// Returns true if the same request may succeed later.
     #[must_use]
     pub fn retry_helps(&self) -> bool {

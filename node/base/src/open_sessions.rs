@@ -131,7 +131,7 @@ fn register() -> Arc<Mutex<SessionList>> {
 }
 
 /// Adds a session to a list. Removes ended ones whenever the list is full.
-fn add(list: &mut SessionList, session: &Arc<OpenSession>) {
+pub fn add<T>(list: &mut Vec<Weak<T>>, session: &Arc<T>) {
     if list.len() == list.capacity() {
         list.retain(|session| session.strong_count() > 0);
         // The next search comes after as many new sessions as are open now, so it costs little for each.

@@ -1,5 +1,7 @@
 //! Right of a node to act as the primary of its group.
 
+use std::path::PathBuf;
+
 use futures::future::BoxFuture;
 
 /// Primary of a group, which another replica may have replaced without its knowledge.
@@ -14,4 +16,7 @@ pub trait Primary: Send + Sync {
 
     /// Returns true once all backups have confirmed this primary, after the call. Uses no clock.
     fn confirm(&self) -> BoxFuture<'static, bool>;
+
+    /// Returns true if the machines of all backups have a file at an absolute path.
+    fn backups_see(&self, path: PathBuf) -> BoxFuture<'static, bool>;
 }

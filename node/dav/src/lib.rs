@@ -134,7 +134,7 @@ impl DavService {
         let principal = &user.principal;
         let association = principal.association;
         root.clone_from(&principal.root);
-        if let Some(node) = relay::remote_home(self.login.registry(), exchange, association)? {
+        if let Some(node) = relay::remote_home(self.login.registry(), exchange, association).await? {
             return relay::relay_request(&self.links, node, exchange).await;
         }
         let grant = Grant::Login(Rc::clone(principal));

@@ -54,7 +54,9 @@ pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::error_paths::{hide_root, hide_root_in_text};
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
 pub use self::found_upload::{FoundUpload, UploadStatus};
-pub use self::gate::{BufferMemory, Client, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles};
+pub use self::gate::{
+    BufferMemory, Client, ClientUse, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles,
+};
 pub use self::kept_paths::KeptPath;
 pub use self::links::{
     CountedDownload, Delegation, ShareAccess, ShareFacts, ShareSettings, ShareStatus, ShareVisitor,

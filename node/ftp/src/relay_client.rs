@@ -11,9 +11,10 @@ use std::time::Duration;
 use filegrid_auth::AccountPrincipal;
 use filegrid_auth::session_log::SessionLog;
 use filegrid_base::error::Error;
-use filegrid_base::metrics;
+use filegrid_base::{metrics, uring};
 use filegrid_cluster::limits::RELAY_RETRY_S;
 use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
+use filegrid_common::registry::MovePhase;
 use filegrid_files::{Sink as _, Source as _};
 use filegrid_net::relay_frames::{FrameKind, consume_frame, next_frame, payload, send_frames};
 use filegrid_net::{AccountRef, Phase, RelayHeader, RelayPayload, StreamReader};
@@ -335,7 +336,11 @@ impl Session {
     /// The reply to the client. It is 421 if the account has too many sessions: clients try again after it.
     pub(super) async fn begin_session(&mut self, account: &AccountPrincipal) -> Result<(), CommandResult> {
         self.relay = None;
-        let begun = match self.ftp.login.registry().remote_home(account.association)? {
+        let registry = self.ftp.login.registry();
+        registry
+            .wait_for_move(account.association, MovePhase::Draining, uring::sleep)
+            .await?;
+        let begun = match registry.remote_home(account.association)? {
             Some(node) => self.open_relay(node, account).await,
             None => self.enter_gate(account).await,
         };

@@ -1,7 +1,8 @@
 //! One job: the right to run it, its signals and its status.
 //!
 //! The right is that of the association's home node, in the generation in which the job has started. It is suspended
-//! while the node is cut off from the cluster or from its backups, because another node may have taken its place.
+//! while the node is cut off from the cluster or from its backups, because another node may have taken its place,
+//! and in the last phases of a move.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::Registry;
+use filegrid_common::registry::{MovePhase, Registry};
 use filegrid_store::Notice;
 use futures::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
@@ -140,7 +141,7 @@ impl<K: JobKind> Job<K> {
         let registry = self.registry.current();
         let right = if home_generation(&registry, self.key, self.node) != Some(self.generation) {
             Right::Lost
-        } else if is_cut_off {
+        } else if is_cut_off || registry.has_reached(self.key.association, MovePhase::Frozen) {
             Right::Suspended
         } else {
             Right::Held

@@ -217,7 +217,12 @@ impl<K: JobKind> Supervisor<K> {
         while job.wait_for_right().await {
             self.time_slice(association).yield_turn().await;
             let begun = Instant::now();
-            let run = async |settings| K::run(&self, &job, settings).await;
+            let run = async |settings| {
+                if self.events.is_closed(association) {
+                    return Err(Error::moving());
+                }
+                K::run(&self, &job, settings).await
+            };
             let result = job.run_guarded(run).await;
             if matches!(result, Some(Ok(()))) {
                 continue;
@@ -262,7 +267,9 @@ impl<K: JobKind> Supervisor<K> {
             let keys = stored_keys(self.events.view().as_ref(), *consumer)?;
             for key @ JobKey { association, id } in keys {
                 let registry = self.registry.current();
-                if registry.webhook(association, id).is_none() && registry.resource(association, id).is_none()
+                if registry.webhook(association, id).is_none()
+                    && registry.resource(association, id).is_none()
+                    && !self.events.is_closed(association)
                 {
                     remove_rows(&self.events, *consumer, key).await?;
                 }

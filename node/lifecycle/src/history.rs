@@ -6,13 +6,15 @@
 //! # Layout
 //!
 //! `wyh`, log (1): [`DataHistory`] as JSON.
+//!
+//! `wyi`, association (16): the time of its last move and its [`DataHistory`] until then, as a JSON array.
 
 use std::ops::Range;
 
 use filegrid_base::error::Error;
 use filegrid_jobs::rows::read;
-use filegrid_store::Consumer;
-use filegrid_tree::View;
+use filegrid_store::{Consumer, log_of};
+use filegrid_tree::{AssociationId, View};
 use serde::{Deserialize, Serialize};
 
 /// Gaps that are remembered. A start without a change since the one before adds none.
@@ -47,6 +49,39 @@ impl DataHistory {
         read(view, &Consumer::DataHistory.key(&[&[log]]))
     }
 
+    /// Reads the history of an association: that of its earlier logs until it has moved, then that of its log.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub(crate) fn of(view: &dyn View, association: AssociationId, logs: u8) -> Result<Self, Error> {
+        let own = Self::read(view, log_of(association, logs))?.unwrap_or_default();
+        let inherited = read(view, &Consumer::InheritedHistory.key(&[association.as_bytes()]))?;
+        Ok(match inherited {
+            Some((moved, earlier)) => own.after(earlier, moved),
+            None => own,
+        })
+    }
+
+    /// Replaces all that concerns the time before `moved` by another history.
+    fn after(mut self, earlier: Self, moved: u64) -> Self {
+        self.fill_until(moved);
+        self.gaps.splice(..0, earlier.gaps);
+        if self.known_since <= moved {
+            self.known_since = earlier.known_since;
+        }
+        self.limit_gaps();
+        self
+    }
+
+    /// Returns the row by which an association takes this history along if it moves at a time.
+    pub(crate) fn inherited_row(&self, association: AssociationId, now: u64) -> (Vec<u8>, Option<Vec<u8>>) {
+        (
+            Consumer::InheritedHistory.key(&[association.as_bytes()]),
+            serde_json::to_vec(&(now, self)).ok(),
+        )
+    }
+
     /// Returns the row that stores the history of a log.
     #[must_use]
     pub(crate) fn row(&self, log: u8) -> (Vec<u8>, Option<Vec<u8>>) {
@@ -75,7 +110,11 @@ impl DataHistory {
             Some(last) if latest < last.end => last.end = last.end.max(now),
             _ => self.gaps.push(self.known_since.max(latest + 1)..now),
         }
-        if self.gaps.len() > GAPS_MAX_COUNT {
+        self.limit_gaps();
+    }
+
+    fn limit_gaps(&mut self) {
+        while self.gaps.len() > GAPS_MAX_COUNT {
             self.known_since = self.known_since.max(self.gaps.remove(0).end);
         }
     }
@@ -130,6 +169,19 @@ impl DataHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_association_that_moves_keeps_its_gaps_and_gets_only_later_ones() {
+        let (mut source, mut destination) = (DataHistory::begin(10, None), DataHistory::begin(40, None));
+        source.note_start(20, 30);
+        destination.note_start(50, 60);
+        destination.note_start(80, 90);
+        let history = destination.after(source, 70);
+        assert_eq!(
+            [5, 15, 25, 55, 85].map(|version| history.knows(version)),
+            [false, true, false, true, false]
+        );
+    }
 
     #[test]
     fn versions_between_the_last_change_and_a_start_are_unknown() {

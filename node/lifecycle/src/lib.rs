@@ -34,12 +34,16 @@ mod upload;
 use std::sync::Arc;
 
 use filegrid_auth::RegistryWriter;
+use filegrid_base::clock;
+use filegrid_base::error::Error;
 use filegrid_base::metrics::Health;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_jobs::JobThread;
-use filegrid_store::Shared;
+use filegrid_jobs::rows::keys_between;
+use filegrid_store::{Consumer, Shared};
 use filegrid_targets::{TargetReader, Targets};
+use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
 use crate::context::LifecycleContext;
@@ -64,6 +68,27 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
+    /// Stores what the mirrors of an association must know of this log on another node.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Conflict`] while the node searches for its lost files. Otherwise if the log cannot be written.
+    pub async fn prepare_move(&self, association: AssociationId) -> Result<(), Error> {
+        let (context, (from, to)) = (&self.context, Consumer::Search.range_of(association));
+        let view = context.client.view();
+        if holders::has_lost_tree(view.as_ref(), association)?
+            || !keys_between(view.as_ref(), &from, &to, 1)?.is_empty()
+        {
+            return Err(Error::Conflict(
+                "the source is searching mirrors for lost files".to_owned(),
+            ));
+        }
+        let history = history::DataHistory::of(view.as_ref(), association, context.logs)?;
+        drop(view);
+        let row = history.inherited_row(association, clock::now_us());
+        Ok(context.events.write(association, vec![row]).await?)
+    }
+
     /// Starts the thread, and lets the store read archived files. No job runs before [`JobThread::begin`].
     ///
     /// # Errors

@@ -324,6 +324,9 @@ pub(crate) async fn abort_abandoned(context: &LifecycleContext) -> Result<(), Er
         let (rows, last) = read_abandoned(context, &after)?;
         for (key, upload) in rows {
             let (association, target, location) = split_row(&key);
+            if context.events.is_closed(association) {
+                continue;
+            }
             if let Some(upload) = upload
                 && let Err(error) = abort(context, association, target, &location, &upload).await
             {

@@ -48,6 +48,13 @@ pub enum RelayPayload {
     Sftp(AccountRef),
     /// SCP session of a logged-in account, and its command line. The replies are sent in frames.
     Scp(AccountRef, String),
+    /// Requests of the source of a move, and their replies. Each consists of frames with data, and an end.
+    Move {
+        /// Association that moves.
+        association: AssociationId,
+        /// Version of the move.
+        version: u64,
+    },
 }
 
 /// Reference to a logged-in account.
@@ -110,7 +117,10 @@ impl RelayHeader {
         match self.what {
             RelayPayload::Http { secure: true } => Some(ClientProtocol::Https),
             RelayPayload::Http { secure: false } => Some(ClientProtocol::Http),
-            RelayPayload::Ftp { .. } | RelayPayload::Sftp(_) | RelayPayload::Scp(..) => None,
+            RelayPayload::Ftp { .. }
+            | RelayPayload::Sftp(_)
+            | RelayPayload::Scp(..)
+            | RelayPayload::Move { .. } => None,
         }
     }
 }

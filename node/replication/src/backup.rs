@@ -215,6 +215,7 @@ impl Session {
             (Some(Request::Heartbeat), _) => {
                 return Ok(fs::free_bytes(&self.root)?.to_le_bytes().to_vec());
             }
+            (Some(Request::Exists(path)), _) => return Ok(vec![fs::exists(path).unwrap_or(false).into()]),
             (Some(Request::Read { path, offset, length }), Stage::Current) => {
                 return Ok(file_ops::read(
                     &self.root.join(check_path(path)?),

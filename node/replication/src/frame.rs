@@ -48,6 +48,8 @@ pub(crate) enum Request {
         offset: u64,
         length: usize,
     },
+    /// The reply is 1 if the machine has a file at this absolute path, otherwise 0.
+    Exists(PathBuf),
     /// The payload is a batch of rows. Batches apply in order.
     Rows,
     /// The payload is a [`RowRange`] as JSON, which the rows must match after all earlier batches.

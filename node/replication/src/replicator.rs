@@ -11,7 +11,7 @@ use bytes::Bytes;
 use filegrid_base::primary::Primary;
 use filegrid_store::kv::{KvBatch, KvError, KvStore};
 use filegrid_tree::View;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
 
 use crate::ReplicaOptions;
@@ -280,6 +280,12 @@ impl Primary for Replicator {
 
     fn late_contacts(&self) -> u64 {
         self.late_contacts.load(Ordering::Acquire)
+    }
+
+    fn backups_see(&self, path: PathBuf) -> BoxFuture<'static, bool> {
+        let request = Request::Exists(path);
+        let replies = join_all((0..).map_while(|index| self.call_one(index, &request)));
+        Box::pin(async { replies.await.iter().all(|reply| reply.as_deref() == Ok(&[1])) })
     }
 
     fn confirm(&self) -> BoxFuture<'static, bool> {

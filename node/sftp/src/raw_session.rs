@@ -14,7 +14,7 @@ use super::throttled_stream::ThrottledStream;
 use crate::limits::SFTP_CHANNEL_PACKET_BYTES;
 
 /// Serves a session until its end and returns its exit status.
-pub(super) async fn serve<S>(shared: &Shared, client: Client, speaks: SessionProtocol, stream: S) -> u8
+pub(super) async fn serve<S>(shared: &Arc<Shared>, client: Client, speaks: SessionProtocol, stream: S) -> u8
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {

@@ -13,6 +13,7 @@ use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
+use filegrid_common::registry::MovePhase;
 use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;
 use filegrid_files::log_of;
 use filegrid_net::limits::{ACCEPT_RETRY_MS, PROXY_HEADER_TIMEOUT};
@@ -112,7 +113,27 @@ impl Shared {
     /// Sends a session to the shard of its association, or relays it to the home node.
     ///
     /// Returns false if no session can start.
-    pub(super) fn start(&self, start: SessionStart) -> bool {
+    pub(super) fn start(self: &Arc<Self>, start: SessionStart) -> bool {
+        let (association, phase) = (start.client.account.association, MovePhase::Draining);
+        if start.client.is_relayed || !self.login.registry().has_reached(association, phase) {
+            return self.start_now(start);
+        }
+        let shared = Arc::clone(self);
+        tokio::spawn(async move {
+            match shared
+                .login
+                .registry()
+                .wait_for_move(association, phase, tokio::time::sleep)
+                .await
+            {
+                Ok(_) => drop(shared.start_now(start)),
+                Err(error) => start.outlet.refuse(error.to_string()),
+            }
+        });
+        true
+    }
+
+    fn start_now(&self, start: SessionStart) -> bool {
         if let Some(peers) = &self.peers {
             match self
                 .login

@@ -22,7 +22,7 @@ pub(super) struct SessionInput {
 impl SessionInput {
     /// Starts a session and returns its input and its replies; `None` if no session can start.
     pub(super) fn begin(
-        shared: &Shared,
+        shared: &Arc<Shared>,
         speaks: SessionProtocol,
         client: Client,
         flow: &Arc<Flow>,

@@ -37,15 +37,22 @@ async fn process(
     registry: &Registry,
     rooted: &mut BTreeSet<AssociationId>,
 ) -> Result<(), Error> {
-    let node = shard.context.cluster.node();
+    let (node, mut result) = (shard.context.cluster.node(), Ok(()));
     rooted.retain(|key| registry.association_state(*key).is_some());
     let associations = registry.associations().map(|state| state.association());
     for association in associations.filter(|one| one.home.is_some_and(|home| home.node == node)) {
         let key = association.key;
         let mut committers = shard.committers.iter();
-        let Some((log, committer)) = committers.find(|(_, one)| one.owns(key)) else {
+        let Some((log, committer)) = committers.find(|(_, one)| one.number() == shard.store.log_of(key))
+        else {
             continue;
         };
+        if !committer.owns(key) {
+            // A move has closed it, and it may open without a change of the registry.
+            rooted.remove(&key);
+            result = Err(Error::moving());
+            continue;
+        }
         if association.retired {
             delete(shard, key, *log, committer).await?;
         } else if !rooted.contains(&key) {
@@ -53,7 +60,7 @@ async fn process(
             rooted.insert(key);
         }
     }
-    Ok(())
+    result
 }
 
 /// Deletes the files of an association, then the association.

@@ -10,6 +10,7 @@
 //! | `checksums` | computes missing checksums |
 //! | `orphan_gc` | removes blobs that no file refers to |
 //! | `association_sync` | creates and deletes associations as the registry says |
+//! | `moves` | sends associations to other nodes, and receives them |
 //! | `credentials` | replaces the signing keys of tokens, and the password hashes of other servers |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
 
@@ -19,6 +20,7 @@ mod checksums;
 mod credentials;
 mod expiry;
 mod maintenance;
+mod moves;
 mod orphan_gc;
 mod placeholders;
 mod quota_events;

@@ -123,9 +123,8 @@ impl QuotaEvents<'_> {
         if self.version == Some(version) {
             return Ok(());
         }
-        if self.version.is_none() {
-            self.reported = self.read_reported()?;
-        }
+        // An association may have arrived with its rows. All others are saved.
+        self.reported = self.read_reported()?;
         let registry = self.registry.current();
         let here = registry
             .associations()

@@ -181,6 +181,11 @@ impl BlobWriter {
         }
     }
 
+    /// Saves the work for the SHA-256, which the bytes have already or get later.
+    pub(crate) fn forgo_checksum(&mut self) {
+        self.was_synced = true;
+    }
+
     /// Announces the number of bytes that will follow, so that their space can be allocated at once.
     pub fn announce(&mut self, bytes: u64) {
         let end = self.end.saturating_add(bytes);

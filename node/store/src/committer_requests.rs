@@ -9,9 +9,9 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, LocalBoxFuture, select};
 
 use super::{
-    ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, ResumableCommand, ResumableOp,
-    StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand, UploadOp, UploadReply,
-    VersionRange,
+    ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, Residence, ResumableCommand,
+    ResumableOp, StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand, UploadOp,
+    UploadReply, VersionRange,
 };
 
 /// A request of another thread to the shard of a log.
@@ -32,6 +32,8 @@ pub enum CommitterRequest {
     Read(VersionRange, Reply<Option<FileStream>>),
     /// See [`StoreClient::store_content`](super::StoreClient::store_content).
     StoreContent(AssociationId, FileStream, Reply<StagedContent>),
+    /// See [`Store::receive_move`].
+    Move(AssociationId, Residence, Vec<u8>, Reply<Vec<u8>>),
 }
 
 /// Sends the result of a request back.
@@ -81,6 +83,9 @@ impl CommitterRequest {
                 drop(reply.send(committer.count_download(association, id, count).await))
             }
             Self::Stage(blob, reply) => drop(reply.send(committer.stage(&blob).await)),
+            Self::Move(association, arriving, request, reply) => {
+                drop(reply.send(Box::pin(store.execute_move(association, arriving, &request)).await))
+            }
             Self::Read(wanted, reply) => store.stream_file(wanted, reply).await,
             Self::StoreContent(association, bytes, reply) => {
                 let stored = store.store_stream(association, bytes, committer.is_relaxed());
@@ -264,6 +269,28 @@ impl Store {
             .await
     }
 
+    /// Executes a request of the source of a move, and returns the reply. `arriving` names its attempt.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Moving`] if the log has a newer copy, or is erasing one. Otherwise if the disk is full or fails.
+    pub async fn receive_move(
+        &self,
+        association: AssociationId,
+        arriving: Residence,
+        request: Vec<u8>,
+    ) -> Result<Vec<u8>, StoreError> {
+        // A task of its own finishes the request even if the connection ends.
+        let request = |reply| CommitterRequest::Move(association, arriving, request, reply);
+        self.request_committer(self.log_of(association), request).await
+    }
+
+    /// Returns the committer of an association, which must run on this shard.
+    pub(crate) fn committer_of(&self, association: AssociationId) -> Result<Rc<Committer>, StoreError> {
+        let committer = self.committer(self.log_of(association));
+        committer.ok_or_else(|| StoreError::Bug("another shard has the log of the association".to_owned()))
+    }
+
     /// Pins the large blobs of a change until the tree refers to them.
     ///
     /// The client may disconnect earlier, which drops the pins of its blobs. The `small` ones, in the order of
@@ -284,7 +311,7 @@ impl Store {
     }
 
     /// Returns the committer of a log if it runs on this shard.
-    fn committer(&self, log: u8) -> Option<Rc<Committer>> {
+    pub(crate) fn committer(&self, log: u8) -> Option<Rc<Committer>> {
         self.0.committers.borrow().get(&log).cloned()
     }
 

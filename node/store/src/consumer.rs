@@ -2,7 +2,11 @@
 //!
 //! # Layout
 //!
-//! A key is `w`, the one or two letters of its [`Consumer`], and further bytes that the consumer defines.
+//! A key is `w`, the one or two letters of its [`Consumer`], the association, and further bytes.
+
+use filegrid_tree::AssociationId;
+
+use crate::moves::owned_rows::with_prefix;
 
 /// First byte of the keys of all consumers.
 pub(crate) const CONSUMER: u8 = b'w';
@@ -16,10 +20,28 @@ const fn loss(second: u8) -> u16 {
     u16::from_be_bytes([b'y', second])
 }
 
-/// Kind of a consumer's rows. The letters are discriminants, so the compiler refuses a collision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u16)]
-pub enum Consumer {
+/// Rows about moves share their first letter.
+const fn of_move(second: u8) -> u16 {
+    u16::from_be_bytes([b'z', second])
+}
+
+/// Declares the kinds together with their list, so that a move cannot leave a new one behind.
+macro_rules! consumers {
+    ($($(#[$doc:meta])* $name:ident = $letters:expr,)*) => {
+        /// Kind of a consumer's rows. The letters are discriminants, so the compiler refuses a collision.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u16)]
+        pub enum Consumer {
+            $($(#[$doc])* $name = $letters,)*
+        }
+
+        impl Consumer {
+            pub(crate) const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+consumers! {
     /// Archived files that clients have read lately.
     RecentRead = letter(b'a'),
     /// Places of the entries that share links open.
@@ -60,9 +82,35 @@ pub enum Consumer {
     LostTree = loss(b'l'),
     /// Mirrors and archives that have to be searched for files.
     Search = loss(b's'),
+    /// Periods of which the earlier logs of an association knew nothing.
+    InheritedHistory = loss(b'i'),
+    /// Blobs that a move has brought.
+    ArrivedBlob = of_move(b'b'),
+    /// Directories of which a move has brought rows.
+    ArrivedDirectory = of_move(b'd'),
+    /// State of associations that move or have moved.
+    Residence = of_move(b'r'),
 }
 
 impl Consumer {
+    /// Returns the consumer of a key.
+    pub(crate) fn of(key: &[u8]) -> Option<Self> {
+        Self::ALL.iter().copied().find(|consumer| consumer.owns(key))
+    }
+
+    /// Returns true if the rows move with the association that follows the letters in their keys.
+    pub(crate) fn moves(self) -> bool {
+        !matches!(
+            self,
+            Self::DataHistory | Self::ArrivedBlob | Self::ArrivedDirectory | Self::Residence
+        )
+    }
+
+    /// Returns the length of `w` and the letters.
+    pub(crate) fn prefix_bytes(self) -> usize {
+        2 + usize::from(self as u16 & 0xff != 0)
+    }
+
     /// Returns the key that continues with these parts.
     #[must_use]
     pub fn key(self, parts: &[&[u8]]) -> Vec<u8> {
@@ -83,11 +131,13 @@ impl Consumer {
     /// Returns the beginning of all keys, and the first key after them.
     #[must_use]
     pub fn range(self) -> (Vec<u8>, Vec<u8>) {
-        let (start, mut end) = (self.key(&[]), self.key(&[]));
-        if let Some(last) = end.last_mut() {
-            *last += 1;
-        }
-        (start, end)
+        with_prefix(self.key(&[]))
+    }
+
+    /// Works like [`Consumer::range`] for the keys of one association.
+    #[must_use]
+    pub fn range_of(self, association: AssociationId) -> (Vec<u8>, Vec<u8>) {
+        with_prefix(self.key(&[association.as_bytes()]))
     }
 }
 

@@ -41,6 +41,9 @@ pub enum StoreError {
     /// Fewer replicas are in sync than the operator requires.
     #[error("cannot take the change: too few nodes could keep a copy of it; try again later")]
     TooFewCopies,
+    /// The association is moving to or from this node, or has left it.
+    #[error("the files of this association are being moved: try again")]
+    Moving,
     /// The association has too many unfinished upload resources.
     #[error(
         "there are {} unfinished uploads already: finish or cancel some",
@@ -130,10 +133,12 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Full => Self::StorageFull,
-            StoreError::Behind | StoreError::TooFewCopies | StoreError::NotReady => Self::Unavailable {
-                detail: error.to_string(),
-                retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
-            },
+            StoreError::Behind | StoreError::Moving | StoreError::TooFewCopies | StoreError::NotReady => {
+                Self::Unavailable {
+                    detail: error.to_string(),
+                    retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
+                }
+            }
             StoreError::Unavailable(detail) => Self::Unavailable {
                 detail,
                 retry_after: Duration::from_secs(REMOTE_RETRY_S),

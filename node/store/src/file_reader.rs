@@ -379,7 +379,7 @@ impl FileReader {
     }
 
     /// Reads an inline blob. If compaction has moved its record, reads the copy.
-    async fn record(&self, blob: BlobId, mut place: RecordLocation) -> Result<Bytes, StoreError> {
+    pub(super) async fn record(&self, blob: BlobId, mut place: RecordLocation) -> Result<Bytes, StoreError> {
         loop {
             let read = self.reader.record(self.log, blob, &place, self.direct).await;
             let copy = match (&read, &self.pins) {
@@ -423,7 +423,12 @@ impl Reader {
         self.disk.open(path, how).await
     }
 
-    async fn blob(&self, log: u8, blob: BlobId, direct: bool) -> Result<Rc<dyn DiskFile>, StoreError> {
+    pub(super) async fn blob(
+        &self,
+        log: u8,
+        blob: BlobId,
+        direct: bool,
+    ) -> Result<Rc<dyn DiskFile>, StoreError> {
         let path = blob_path(&super::log_directory(&self.data, log).join("blobs"), blob);
         self.open(&path, direct)
             .await

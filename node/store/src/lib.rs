@@ -23,6 +23,7 @@
 //! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
 //! | `fingerprint`, `repair` | equal files of two replicas; damaged blobs that another replica has |
+//! | `moves` | copying an association to the store of another node |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod blob;
@@ -46,6 +47,7 @@ pub mod kv;
 pub mod limits;
 pub mod log;
 mod memory_file;
+mod moves;
 mod node_state;
 mod notices;
 mod open_file;
@@ -92,10 +94,10 @@ pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{
     Anchor, AnchorState, BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry,
-    ExpiredEvents, InlineBlob, Placeholder, PlaceholderSearch, ResumableCommand, ResumableOp, ShareLimits,
-    ShareUsage, StagedBlob, Submission, TailCursor, TailRead, UploadCommand, UploadLink, UploadOp,
-    UploadReply, check_link, collect_garbage, ended_link_row, forgotten_share_row, forgotten_uses_row,
-    share_usage, uses_forgotten_at,
+    ExpiredEvents, InlineBlob, Placeholder, PlaceholderSearch, Residence, ResidenceState, ResumableCommand,
+    ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead, UploadCommand,
+    UploadLink, UploadOp, UploadReply, check_link, collect_garbage, ended_link_row, forgotten_share_row,
+    forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
@@ -108,6 +110,7 @@ pub use self::file_stream::{FileSender, FileStream};
 pub use self::fingerprint::{
     Fingerprint, Fingerprints, StoredFiles, extents_of, large_blob_path, large_blobs_after,
 };
+pub use self::moves::{MoveLink, MoveSender, failure_reply};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};
@@ -268,10 +271,11 @@ impl Store {
         log_of(association, self.0.shared.state.logs)
     }
 
-    /// Returns true if this shard runs the committer of an association.
+    /// Returns true if this shard runs the committer that takes the changes of an association.
     #[must_use]
     pub fn owns(&self, association: AssociationId) -> bool {
-        self.0.committers.borrow().contains_key(&self.log_of(association))
+        self.committer(self.log_of(association))
+            .is_some_and(|committer| committer.owns(association))
     }
 
     /// Returns the log of events.

@@ -131,3 +131,15 @@ pub(crate) const REPLACEMENT_MAX_MS: i64 = 10_000;
 pub(crate) const ANCHOR_CHANGES_MAX_COUNT: usize = 10_000;
 /// Anchors that the operations of one change may concern, each counted as often as one does.
 pub(crate) const ANCHOR_STEPS_MAX_COUNT: usize = 4 * ANCHOR_CHANGES_MAX_COUNT;
+
+/// Rows or ranges of one step of a move: a few milliseconds of the shard.
+pub(crate) const MOVE_STEP_COUNT: usize = if cfg!(test) { 7 } else { 500 };
+
+/// Bytes of rows or blobs at which a request of a move is full. The destination syncs each one.
+pub(crate) const MOVE_STEP_BYTES: usize = if cfg!(test) { 32 << 10 } else { 4 << 20 };
+
+/// Maximum length of a message of a move: a full request with its last row or part.
+pub const MOVE_MESSAGE_MAX_BYTES: usize = 32 << 20;
+
+/// Memory for the keys that change during a round of a move. Beyond it whole directories count as changed.
+pub(crate) const MOVE_CHANGED_MAX_BYTES: usize = if cfg!(test) { 8 << 10 } else { 32 << 20 };

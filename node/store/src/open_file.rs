@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_tree::{AssociationId, FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
+use filegrid_tree::{AssociationId, Extent, FileContent, FileRow, Row, TreeError, TreePath, View, lookup};
 
 use super::committer::read_row;
 use super::file_reader::{FileReader, Located};
@@ -141,7 +141,7 @@ impl Store {
             Some(Row::Dir(_)) => return Err(TreeError::IsDirectory(path.to_string()).into()),
             None => return Err(TreeError::NotFound(path.to_string()).into()),
         };
-        let located = self.locate(association, view, &row, pin)?;
+        let located = self.locate(association, view, &row.extents, pin)?;
         Ok((row, located))
     }
 
@@ -176,7 +176,8 @@ impl Store {
         row: FileRow,
     ) -> Result<Option<PinnedFile>, StoreError> {
         let pins = &self.0.pins;
-        let (located, pins) = pins.pin_found(|pin| self.locate(association, self.view().as_ref(), &row, pin));
+        let (located, pins) =
+            pins.pin_found(|pin| self.locate(association, self.view().as_ref(), &row.extents, pin));
         match located {
             Ok(located) => Ok(Some(PinnedFile {
                 row,
@@ -257,12 +258,12 @@ impl Store {
         &self,
         association: AssociationId,
         view: &dyn View,
-        row: &FileRow,
+        extents: &[Extent],
         pin: &mut dyn FnMut(Pinned),
     ) -> Result<Vec<Located>, StoreError> {
         let log = self.log_of(association);
-        let mut located = Vec::with_capacity(row.extents.len());
-        for extent in &row.extents {
+        let mut located = Vec::with_capacity(extents.len());
+        for extent in extents {
             let blob = extent.blob;
             let found = read_row(view, blob)?.ok_or_else(|| {
                 StoreError::Damaged(format!(

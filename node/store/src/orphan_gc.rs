@@ -15,7 +15,7 @@ use filegrid_tree::{BlobId, Id};
 use super::blob::blob_path;
 use super::committer::read_row;
 use super::{Shared, StoreError, log_directory};
-use crate::disk::{DirEntry, Disk};
+use crate::disk::{DirEntry, Disk, OpenHow};
 use crate::limits::QUARANTINE_S;
 
 /// Numbers of files that a sweep has handled.
@@ -53,6 +53,7 @@ pub async fn sweep(
         let outer = blobs.join(outer);
         for (inner, ..) in list(disk, &outer).await? {
             let inner = outer.join(inner);
+            let _removals = shared.pins.lock_removals(log).await;
             swept.quarantined += sweep_directory(shared, disk, &inner, &quarantine, now_s).await?;
         }
     }
@@ -78,8 +79,14 @@ pub async fn clean_quarantine(
             continue;
         };
         let from = quarantine.join(&name);
-        if read_row(shared.rows.snapshot().as_ref(), blob)?.is_some() {
-            let to = blob_path(&directory.join("blobs"), blob);
+        let to = blob_path(&directory.join("blobs"), blob);
+        // A move may have brought the whole blob since a part of it became an orphan.
+        let is_missing = async || {
+            disk.open(&to, OpenHow::READ)
+                .await
+                .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        };
+        if read_row(shared.rows.snapshot().as_ref(), blob)?.is_some() && is_missing().await {
             disk.rename(&from, &to)
                 .await
                 .map_err(|error| StoreError::disk("restore", &from, &error))?;

@@ -50,6 +50,8 @@ struct Table {
     written: Vec<(u8, BlobId)>,
     /// Large blobs with a write that is running, has failed or was abandoned.
     unsure: HashSet<BlobId>,
+    /// See [`AllPins::lock_removals`].
+    removals: Arc<futures::lock::Mutex<()>>,
 }
 
 /// The pins of one shard.
@@ -164,6 +166,15 @@ impl AllPins {
     #[must_use]
     pub fn of(&self, shard: usize) -> Pins {
         self.0.get(shard % self.0.len()).cloned().unwrap_or_default()
+    }
+
+    /// Returns the lock that is held from the check of a pin until the file of its blob is removed.
+    ///
+    /// A move can bring back a blob that was garbage. It pins the blob, and then waits for this lock.
+    pub(crate) fn lock_removals(&self, log: u8) -> futures::lock::OwnedMutexLockFuture<()> {
+        let pins = self.of(usize::from(log));
+        let removals = Arc::clone(&pins.table().removals);
+        removals.lock_owned()
     }
 
     /// Returns true if anybody has pinned the blob.

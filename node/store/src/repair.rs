@@ -11,9 +11,28 @@ use filegrid_tree::{AssociationId, Extent};
 use crate::blob::blob_path;
 use crate::disk::{DiskFile, OpenHow};
 use crate::limits::CHECKSUM_SLICE_BYTES;
-use crate::{Store, log_directory};
+use crate::{Store, StoreError, content_of, log_directory};
 
 impl Store {
+    /// Returns true if the file of a pinned or held blob has an extent with its checksum.
+    pub(crate) async fn is_intact(
+        &self,
+        association: AssociationId,
+        extent: &Extent,
+    ) -> Result<bool, StoreError> {
+        let content = self
+            .read_unpublished(association, &content_of(*extent, None))
+            .for_verification();
+        let verified = async {
+            content.open_at(0).await?;
+            content.verify_rest().await
+        };
+        match verified.await {
+            Err(StoreError::Damaged(_)) => Ok(false),
+            verified => verified.map(|()| true),
+        }
+    }
+
     /// Overwrites an extent with the bytes of another replica. Returns false if none has them intact.
     pub(crate) async fn repair(&self, association: AssociationId, extent: &Extent) -> bool {
         let directory = log_directory(&self.0.shared.data, self.log_of(association));

@@ -134,7 +134,7 @@ impl Store {
             self.save_position(scrub.at.as_ref())?;
             scrub.unsaved_bytes = 0;
         }
-        let (association, after) = match scrub.at.take() {
+        let (association, after) = match scrub.at.take().filter(|(association, _)| self.owns(*association)) {
             Some((association, after)) => (association, Some(after)),
             None => {
                 scrub.verified.clear();

@@ -156,7 +156,7 @@ impl JobKind for Webhooks {
         let before_ms = clock::now_ms() - WEBHOOK_DELIVERIES_MAX_AGE_MS;
         let keys = stored_keys(self.events.view().as_ref(), Consumer::Delivery)?;
         for key in keys {
-            loop {
+            while !self.events.is_closed(key.association) {
                 yield_now().await;
                 let rows = expired(
                     self.events.view().as_ref(),

@@ -142,3 +142,6 @@ pub(crate) const RECONNECT_PAUSE_MS: u64 = 100;
 pub(crate) const PEER_TIMEOUT_S: u64 = 5;
 
 const _: () = assert!(FRAME_MAX_BYTES <= REQUESTS_QUEUED_MAX_BYTES);
+
+/// Maximum number of associations that move at a time. Each takes some 100 MiB of memory on its source.
+pub const MOVES_MAX_COUNT: usize = 8;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use filegrid_common::registry::{Group, Node, Registry, Replication};
+use filegrid_common::registry::{AssociationMove, Group, Node, Registry, Replication};
 use filegrid_common::rpc::{CallError, Destination, Identity, RpcError};
+use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
@@ -29,6 +30,9 @@ pub struct Overview {
     pub nodes: BTreeMap<u64, Node>,
     /// Nodes that have requested an overview from the leader in the last seconds.
     pub running: BTreeSet<u64>,
+    /// Associations that are moving. Only operators get them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<(AssociationId, AssociationMove)>,
 }
 
 impl Overview {
@@ -49,6 +53,7 @@ impl Overview {
             groups: registry.groups().map(|group| (group.id, group.clone())).collect(),
             nodes: registry.taken_over().map(|id| (id, node(id))).collect(),
             running,
+            moves: Vec::new(),
         }
     }
 
@@ -95,6 +100,13 @@ impl NodeService {
         if from.node_id().is_some() && !has_groups {
             return Ok(Overview::default());
         }
-        Ok(Overview::of(&registry, requests.keys().copied().collect()))
+        let mut overview = Overview::of(&registry, requests.keys().copied().collect());
+        if from.node_id().is_none() {
+            let all = registry.associations().map(|state| state.association());
+            overview.moves = all
+                .filter_map(|row| Some((row.key, row.moving.clone()?)))
+                .collect();
+        }
+        Ok(overview)
     }
 }

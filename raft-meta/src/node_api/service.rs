@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use filegrid_common::registry::RegistryCommand;
 use filegrid_common::registry::RegistryPosition;
 use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service, write_json};
 use filegrid_tree::TreePath;
@@ -282,7 +283,7 @@ impl Service for NodeService {
 
     /// A node may speak only for the node ID in its certificate, and ship the groups that it serves.
     fn authorize(&self, from: &Identity, command: &[u8]) -> Result<(), RpcError> {
-        let named = StoreCommand::node_of(command).map_err(|error| {
+        let mut named = StoreCommand::node_of(command).map_err(|error| {
             // Only the request is wrong. The text of the error would say that the member's store is damaged.
             let (MachineError::Disk(cause) | MachineError::Damaged(cause)) = error;
             RpcError::BadRequest(format!(
@@ -291,11 +292,18 @@ impl Service for NodeService {
         })?;
         if StoreCommand::is_registry(command)
             && let Ok(StoreCommand::Registry(command)) = StoreCommand::decode(command)
-            && command.is_for_operators_only()
         {
-            return Err(RpcError::Forbidden(
-                "only an operator may change the replicas".to_owned(),
-            ));
+            if command.is_for_operators_only() {
+                return Err(RpcError::Forbidden(
+                    "only an operator may change the replicas".to_owned(),
+                ));
+            }
+            if let RegistryCommand::Move { key, command } = command {
+                let registry = self.store.registry();
+                named = command
+                    .sender(registry.move_of(key))
+                    .map(|group| registry.serving_node(group));
+            }
         }
         let serves = |group| {
             !StoreCommand::is_registry(command)

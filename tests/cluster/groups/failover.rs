@@ -12,11 +12,11 @@ use super::{Cluster, assert_files, put_files};
 use crate::cluster::member::{event_of, store_events, tree_with};
 use crate::cluster::relay::SuspendedProcess;
 
-fn get_json(node: &Server, target: &str) -> Value {
+pub(super) fn get_json(node: &Server, target: &str) -> Value {
     until(200, || node.request(&node.token, "GET", target, &[], b"")).json()
 }
 
-fn cursor_of(node: &Server) -> String {
+pub(super) fn cursor_of(node: &Server) -> String {
     get_json(node, "/events?cursor=now")["cursor"]
         .as_str()
         .unwrap()
@@ -24,7 +24,7 @@ fn cursor_of(node: &Server) -> String {
 }
 
 /// Returns the target of a signed link that stores one file.
-fn upload_link(node: &Server, name: &str) -> String {
+pub(super) fn upload_link(node: &Server, name: &str) -> String {
     let link = until(201, || {
         node.json(
             &node.token,
@@ -36,7 +36,7 @@ fn upload_link(node: &Server, name: &str) -> String {
     format!("/{}", url.splitn(4, '/').last().unwrap())
 }
 
-fn use_link(node: &Server, target: &str) -> u16 {
+pub(super) fn use_link(node: &Server, target: &str) -> u16 {
     node.request("", "PUT", target, &[], b"1").status
 }
 

@@ -1,8 +1,10 @@
 //! Tests of groups: copies of every file on several nodes, and failover.
 
 mod failover;
+mod moves;
 mod operations;
 mod survival;
+mod targets;
 
 use filegrid_common::registry::Group;
 use filegrid_harness::signal::{self, Signal};

@@ -2,7 +2,7 @@
 //!
 //! Each association has a webhook, a mirror and a retention rule. `SEED` chooses the faults, and `FILEGRID_FAULTS`
 //! their number. With a seed that is a multiple of 4 there are three nodes and three replicas, otherwise two. The test
-//! prints the longest time without an answer for each fault.
+//! prints the longest time without an answer for each fault. Each fourth fault comes while the associations move.
 
 mod audit;
 mod load;
@@ -20,7 +20,7 @@ use self::load::Load;
 use crate::netns::net::HUB;
 use crate::netns::site::{Program, Site, Volume, curl};
 
-/// Time for which most faults last: longer than a failover.
+/// Time for which most faults last at least: longer than a failover.
 const DURATION: Duration = Duration::from_secs(7);
 /// Time after which the test gives up. A slow machine must not fail it.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -69,6 +69,19 @@ fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
+/// Waits until each group has answered after this moment.
+fn wait_for_answers(load: &Load) {
+    let begun = now();
+    let has_answered = |customer: &load::Customer| customer.answers.lock().unwrap().0 > begun;
+    wait("all groups answer", || load.customers.iter().all(has_answered));
+}
+
+/// Lets a fault last until the groups answer in spite of it.
+fn endure(load: &Load) {
+    pause(DURATION);
+    wait_for_answers(load);
+}
+
 /// Cluster under test.
 struct Trial<'a> {
     site: &'a mut Site,
@@ -80,15 +93,6 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Waits until each group has answered after this moment.
-    fn wait_for_answers(&self) {
-        let begun = now();
-        let has_answered = |customer: &load::Customer| customer.answers.lock().unwrap().0 > begun;
-        wait("all groups answer", || {
-            self.load.customers.iter().all(has_answered)
-        });
-    }
-
     /// Starts all processes that have ended, and waits until the groups have their replicas and answer.
     fn settle(&mut self) {
         let mut before = Vec::new();
@@ -99,11 +103,16 @@ impl Trial<'_> {
                 .for_each(|machine| machine.start_all());
             let groups = self.site.groups();
             if Site::has_all_copies(&groups, self.volumes.len()) {
-                self.wait_for_answers();
+                wait_for_answers(self.load);
                 return std::mem::replace(&mut before, groups) == before;
             }
             before.clear();
             false
+        });
+        wait("the moves have ended", || {
+            self.site
+                .operator(&["group", "list"])
+                .is_some_and(|listed| listed["moves"] == serde_json::json!([]))
         });
     }
 
@@ -113,7 +122,7 @@ impl Trial<'_> {
         match fault {
             Kill => {
                 machine.end(Program::Node, Signal::KILL);
-                pause(DURATION);
+                endure(self.load);
             }
             KillAndRestart => machine.end(Program::Node, Signal::KILL),
             Suspend => {
@@ -123,7 +132,7 @@ impl Trial<'_> {
             }
             CutCable => {
                 net.disconnect(host);
-                pause(DURATION);
+                endure(self.load);
                 net.reconnect(host);
             }
             OneWayPartition => {
@@ -134,18 +143,18 @@ impl Trial<'_> {
                     .iter()
                     .map(|&other| if is_outward { (host, other) } else { (other, host) });
                 links.clone().for_each(|(from, to)| net.drop_packets(from, to));
-                pause(DURATION);
+                endure(self.load);
                 links.for_each(|(from, to)| net.pass_packets(from, to));
             }
             DeleteData => self.delete_data(index),
             FullDisk => {
                 volume.fill();
-                pause(DURATION);
+                endure(self.load);
                 volume.clear();
             }
             FailingDisk => {
                 volume.fail();
-                pause(DURATION);
+                endure(self.load);
                 machine.end(Program::Node, Signal::KILL);
                 volume.repair();
             }
@@ -185,7 +194,11 @@ impl Trial<'_> {
         let machine = &mut self.site.machines[index];
         let is_canary =
             |path: &std::path::PathBuf| path.metadata().is_ok_and(|file| file.len() == CANARY_BYTES);
-        let mut canaries: Vec<_> = blobs(&machine.data()).into_iter().filter(is_canary).collect();
+        let mut canaries = Vec::new();
+        wait("the sources of moves have erased their copies", || {
+            canaries = blobs(&machine.data()).into_iter().filter(is_canary).collect();
+            canaries.len() == self.load.customers.len()
+        });
         canaries.sort();
         let path = &canaries[usize::try_from(self.random.below(canaries.len() as u64)).unwrap()];
         let offset = self.random.below(CANARY_BYTES);
@@ -222,6 +235,24 @@ impl Trial<'_> {
         });
     }
 
+    /// Begins to move each association to the node of the other, and returns in a random phase of that.
+    fn swap_homes(&mut self) {
+        let listed = self.site.operator(&["association", "list"]).unwrap();
+        let all = listed.as_array().unwrap();
+        for (association, other) in all.iter().zip(all.iter().rev()) {
+            let (key, to) = (
+                association["associationKey"].as_str().unwrap(),
+                other["home"].as_str().unwrap(),
+            );
+            poll(|| {
+                self.site
+                    .operator(&["association", "move", key, to, "--wait", "0"])
+                    .is_some()
+            });
+        }
+        pause(Duration::from_millis(self.random.below(1200)));
+    }
+
     /// Causes a fault, waits for the recovery, and prints the longest time without an answer.
     fn suffer(&mut self, fault: Fault) {
         let index = usize::try_from(self.random.below(self.volumes.len() as u64)).unwrap();
@@ -233,6 +264,10 @@ impl Trial<'_> {
         };
         answers().for_each(|mut answers| answers.1 = Duration::ZERO);
         let begun = now();
+        let has_moves = fault != ChangedByte && self.random.one_in(4);
+        if has_moves {
+            self.swap_homes();
+        }
         self.cause(fault, index);
         self.settle();
         let answers = self
@@ -245,8 +280,9 @@ impl Trial<'_> {
             begun.elapsed().as_secs_f64(),
         );
         println!(
-            "{fault:?} on host {}: no answer for {gap:.1} s, recovered after {took:.1} s",
-            index + 1
+            "{fault:?} on host {}{}: no answer for {gap:.1} s, recovered after {took:.1} s",
+            index + 1,
+            if has_moves { " during moves" } else { "" }
         );
     }
 }

@@ -1,15 +1,18 @@
-//! Commands and options of `filegridctl group`, and the settings of `cluster set`.
+//! Commands and options of `filegridctl group` and `association move`, and the settings of `cluster set`.
 
-use clap::Subcommand;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
 use filegrid_common::registry::GroupChange;
 
-use super::node_number;
+use super::{Cli, node_number};
+use crate::admin_client::AdminClient;
 use crate::client::OperatorClient;
 use crate::output::CommandOutput;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Group {
-    /// List the groups with their primaries, backups and learners.
+    /// List the groups with their primaries, backups and learners, and the associations that move.
     List,
     /// Give a group one more replica.
     Add {
@@ -105,5 +108,34 @@ impl ClusterSetting {
             }
             Self::MinInSync { count } => operator.set_replication(|all| all.min_in_sync = count).await,
         }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct MoveOptions {
+    /// Key, handle or name of the association.
+    association: String,
+    /// New home node, 16 hexadecimal digits. The old one cancels a move.
+    #[arg(value_parser = node_number)]
+    node: u64,
+    /// Break transfers that take more than 5 seconds longer, instead of waiting for a gap.
+    #[arg(long)]
+    interrupt: bool,
+    /// Maximum time to wait for the end; 0 only begins the move.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    wait: u64,
+}
+
+impl MoveOptions {
+    pub(super) fn run(&self, cli: &Cli, client: &AdminClient) -> Result<CommandOutput, String> {
+        let (key, patience) = (
+            client.association_key(Some(&self.association))?,
+            Duration::from_secs(self.wait),
+        );
+        cli.with_client(async |operator| {
+            operator
+                .move_association(key, self.node, self.interrupt, patience)
+                .await
+        })
     }
 }

@@ -77,7 +77,7 @@ impl Admin {
         exchange: &mut Exchange,
         association: AssociationId,
     ) -> Result<bool, Error> {
-        match remote_home(self.registrar.registry(), exchange, association)? {
+        match remote_home(self.registrar.registry(), exchange, association).await? {
             None => Ok(false),
             Some(node) => relay_request(&self.node_pool, node, exchange)
                 .await

@@ -68,7 +68,7 @@ impl Api {
             association: Some(association),
             name: resource.created_by.clone(),
         };
-        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association)? {
+        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association).await? {
             return self.relay(exchange, node).await.map(|()| None);
         }
         let grant = self.gate.share_grant(&resource).await?;

@@ -91,7 +91,7 @@ impl Api {
             association: Some(association),
             name: link.creator.clone(),
         };
-        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association)? {
+        if let Some(node) = relay::remote_home(self.registrar.registry(), exchange, association).await? {
             return self.relay(exchange, node).await;
         }
         let paths: Vec<_> = link.paths.iter().map(|path| TreePath::from_walk(path)).collect();

@@ -70,8 +70,9 @@ impl MetadataClient {
     ///
     /// Returns [`Error::Unavailable`] if that takes too long.
     pub async fn catch_up(&self, log: u8) -> Result<(), Error> {
-        let (last, _) = self.own(log).await;
-        last.map(drop)
+        let (_, lag_ms) = self.own(log).await;
+        (lag_ms == 0 && self.progress(log).is_some())
+            .then_some(())
             .ok_or_else(|| unavailable("it has not applied all changes of this node yet"))
     }
 

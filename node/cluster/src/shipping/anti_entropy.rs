@@ -244,6 +244,10 @@ impl LogShipper {
             let Some(page) = self.cluster.rows(self.log, sequence, span.clone()).await else {
                 return Ok(false);
             };
+            // It has left during the round, and the cluster may have the changes of its new home node.
+            if !self.committer.owns(run.association) {
+                return Ok(true);
+            }
             let last = page.rows.last().filter(|_| page.more);
             let (part, behind) = split(span, last.map(|(name, _)| name.as_str()));
             rest = behind;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring;
+use filegrid_common::registry::MovePhase;
 use filegrid_store::EventInterests;
 use filegrid_tree::AssociationId;
 use futures::StreamExt;
@@ -96,6 +97,7 @@ impl UserFiles {
     /// Begins to wait for events. Do so before the first ones are read, so that no change is missed.
     #[must_use]
     pub fn open_stream(&self) -> OpenStream {
+        self.note_stream();
         self.gate().streams().open(self)
     }
 
@@ -154,7 +156,14 @@ impl EventStreams {
             let Some(streams) = streams.upgrade() else { return };
             let open = streams.open.borrow();
             let states = open.values().flat_map(HashMap::values);
-            for state in states.filter(|state| state.files.check_stream().is_err()) {
+            let must_end = |files: &UserFiles| {
+                files.check_stream().is_err()
+                    || files
+                        .gate()
+                        .registry()
+                        .has_reached(files.association(), MovePhase::Draining)
+            };
+            for state in states.filter(|state| must_end(&state.files)) {
                 state.wake(&state.must_end);
             }
         }

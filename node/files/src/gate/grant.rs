@@ -161,6 +161,9 @@ impl Admission {
         }
         let used = self.used_scopes.get();
         let scopes = grant.check(&self.gate, used)?;
+        if let Some(presence) = &self.presence {
+            presence.check(&gate.shared.registry.current())?;
+        }
         if scopes.and(used) != used {
             return Err(Principal::changed_rights());
         }
@@ -189,6 +192,9 @@ impl UserFiles {
     ///
     /// The reason for the client; [`Error::Disconnected`] for a session, which must end.
     pub fn check_current(&self) -> Result<(), Error> {
+        if let Some(presence) = &self.0.presence {
+            presence.note_activity();
+        }
         self.0.check_current()
     }
 

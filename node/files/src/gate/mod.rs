@@ -9,11 +9,13 @@
 //! | `rights` | root, scopes and write-only accounts |
 //! | `recent_uploads` | uploads that write-only accounts see over WebDAV |
 //! | `resources`, `buffers` | memory, time of the shard and bandwidth |
+//! | `presence` | requests and sessions for which a move waits |
 //! | `operator` | work on whole associations |
 
 mod buffers;
 mod grant;
 mod operator;
+mod presence;
 mod recent_uploads;
 mod resources;
 mod rights;
@@ -34,11 +36,14 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Slice;
 use filegrid_store::Store;
 use filegrid_tree::{AssociationId, Protocol, TreePath};
+use parking_lot::Mutex;
 
 pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::Grant;
 pub use self::operator::StoredUsage;
+pub use self::presence::ClientUse;
+use self::presence::{Presence, PresenceList};
 use self::recent_uploads::RecentUploads;
 pub use self::resources::Memory;
 pub(crate) use self::rights::CreatedEntry;
@@ -60,6 +65,7 @@ pub struct SharedGate {
     usage: Arc<ClientUsage>,
     reservations: Arc<Reservations>,
     locks: Arc<LockTable>,
+    presences: Arc<Mutex<Vec<PresenceList>>>,
     recent_uploads: Arc<RecentUploads>,
     pub(crate) downloads: Arc<KeptDownloads>,
     pub(crate) visits: Arc<ShareVisits>,
@@ -76,6 +82,7 @@ impl SharedGate {
             usage: Arc::default(),
             reservations: Arc::default(),
             locks: Arc::default(),
+            presences: Arc::default(),
             recent_uploads: Arc::default(),
             downloads: Arc::default(),
             visits: Arc::default(),
@@ -96,6 +103,7 @@ struct ShardGate {
     limits: Rc<ClientLimits>,
     shared: SharedGate,
     streams: Rc<EventStreams>,
+    presences: PresenceList,
 }
 
 /// Client of a request or session, as events and the access log name it.
@@ -120,6 +128,7 @@ struct Admission {
     gate: Gate,
     grant: Grant,
     client: Client,
+    presence: Option<Arc<Presence>>,
     /// Uploads of a write-only account, which are all the files that it sees.
     own_uploads: Option<Arc<OwnUploads>>,
     /// Scopes that it has at this moment.
@@ -141,7 +150,10 @@ impl Gate {
     #[must_use]
     pub fn new(shared: SharedGate, store: Store) -> Self {
         let limits = ClientLimits::new(Arc::clone(&shared.registry), Arc::clone(&shared.usage));
+        let presences = PresenceList::default();
+        shared.presences.lock().push(Arc::clone(&presences));
         Self(Rc::new(ShardGate {
+            presences,
             store,
             limits,
             shared,
@@ -163,6 +175,7 @@ impl Gate {
         client: Client,
         direction: Option<Direction>,
     ) -> Result<UserFiles, Error> {
+        let presence = self.note_presence(&grant).await?;
         // The commit of an upload reaches all backups anyway.
         if direction != Some(Direction::Upload) {
             self.registry().confirm_primary().await?;
@@ -186,6 +199,7 @@ impl Gate {
             valid_version: Cell::new(grant.valid_version()),
             grant,
             client,
+            presence,
             permit: Cell::new(permit),
             uploads,
             downloads,

@@ -116,16 +116,24 @@ pub(crate) struct ShareVisits {
 }
 
 impl SharedGate {
-    /// Reads the downloads by share links of earlier starts.
+    /// Reads the downloads by share links of earlier starts, for all associations or one.
     ///
     /// All logs must be recovered, and no request may have begun.
     ///
     /// # Errors
     ///
     /// If the tree cannot be read.
-    pub fn load_visits(&self, view: &dyn View, now_ms: i64) -> Result<(), StoreError> {
+    pub fn load_visits(
+        &self,
+        view: &dyn View,
+        association: Option<AssociationId>,
+        now_ms: i64,
+    ) -> Result<(), StoreError> {
         let mut visits = self.visits.lock();
-        let (from, to) = Consumer::ShareVisit.range();
+        let (from, to) = association.map_or_else(
+            || Consumer::ShareVisit.range(),
+            |one| Consumer::ShareVisit.range_of(one),
+        );
         view.scan(&from, &to, &mut |key, value| {
             visits.extend(Visitor::of_key(key).zip(Visit::decode(value, now_ms)));
             if visits.len() < SHARE_VISITS_MAX_COUNT {

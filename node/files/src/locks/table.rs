@@ -92,6 +92,17 @@ impl LockTable {
         Ok(all)
     }
 
+    /// Replaces the locks of an association without requests by its stored ones.
+    pub(crate) fn reload(&self, store: &Store, association: AssociationId) -> Result<(), StoreError> {
+        if let Some(all) = &mut *self.0.lock() {
+            all.insert(
+                association,
+                Self::load(store)?.remove(&association).unwrap_or_default(),
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the locks of an association.
     ///
     /// # Errors

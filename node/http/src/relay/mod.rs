@@ -7,4 +7,4 @@ mod tokio_bridge;
 
 pub use self::query::{NodeQuery, NodeResponse};
 pub use self::request::{relay_request, remote_home};
-pub use self::server::{GroupRouter, RelayServer};
+pub use self::server::{GroupRouter, MoveHandler, RelayServer};

@@ -4,13 +4,12 @@
 //! client's connection stays usable for requests of any association.
 
 use std::pin::pin;
-use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
-use filegrid_base::metrics;
-use filegrid_cluster::limits::RELAY_RETRY_S;
+use filegrid_base::{metrics, uring};
 use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
+use filegrid_common::registry::MovePhase;
 use filegrid_net::{Phase, RelayHeader, RelayPayload, StreamReader, StreamWriter};
 use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
@@ -43,23 +42,27 @@ enum BodyError {
     Node,
 }
 
-/// Returns the home node of an association, if a request has to be relayed to it.
+/// Returns the home node of an association, if a request has to be relayed to it. Waits if it is changing.
 ///
 /// # Errors
 ///
 /// [`Error::Unavailable`] if another node has relayed the request already; [`Error::Conflict`] without a home node.
-pub fn remote_home(
+pub async fn remote_home(
     registry: &RegistryCache,
     exchange: &Exchange,
     association: AssociationId,
 ) -> Result<Option<u64>, Error> {
+    // A relayed request counts as running: the other node has not held it back.
+    let phase = if exchange.is_relayed() {
+        MovePhase::Frozen
+    } else {
+        MovePhase::Draining
+    };
+    let has_waited = registry.wait_for_move(association, phase, uring::sleep).await?;
     let node = registry.remote_home(association)?;
-    if node.is_some() && exchange.is_relayed() {
+    if node.is_some() && exchange.is_relayed() && !has_waited {
         // One of the two nodes has an old registry. Relaying again could form a loop.
-        return Err(Error::Unavailable {
-            detail: "the files of this association are being moved: try again".to_owned(),
-            retry_after: Duration::from_secs(RELAY_RETRY_S),
-        });
+        return Err(Error::moving());
     }
     Ok(node)
 }

@@ -12,6 +12,8 @@ use filegrid_net::{
     AccountRef, Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, GroupPreface, Handoff,
     RelayPayload, accept_tls,
 };
+use filegrid_tree::AssociationId;
+use futures::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
 use super::tokio_bridge::copy_both_ways;
@@ -21,6 +23,9 @@ use crate::limits::RELAY_PIPE_BYTES;
 /// Passes a connection to the threads that its preface names, or closes it.
 pub type GroupRouter = Arc<dyn Fn(GroupPreface, Handoff) + Send + Sync>;
 
+/// Serves the connection of a node that sends an association, for a version of its move.
+pub type MoveHandler = Box<dyn Fn(AssociationId, u64, Connection) -> LocalBoxFuture<'static, ()>>;
+
 /// Relay server of a shard.
 pub struct RelayServer<S> {
     /// State that all HTTP connections of the shard share.
@@ -29,6 +34,8 @@ pub struct RelayServer<S> {
     pub service: Rc<S>,
     /// Handler of FTP sessions.
     pub ftp: RelayedFtpHandler,
+    /// Handler of associations that arrive.
+    pub moves: MoveHandler,
     /// Sends SFTP and SCP sessions to their server, which admits and counts the clients.
     pub ssh: mpsc::UnboundedSender<RelayedSshSession>,
     /// Certificates of the nodes; `None` without TLS, which is allowed on loopback only.
@@ -112,6 +119,9 @@ impl<S: Service> RelayServer<S> {
                     };
                     (self.ftp)(session, connection).await;
                 }
+            }
+            RelayPayload::Move { association, version } => {
+                (self.moves)(association, version, connection).await
             }
             RelayPayload::Sftp(account) => self.serve_ssh(account, None, log, connection).await,
             RelayPayload::Scp(account, scp) => self.serve_ssh(account, Some(scp), log, connection).await,

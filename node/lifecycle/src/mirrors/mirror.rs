@@ -16,7 +16,7 @@ use filegrid_common::registry::Registry;
 use filegrid_files::limits::EVENTS_STEP_TIMEOUT;
 use filegrid_jobs::rows::{encode, remove_rows};
 use filegrid_jobs::{Job, JobKey, RowBuffer, Signal, TimeSlice, Turns};
-use filegrid_store::{Consumer, log_of};
+use filegrid_store::Consumer;
 use filegrid_targets::TargetSettings;
 use filegrid_tree::AssociationId;
 use futures::future::{LocalBoxFuture, pending};
@@ -114,7 +114,7 @@ impl Mirror {
         let association = key.association;
         // The log has noted this start then.
         context.wait_for_log(key.association).await?;
-        let history = DataHistory::read(context.client.view().as_ref(), log_of(association, context.logs))?;
+        let history = DataHistory::of(context.client.view().as_ref(), association, context.logs)?;
         let mut progress = read_progress(context.client.view().as_ref(), key)?.unwrap_or_default();
         let has_other_objects = |old: &MirrorSettings| {
             (old.target, old.prefix.trim_matches('/')) != (settings.target, settings.prefix.trim_matches('/'))
@@ -167,7 +167,7 @@ impl Mirror {
             requests: Arc::clone(&kind.requests),
             job: Arc::clone(job),
             started,
-            history: history.unwrap_or_default(),
+            history,
             progress,
             pace: Pace::new(),
             refusals: Refusals::default(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use filegrid_base::error::Error;
 use filegrid_jobs::{Job, Turn};
-use filegrid_store::{StoreError, log_of};
+use filegrid_store::StoreError;
 use filegrid_targets::OpenTarget;
 use filegrid_tree::{FileRow, TreePath};
 use object_store::ObjectStoreExt as _;
@@ -192,9 +192,8 @@ impl Transfer {
             None => false,
         };
         let (context, files) = (&self.context, &self.files);
-        let log = log_of(files.association, context.logs);
-        let history = DataHistory::read(context.client.view().as_ref(), log).map_err(unavailable)?;
-        let mut history = history.unwrap_or_default();
+        let history = DataHistory::of(context.client.view().as_ref(), files.association, context.logs);
+        let mut history = history.map_err(unavailable)?;
         history.fill_until(self.searched_until);
         let found = FoundObject {
             info: found,

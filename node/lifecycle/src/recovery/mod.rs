@@ -33,7 +33,7 @@ use filegrid_common::backoff::Backoff;
 use filegrid_common::calendar::rfc3339;
 use filegrid_common::registry::{Registry, RegistryCommand};
 use filegrid_jobs::{Job, JobKey, JobKind, Limit, Signal, Supervisor, Turns};
-use filegrid_store::{StoreError, log_of, recovering_associations};
+use filegrid_store::{StoreError, recovering_associations};
 use filegrid_tree::AssociationId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -256,7 +256,7 @@ impl Recovery {
         let view = context.client.view();
         let lost = lost_tree(view.as_ref(), association)?;
         let mut requests = search_requests_of(view.as_ref(), association)?;
-        let history = DataHistory::read(view.as_ref(), log_of(association, context.logs))?;
+        let history = DataHistory::of(view.as_ref(), association, context.logs)?;
         drop(view);
         let loss = lost.as_ref().map(LostTree::period);
         let (mut sources, mut is_incomplete) = (Vec::new(), false);
@@ -275,7 +275,7 @@ impl Recovery {
             mirrors: &self.mirrors,
             association,
             sources: &sources,
-            history: history.unwrap_or_default(),
+            history,
             missing: Default::default(),
             summary: Summary::default(),
         };

@@ -10,6 +10,7 @@ use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::rules::Rule;
@@ -44,15 +45,43 @@ struct Failures {
     refusals: Refusals,
 }
 
+/// Checks that all backups see the directory of a target. Its files would otherwise be lost with this machine.
+async fn check_shared(context: &LifecycleContext, directory: &str) -> Result<(), Error> {
+    let probe = std::path::Path::new(directory).join(format!(".filegrid-probe-{}", Uuid::new_v4()));
+    let path = probe.clone();
+    if !matches!(
+        spawn_blocking(move || std::fs::File::create_new(path)).await,
+        Ok(Ok(_))
+    ) {
+        return Err(Error::Conflict(
+            "cannot create a file in the directory of the target".to_owned(),
+        ));
+    }
+    let is_shared = context.registrar.registry().backups_see(probe.clone()).await;
+    // An empty file that stays does no harm.
+    let _ = spawn_blocking(move || std::fs::remove_file(probe)).await;
+    is_shared.then_some(()).ok_or_else(|| {
+        Error::Conflict(
+            "another node does not see the directory of the target; mount one filesystem on all nodes"
+                .to_owned(),
+        )
+    })
+}
+
 impl<'c> Archive<'c> {
     /// Opens the target of a rule.
-    pub(super) fn open(context: &'c LifecycleContext, rule: &Rule) -> Result<Self, Error> {
+    pub(super) async fn open(context: &'c LifecycleContext, rule: &Rule) -> Result<Self, Error> {
         let (association, target) = (
             rule.resource.association,
             rule.settings.target.unwrap_or_default(),
         );
         let opened = context.targets.open(association, target);
-        opened.map_err(|error| Error::Conflict(error.text))?;
+        let opened = opened.map_err(|error| Error::Conflict(error.text))?;
+        if let TargetKind::Directory(directory) = &opened.settings.kind
+            && context.registrar.registry().has_replicas()
+        {
+            check_shared(context, &directory.path).await?;
+        }
         Ok(Self {
             context,
             association,

@@ -269,7 +269,7 @@ impl<'c> RuleRun<'c> {
         let scope = self.read_rules().await?;
         let mut archive = None;
         if scope.rule.settings.action == RetentionAction::Archive {
-            archive = Some(Archive::open(self.context, &scope.rule)?);
+            archive = Some(Archive::open(self.context, &scope.rule).await?);
         }
         let mut walk = RetentionWalk::new(scope, self.stored.run.started_at);
         let mut found = Vec::new();

@@ -211,7 +211,7 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    fn end_upload(&mut self, key: &[u8]) -> Result<(), StoreError> {
+    pub(super) fn end_upload(&mut self, key: &[u8]) -> Result<(), StoreError> {
         let Some(known) = self.uploads.remove(key) else {
             return Ok(());
         };
@@ -302,7 +302,7 @@ impl<'a> Applier<'a> {
         self.touched.push(place.segment);
     }
 
-    fn link(&mut self, blob: BlobId, directory: DirId, name: &str) -> Result<(), StoreError> {
+    pub(super) fn link(&mut self, blob: BlobId, directory: DirId, name: &str) -> Result<(), StoreError> {
         let place = (self.places)(blob);
         // A new blob has no row, so skip the lookup.
         let is_new = place.is_some() && !self.blobs.contains_key(&blob);
@@ -317,7 +317,7 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    fn release(&mut self, blob: BlobId, directory: DirId, name: &str) -> Result<(), StoreError> {
+    pub(super) fn release(&mut self, blob: BlobId, directory: DirId, name: &str) -> Result<(), StoreError> {
         let Some(mut row) = self.row(blob)? else {
             return Err(StoreError::Damaged(format!(
                 "cannot release blob {blob}: it has no row"

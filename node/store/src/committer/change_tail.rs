@@ -165,10 +165,10 @@ impl Committer {
         (self.rows.snapshot(), self.applied.get().sequence)
     }
 
-    /// Returns true if this log has the changes of an association.
+    /// Returns true if this log takes the changes of an association.
     #[must_use]
     pub fn owns(&self, association: AssociationId) -> bool {
-        log_of(association, self.logs) == self.number
+        log_of(association, self.logs) == self.number && self.check_open(association).is_ok()
     }
 
     /// Records that the cluster has all changes up to a sequence.

@@ -237,6 +237,7 @@ impl Committer {
         association: AssociationId,
         resolve: impl FnOnce(&dyn View, Stamp<'_>, &mut IdGenerator) -> Result<Change, TreeError>,
     ) -> Result<ResolvedChange, StoreError> {
+        self.check_open(association)?;
         let version = clock::now_us().max(self.version.get() + 1);
         let view = self.rows.snapshot();
         let stamp = Stamp {
@@ -272,6 +273,7 @@ impl Committer {
         priority: WritePriority,
     ) -> Result<ReplyReceiver, StoreError> {
         let ResolvedChange { change, usage } = resolved;
+        self.check_open(change.association)?;
         let sequence = self.sequence.get() + 1;
         let staged = pins.staged.iter().map(|staged| {
             let place = staged.pin.place(staged.id).ok_or_else(no_location)?;
@@ -346,7 +348,7 @@ impl Committer {
     }
 
     /// Checks that a change of a client can reach the metadata cluster and enough replicas.
-    pub(super) fn check_backlog(&self) -> Result<(), StoreError> {
+    pub(crate) fn check_backlog(&self) -> Result<(), StoreError> {
         if self.shipping.is_full() {
             return Err(StoreError::Behind);
         }

@@ -31,6 +31,7 @@ impl Committer {
         rows: &[ConsumerRow],
     ) -> Result<oneshot::Receiver<()>, StoreError> {
         self.check_writable(WritePriority::Change)?;
+        rows.iter().try_for_each(|(key, _)| self.check_open_row(key))?;
         let payloads: Vec<_> = rows.iter().map(encode_row).collect();
         let records = payloads
             .iter()

@@ -88,7 +88,7 @@ impl Committer {
     pub fn remove_events(&self, expired: &ExpiredEvents) -> Result<bool, StoreError> {
         let association = expired.association;
         let mut stored = self.stored_events.borrow_mut();
-        let events = stored.0.get_mut(&association);
+        let events = stored.0.get_mut(&association).filter(|_| self.owns(association));
         let Some((events, first)) = events.and_then(|events| {
             let first = events.oldest?.sequence;
             Some((events, first))
@@ -112,14 +112,13 @@ impl Committer {
             let mut checksums = KvBatch::default();
             if !events.remove_checksums(view.as_ref(), association, next, &mut checksums)? {
                 // The events stay, so that another call follows.
-                self.rows
-                    .write(checksums)
+                self.write_batch(checksums)
                     .map_err(|error| self.fenced_by(error))?;
                 return Ok(true);
             }
             rows.entries.append(&mut checksums.entries);
             rows.put(oldest_event_key(association), next.to_le_bytes().to_vec());
-            self.rows.write(rows).map_err(|error| self.fenced_by(error))?;
+            self.write_batch(rows).map_err(|error| self.fenced_by(error))?;
         }
         events.oldest = oldest;
         Ok(oldest.is_some_and(|oldest| expired.contain(&oldest)))

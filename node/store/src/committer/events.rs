@@ -68,6 +68,14 @@ impl StoredAssociations {
         }
         Ok(Self(stored, KnownPaths::default()))
     }
+
+    /// Reads an association again, whose rows a move has replaced.
+    pub(super) fn reload(&mut self, view: &dyn View, association: AssociationId) -> Result<(), StoreError> {
+        self.0.remove(&association);
+        self.0.extend(Self::read(view, &|other| other == association)?.0);
+        self.1 = KnownPaths::default();
+        Ok(())
+    }
 }
 
 /// Reads the sequence of the last event of each association that `is_own` accepts.

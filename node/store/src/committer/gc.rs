@@ -67,6 +67,7 @@ impl Committer {
             return;
         }
         self.offloaded.forget(self.applied.get().sequence, &self.all_pins);
+        let _removals = self.all_pins.lock_removals(self.number).await;
         let mut dead = self.dead.take();
         dead.extend(self.all_pins.take_written(self.number));
         // Check pins before rows: a change pins its blobs until the tree refers to them.

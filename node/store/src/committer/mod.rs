@@ -17,6 +17,7 @@ mod events;
 mod gc;
 mod links;
 mod lost_entries;
+mod moved_rows;
 mod offload;
 mod placeholders;
 mod purge;
@@ -24,6 +25,7 @@ mod queue;
 mod quota;
 mod recovery;
 mod references;
+mod residence;
 mod resumable;
 mod shares;
 mod upload_resource;
@@ -48,6 +50,7 @@ use self::events::StoredAssociations;
 use self::lost_entries::LostEntries;
 use self::offload::OffloadedBlobs;
 use self::queue::Queued;
+use self::residence::Residences;
 use super::event_log::EventSignal;
 use super::kv::KvStore;
 use super::log::{Log, Position};
@@ -65,9 +68,12 @@ pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
 pub use self::event_expiry::ExpiredEvents;
 pub use self::gc::collect_garbage;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
+pub(crate) use self::moved_rows::MovedRows;
 pub use self::placeholders::{Placeholder, PlaceholderSearch};
 pub use self::recovery::CommitterOptions;
 pub(crate) use self::recovery::{applied_position, live_segments};
+pub(crate) use self::residence::MoveTurn;
+pub use self::residence::{Residence, ResidenceState};
 pub use self::resumable::{ResumableCommand, ResumableOp};
 pub use self::shares::{ShareLimits, ShareUsage, forgotten_share_row, share_usage};
 pub use self::upload_resource::{UploadCommand, UploadOp, UploadReply};
@@ -236,6 +242,7 @@ pub struct Committer {
     /// For each association, the ID up to which the entries of its bin had no bytes on the disk.
     bins_drained_until: RefCell<HashMap<AssociationId, String>>,
     lost: RefCell<LostEntries>,
+    residences: Residences,
 }
 
 impl Committer {
@@ -322,7 +329,7 @@ impl Committer {
         tracing::error!(
             log = self.number,
             %error,
-            "the log is fenced: the outcome of pending changes is unknown; restart the node"
+            "the log is fenced: the outcome of pending changes is unknown; restart the node, unless a replica takes over"
         );
     }
 }

@@ -14,6 +14,7 @@ use super::apply::{Applied, AppliedState, Applier};
 use super::commit::ChangePins;
 use super::consumer_rows::ConsumerRow;
 use super::events::EventRows;
+use super::moved_rows::MovedRow;
 use super::{ChangeId, Committer};
 use crate::kv::KvBatch;
 use crate::log::{Position, RecordLocation};
@@ -52,6 +53,13 @@ pub(super) enum Queued {
         rows: Vec<ConsumerRow>,
         done: oneshot::Sender<()>,
     },
+    /// A row of an association that arrives or is erased.
+    MovedRow {
+        moved: MovedRow,
+        /// Location of its inline blob.
+        places: Vec<(BlobId, RecordLocation)>,
+        done: oneshot::Sender<()>,
+    },
     /// Changes of resumable uploads.
     Resumable {
         changes: Vec<ResumableChange>,
@@ -71,7 +79,7 @@ impl Queued {
         let rows = match self {
             Self::Change { pins, .. } => pins.link_rows.as_slice(),
             Self::ConsumerRows { rows, .. } => rows.as_slice(),
-            Self::Copies { .. } | Self::Resumable { .. } => &[],
+            Self::Copies { .. } | Self::MovedRow { .. } | Self::Resumable { .. } => &[],
         };
         rows.iter().rev().find(|row| row.0 == key).map(|(_, value)| value)
     }
@@ -166,7 +174,9 @@ impl Committer {
         let known: HashMap<BlobId, RecordLocation> = ready
             .iter()
             .filter_map(|queued| match queued {
-                Queued::Change { places, .. } | Queued::Resumable { places, .. } => Some(places),
+                Queued::Change { places, .. }
+                | Queued::MovedRow { places, .. }
+                | Queued::Resumable { places, .. } => Some(places),
                 Queued::Copies { .. } | Queued::ConsumerRows { .. } => None,
             })
             .flatten()
@@ -194,6 +204,7 @@ impl Committer {
                 } => {
                     applier.change(change, *sequence)?;
                     applier.usage(usage);
+                    self.residences.note_change(change)?;
                     // The file refers to the blobs by now, so they stay.
                     for upload in &pins.published {
                         applier.queued_resumable(upload)?;
@@ -204,6 +215,7 @@ impl Committer {
                 }
                 Queued::ConsumerRows { rows, .. } => rows.iter().for_each(|row| applier.consumer_row(row)),
                 Queued::Copies { .. } => {}
+                Queued::MovedRow { moved, .. } => applier.moved_row(moved)?,
                 Queued::Resumable { changes, .. } => {
                     for change in changes {
                         applier.queued_resumable(change)?;
@@ -220,7 +232,7 @@ impl Committer {
     /// Writes the rows that an applier has collected.
     pub(super) fn write_rows(&self, applied: Applied) -> Result<(), StoreError> {
         self.note_background_work(&applied.rows);
-        self.rows.write(applied.rows)?;
+        self.write_batch(applied.rows)?;
         for association in &applied.events {
             self.event_signal.notify(*association);
         }
@@ -282,7 +294,9 @@ impl Committer {
                     }));
                 }
                 // The receiver is gone if compaction has failed or the client has disconnected.
-                Queued::Copies { done } | Queued::ConsumerRows { done, .. } => drop(done.send(())),
+                Queued::Copies { done }
+                | Queued::MovedRow { done, .. }
+                | Queued::ConsumerRows { done, .. } => drop(done.send(())),
                 Queued::Resumable { pins, done, .. } => {
                     drop(pins);
                     let _ = done.send(());

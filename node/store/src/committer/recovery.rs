@@ -15,8 +15,10 @@ use super::apply::{AppliedState, Applier, Live, live_key, position_key};
 use super::change_tail::ShippingState;
 use super::consumer_rows::{ConsumerRow, decode_row};
 use super::events::{EventRows, StoredAssociations, read_last_events};
+use super::moved_rows::MovedRow;
 use super::offload::OffloadedBlobs;
 use super::references::index_existing;
+use super::residence::{Residence, Residences};
 use crate::disk::Disk;
 use crate::event_log::EventSignal;
 use crate::kv::{KvStore, read_decoded};
@@ -113,6 +115,7 @@ impl Committer {
         replay.index_references(&end, &is_own)?;
         let last_events = read_last_events(rows.snapshot().as_ref(), &is_own)?;
         let anchors = AnchorIndex::read(rows.snapshot().as_ref(), &is_own)?;
+        let residences = Residences::read(rows.snapshot().as_ref(), &is_own)?;
         if needs_copy {
             rows.request_copy();
         }
@@ -168,6 +171,7 @@ impl Committer {
             purge_cursor: RefCell::default(),
             bins_drained_until: RefCell::default(),
             lost: RefCell::default(),
+            residences,
         })
     }
 }
@@ -218,6 +222,7 @@ enum Step {
     Change(Change, u64),
     ConsumerRow(ConsumerRow),
     Moved(BlobId, RecordLocation),
+    MovedRow(MovedRow),
     Resumable(ResumableChange),
 }
 
@@ -239,6 +244,8 @@ struct Replay {
     /// Locations of the blobs that `steps` add.
     places: HashMap<BlobId, RecordLocation>,
     steps: Vec<Step>,
+    /// Associations whose residence `steps` change. Later changes need their rows in the tree.
+    moved: Vec<AssociationId>,
     /// Position after the last record in `steps`.
     reached: Option<Position>,
 }
@@ -269,6 +276,7 @@ impl Replay {
             dead: Vec::new(),
             places: HashMap::default(),
             steps: Vec::new(),
+            moved: Vec::new(),
             reached: None,
         }
     }
@@ -280,7 +288,7 @@ impl Replay {
             StoreError::Damaged(format!("cannot replay segment {segment} at byte {offset}: {why}"))
         };
         // Positions are those after whole batches, so write rows only between two batches.
-        if self.steps.len() >= REPLAY_STEP
+        if (self.steps.len() >= REPLAY_STEP || !self.moved.is_empty())
             && let Some(reached) = self.reached
             && replayed.first_of_batch
         {
@@ -307,6 +315,19 @@ impl Replay {
                 self.places.extend(record.staged);
                 self.version = self.version.max(latest_version(&record.change));
                 self.steps.push(Step::Change(record.change, replayed.sequence));
+            }
+            RecordKind::MovedRow => {
+                let moved = MovedRow::decode(replayed.payload)
+                    .ok_or_else(|| damaged("the record of a move is invalid"))?;
+                if let Some((association, residence)) =
+                    Residence::of_row(&moved.row.0, moved.row.1.as_deref())
+                {
+                    self.version = self
+                        .version
+                        .max(residence.map_or(0, |residence| residence.latest_version));
+                    self.moved.push(association);
+                }
+                self.steps.push(Step::MovedRow(moved));
             }
             RecordKind::Consumer => {
                 let row = decode_row(replayed.payload)
@@ -340,6 +361,7 @@ impl Replay {
                     }
                 }
                 Step::ConsumerRow(row) => applier.consumer_row(&row),
+                Step::MovedRow(moved) => applier.moved_row(&moved)?,
                 Step::Moved(blob, to) => applier.moved(blob, to)?,
                 Step::Resumable(change) => applier.resumable(&change)?,
             }
@@ -355,6 +377,10 @@ impl Replay {
         self.rows.write(applied.rows)?;
         if let Some(usage) = &mut self.usage {
             usage.end_step(position.sequence);
+        }
+        for association in self.moved.drain(..) {
+            self.stored.reload(self.rows.snapshot().as_ref(), association)?;
+            self.usage = self.usage.take().map(|_| ReplayedUsage::default());
         }
         self.dead.extend(applied.dead);
         // The tree has these locations now, and compaction may change them. A change that is still to come

@@ -153,7 +153,12 @@ impl Committer {
 
     /// Ends the uploads under some keys that still exist.
     pub(super) async fn end(&self, keys: Vec<Vec<u8>>) -> Result<(), StoreError> {
-        let known = |key: &&Vec<u8>| self.resumable_uploads.borrow().get(key).is_some();
+        let known = |key: &&Vec<u8>| {
+            self.resumable_uploads
+                .borrow()
+                .get(key)
+                .is_some_and(|known| self.owns(known.association))
+        };
         let end = || {
             let known = keys.iter().filter(known).cloned();
             let changes: Vec<_> = known.map(ResumableChange::Ended).collect();
@@ -237,6 +242,12 @@ impl Committer {
         pins: &mut PinSet,
         priority: WritePriority,
     ) -> Result<oneshot::Receiver<()>, StoreError> {
+        for change in &changes {
+            match change {
+                ResumableChange::Kept(_, upload) => self.check_open(upload.association)?,
+                other => self.check_open_row(&other.key())?,
+            }
+        }
         let payloads: Vec<_> = changes.iter().map(ResumableChange::encode).collect();
         let mut records: Vec<_> = inline_blobs.iter().map(InlineBlob::record).collect();
         records.extend(

@@ -283,7 +283,10 @@ impl Committer {
     ) -> Result<bool, StoreError> {
         let keys = {
             let uploads = self.resumable_uploads.borrow();
-            uploads.find_expired_resources(is_over, ENDED_MAX_COUNT)
+            uploads.find_expired_resources(
+                &|association, at_ms| self.owns(association) && is_over(association, at_ms),
+                ENDED_MAX_COUNT,
+            )
         };
         let has_more = keys.len() >= ENDED_MAX_COUNT;
         self.end(keys).await?;
@@ -322,7 +325,7 @@ impl Committer {
         let (mut batch, mut count) = (KvBatch::default(), 0);
         self.rows.snapshot().scan(&from, &end, &mut |key, value| {
             count += 1;
-            if is_over(key, value) {
+            if self.check_open_row(key).is_ok() && is_over(key, value) {
                 batch.delete(key.to_vec());
             }
             if count < ROWS_STEP_COUNT {
@@ -333,7 +336,7 @@ impl Committer {
         })?;
         // The log does not have these removals. After a crash some rows may be back, until the next round.
         if !batch.entries.is_empty() {
-            self.rows.write(batch)?;
+            self.write_batch(batch)?;
         }
         Ok(())
     }

@@ -16,6 +16,8 @@ pub enum RecordKind {
     Resumable = 4,
     /// A row of a consumer of events.
     Consumer = 8,
+    /// A row of an association that arrives from another node, or is erased.
+    MovedRow = 9,
 }
 
 impl codec::Kind for RecordKind {
@@ -30,6 +32,7 @@ impl codec::Kind for RecordKind {
             Self::MovedBlob,
             Self::Resumable,
             Self::Consumer,
+            Self::MovedRow,
         ]
         .into_iter()
         .find(|kind| *kind as u8 == number)

@@ -11,6 +11,7 @@ use crate::limits::{
     RESUMABLE_ACCOUNT_MAX_BYTES, RESUMABLE_ACCOUNT_MAX_COUNT, RESUMABLE_ASSOCIATION_PART,
     RESUMABLE_MAX_BYTES, RESUMABLE_MAX_COUNT,
 };
+use crate::moves::owned_rows::invalid_upload;
 use crate::usage::{UploadGroup, UploadTotals};
 
 /// Index entry of a resumable upload.
@@ -136,9 +137,7 @@ impl ResumableIndex {
             ControlFlow::Continue(())
         })?;
         if damaged {
-            return Err(StoreError::Damaged(
-                "cannot read a resumable upload: its row is invalid".to_owned(),
-            ));
+            return Err(invalid_upload());
         }
         Ok(uploads)
     }
@@ -179,6 +178,14 @@ impl ResumableIndex {
         let was_ending = self.ending.remove(&removed.id);
         self.totals.remove(removed.owner(), removed.bytes, was_ending);
         Some(removed)
+    }
+
+    /// Returns the keys of the uploads of an association's accounts.
+    pub(crate) fn keys_of(&self, association: AssociationId) -> impl Iterator<Item = &Vec<u8>> {
+        self.known
+            .iter()
+            .filter(move |(_, known)| known.association == association)
+            .map(|(key, _)| key)
     }
 
     /// Returns the number of an association's upload resources.

@@ -50,7 +50,7 @@ impl Store {
             let Some(resource) = read_decoded(view.as_ref(), &key, RESOURCE, decode)? else {
                 return Ok(None);
             };
-            let located = self.locate(association, view.as_ref(), &resource.row, pin)?;
+            let located = self.locate(association, view.as_ref(), &resource.row.extents, pin)?;
             Ok(Some((resource, located)))
         });
         if let Some((resource, located)) = found? {
@@ -131,7 +131,7 @@ impl Store {
             let Some(upload) = find_upload(view.as_ref(), association, account, path)? else {
                 return Ok(None);
             };
-            let located = self.locate(association, view.as_ref(), &upload.row, pin)?;
+            let located = self.locate(association, view.as_ref(), &upload.row.extents, pin)?;
             Ok(Some((upload, located)))
         });
         Ok(found?.map(|(upload, located)| {

@@ -153,7 +153,9 @@ impl Life {
         }
         for log in 0..LOGS {
             let committer = Rc::clone(&self.committers[usize::from(log)]);
-            self.pool.run_until(committer.ensure_root(association(log)))?;
+            if committer.owns(association(log)) {
+                self.pool.run_until(committer.ensure_root(association(log)))?;
+            }
         }
         Ok(())
     }

@@ -38,6 +38,7 @@ mod events;
 mod group;
 mod jobs;
 mod links;
+mod moves;
 mod orphans;
 mod pinned;
 mod reader;

@@ -97,6 +97,12 @@ impl UsageTable {
             .extend(change.bounds().map(|(key, bound)| (key, (sequence, bound))));
     }
 
+    /// Forgets an association without queued changes.
+    pub(crate) fn forget(&mut self, association: AssociationId) {
+        self.known.retain(|key, _| key.association != association);
+        self.bounds.retain(|key, _| key.association != association);
+    }
+
     /// Forgets totals that the rows have, if there are many.
     pub(crate) fn forget_applied(&mut self, applied: u64) {
         if self.known.len() > KNOWN_MAX_COUNT {

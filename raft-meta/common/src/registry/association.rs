@@ -3,8 +3,8 @@
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 
-use super::Limits;
 use super::limits::is_default;
+use super::{AssociationMove, Limits};
 use crate::limits::CORS_ORIGIN_MAX_BYTES;
 
 /// A customer: one file tree, its API users and FTP accounts.
@@ -57,6 +57,9 @@ pub struct Association {
     /// True if its accounts may not create share links.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forbids_sharing: bool,
+    /// Unfinished move to another home node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<AssociationMove>,
 }
 
 /// Home node of an association.

@@ -6,8 +6,8 @@ use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{
-    Access, Limits, LimitsChange, NamedOperator, Resource, ResourceChange, Row, Scopes, SigningKey, Webhook,
-    WebhookChange,
+    Access, Limits, LimitsChange, MoveCommand, NamedOperator, Resource, ResourceChange, Row, Scopes,
+    SigningKey, Webhook, WebhookChange,
 };
 
 /// A requested change of the registry. It carries everything that is random or read from a clock.
@@ -65,6 +65,13 @@ pub enum RegistryCommand {
         node: u64,
         /// Expected generation of the present home node, 0 for none. Another one is a conflict.
         from: u64,
+    },
+    /// Begins, advances or ends the move of an association with its files. Needs groups.
+    Move {
+        /// AssociationKey.
+        key: AssociationId,
+        /// The step.
+        command: MoveCommand,
     },
     /// Creates an API user.
     CreateUser {
@@ -257,6 +264,7 @@ impl RegistryCommand {
     pub fn is_for_operators_only(&self) -> bool {
         match self {
             Self::ChangeGroup { change, .. } => !matches!(change, super::GroupChange::Replica { .. }),
+            Self::Move { command, .. } => matches!(command, MoveCommand::Begin { .. }),
             other => matches!(other, Self::RemoveNode { .. } | Self::SetReplication(_)),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use filegrid_tree::AssociationId;
 
-use super::{Account, Association, Registry};
+use super::{Account, Association, AssociationMove, Home, MovePhase, Registry};
 
 /// The account that a login name refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +74,26 @@ impl Registry {
                 Some(home) => home.node == node,
                 None => node != super::NO_NODE && !self.is_taken_over(node),
             })
+    }
+
+    /// Returns the home node of an association.
+    #[must_use]
+    pub fn home_of(&self, association: AssociationId) -> Option<Home> {
+        self.association_state(association)?.association().home
+    }
+
+    /// Returns the unfinished move of an association. Costs no lookup without groups.
+    #[must_use]
+    pub fn move_of(&self, association: AssociationId) -> Option<&AssociationMove> {
+        self.replication()?;
+        self.association_state(association)?.association().moving.as_ref()
+    }
+
+    /// Returns true if an association is moving, in this phase or a later one.
+    #[must_use]
+    pub fn has_reached(&self, association: AssociationId, phase: MovePhase) -> bool {
+        self.move_of(association)
+            .is_some_and(|moving| moving.phase >= phase)
     }
 
     fn account_named(&self, association: AssociationId, username: &str) -> Option<FoundAccount> {

@@ -14,6 +14,7 @@ mod group;
 mod key;
 mod limits;
 mod lookup;
+mod moves;
 mod node;
 mod operator;
 mod position;
@@ -41,6 +42,7 @@ pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, Replicati
 pub use self::key::SigningKey;
 pub use self::limits::{Limits, LimitsChange, parse_network};
 pub use self::lookup::FoundAccount;
+pub use self::moves::{AssociationMove, MoveCommand, MovePhase};
 pub use self::node::{NO_NODE, Node};
 pub use self::operator::{FIRST_OPERATOR, NamedOperator, stored_creator};
 pub use self::position::RegistryPosition;

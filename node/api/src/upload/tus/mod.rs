@@ -107,7 +107,7 @@ impl Api {
     async fn relay_upload(&self, exchange: &mut Exchange, association: AssociationId) -> Result<bool, Error> {
         let started = clock::monotonic();
         loop {
-            let relayed = match relay::remote_home(self.registrar.registry(), exchange, association) {
+            let relayed = match relay::remote_home(self.registrar.registry(), exchange, association).await {
                 Ok(None) => return Ok(false),
                 Ok(Some(node)) => relay::relay_request(&self.node_pool, node, exchange).await,
                 Err(error) => Err(error),

@@ -60,6 +60,7 @@ impl Registry {
             bin_days: None,
             keep_replaced: false,
             forbids_sharing: false,
+            moving: None,
         }))]))
     }
 
@@ -152,6 +153,11 @@ impl Registry {
         if old.enabled {
             return Err(RegistryError::Conflict(format!(
                 "the association {key} is enabled: disable it first"
+            )));
+        }
+        if old.moving.is_some() {
+            return Err(RegistryError::Conflict(format!(
+                "the association {key} is moving to another node: wait for that, or cancel it"
             )));
         }
         let mut new = old.clone();

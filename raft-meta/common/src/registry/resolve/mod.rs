@@ -5,6 +5,7 @@ mod association;
 mod group;
 mod import;
 mod key;
+mod moves;
 mod node;
 mod operator;
 mod resource;
@@ -71,6 +72,7 @@ impl Registry {
             RegistryCommand::RetireAssociation { key } => self.retire_association(*key),
             RegistryCommand::DeleteAssociation { key } => self.delete_association(*key),
             RegistryCommand::Place { key, node, from } => self.place(*key, *node, *from),
+            RegistryCommand::Move { key, command } => self.change_move(*key, command),
             RegistryCommand::CreateUser { association, user } => self.create_user(*association, user),
             RegistryCommand::UpdateUser {
                 association,
