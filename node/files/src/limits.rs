@@ -131,7 +131,7 @@ pub(crate) const PATTERNS_MAX_BYTES: usize = 64 << 10;
 /// Wildcards in such a list. Nodes of version 0.2.0 cannot use a stored list with more.
 pub(crate) const WILDCARDS_MAX_COUNT: usize = 256;
 
-/// Time without a command or transfer after which a move may end a session. Scripts do not pause so long.
+/// Time without a command or transfer after which a move may end a session. Scripts pause less.
 pub(crate) const SESSION_IDLE_MS: i64 = 2000;
 
 /// Age of a request or session from which a move does not expect it to end soon.

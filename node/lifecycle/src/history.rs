@@ -49,7 +49,7 @@ impl DataHistory {
         read(view, &Consumer::DataHistory.key(&[&[log]]))
     }
 
-    /// Reads the history of an association: that of its earlier logs until it has moved, then that of its log.
+    /// Reads the history of an association: that of its earlier logs until its move, then of its log.
     ///
     /// # Errors
     ///

@@ -365,6 +365,11 @@ impl Lead {
             self.end();
             return None;
         }
+        let has_others = self
+            .replica
+            .configuration()
+            .is_some_and(|group| group.nodes().count() > 1);
+        self.replicator.has_others.store(has_others, Ordering::Release);
         let settings = self
             .replica
             .shared

@@ -9,6 +9,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
@@ -123,6 +124,10 @@ impl Disk for ReplicatedDisk {
             space.free_bytes = space.free_bytes.min(self.replicator.free_bytes());
             Ok(space)
         })
+    }
+
+    fn has_replicas(&self) -> bool {
+        self.replicator.has_others.load(Ordering::Acquire)
     }
 
     fn lacks_copies(&self) -> bool {

@@ -26,6 +26,8 @@ pub(crate) struct Replicator {
     pub root: PathBuf,
     /// True if a power cut can leave holes in full segments, so that their fingerprints mean nothing.
     pub is_relaxed: bool,
+    /// True if the group has other replicas.
+    pub has_others: AtomicBool,
     /// True if the lease alone lets the primary serve a request.
     trusts_lease: bool,
     /// Links by node. A broken one stays, and the store waits, until its replica cannot become primary.
@@ -75,6 +77,7 @@ impl Replicator {
         Arc::new(Self {
             root: root.to_owned(),
             is_relaxed: options.is_relaxed,
+            has_others: AtomicBool::new(false),
             trusts_lease: options.trusts_lease,
             links: Mutex::default(),
             last_link: AtomicU64::new(0),

@@ -141,5 +141,5 @@ pub(crate) const MOVE_STEP_BYTES: usize = if cfg!(test) { 32 << 10 } else { 4 <<
 /// Maximum length of a message of a move: a full request with its last row or part.
 pub const MOVE_MESSAGE_MAX_BYTES: usize = 32 << 20;
 
-/// Memory for the keys that change during a round of a move. Beyond it whole directories count as changed.
+/// Memory for the keys that change in a round of a move. Beyond it whole directories are sent.
 pub(crate) const MOVE_CHANGED_MAX_BYTES: usize = if cfg!(test) { 8 << 10 } else { 32 << 20 };

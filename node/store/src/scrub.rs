@@ -216,6 +216,16 @@ impl Store {
                     {
                         return Ok(0);
                     }
+                    // A replica that is away may have the right bytes, which its catch-up would discard with the file.
+                    if let Some((_, located)) = content.extent_at(at).filter(|_| self.0.disk.has_replicas()) {
+                        let cause = "a blob is damaged, and no backup has the right bytes";
+                        metrics::mine().blobs_damaged.add(1);
+                        self.0
+                            .shared
+                            .damaged
+                            .add(&StoredBytes::of_extent(association, &located.extent), cause);
+                        return Err(StoreError::Unavailable(cause.to_owned()));
+                    }
                     return self.quarantine(association, range.blob()).await.map(|()| 0);
                 }
                 read => drop(read?),

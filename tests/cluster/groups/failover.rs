@@ -257,14 +257,8 @@ fn changes_continue_without_the_cluster_and_after_its_restore() {
     cluster.wait_for_primary(0);
 }
 
-#[test]
-fn a_changed_byte_is_repaired_from_the_backup() {
-    let mut cluster = Cluster::replicated(2, &[]);
-    cluster.nodes[0].expect_log("repaired a damaged blob from another replica");
-    cluster.nodes[0].allow_log("does not match its checksum");
-    cluster.nodes[0].allow_log("damaged");
-    let (node, bytes) = (&cluster.nodes[0], random_bytes(1_000_000, 1));
-    node.put("/large", &bytes);
+/// Changes a byte of `/large` on a primary, lets that find the damage, and returns the blob.
+fn damage_and_read(node: &Server, bytes: &[u8]) -> std::path::PathBuf {
     let blob = blobs(node.data()).pop().unwrap();
     let file = std::fs::File::options().write(true).open(&blob).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, &[!bytes[500_000]], 500_000).unwrap();
@@ -280,6 +274,39 @@ fn a_changed_byte_is_repaired_from_the_backup() {
         b"",
     ));
     let _ = std::io::Read::read_to_end(&mut download, &mut Vec::new());
+    blob
+}
+
+#[test]
+fn a_changed_byte_is_repaired_from_a_replica_that_was_away() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    cluster.nodes[0].allow_log("does not match its checksum");
+    cluster.nodes[0].allow_log("damaged");
+    let bytes = random_bytes(1_000_000, 1);
+    cluster.nodes[0].put("/large", &bytes);
+    // A catch-up syncs the rows, by which the next one knows that it need not copy the file.
+    cluster.kill(1);
+    cluster.wait_until(|group| group.in_sync.len() == 1);
+    cluster.nodes[1].start_again();
+    cluster.wait_until(|group| group.in_sync.len() == 2);
+    cluster.kill(1);
+    cluster.wait_until(|group| group.in_sync.len() == 1);
+    damage_and_read(&cluster.nodes[0], &bytes);
+    poll(|| cluster.nodes[0].log().contains("no backup has the right bytes"));
+    cluster.nodes[1].start_again();
+    cluster.wait_until(|group| group.in_sync.len() == 2);
+    assert!(until(200, || cluster.nodes[0].get("/large")).body == bytes);
+}
+
+#[test]
+fn a_changed_byte_is_repaired_from_the_backup() {
+    let mut cluster = Cluster::replicated(2, &[]);
+    cluster.nodes[0].expect_log("repaired a damaged blob from another replica");
+    cluster.nodes[0].allow_log("does not match its checksum");
+    cluster.nodes[0].allow_log("damaged");
+    let (node, bytes) = (&cluster.nodes[0], random_bytes(1_000_000, 1));
+    node.put("/large", &bytes);
+    let blob = damage_and_read(node, &bytes);
     // Two readers may find and repair the same damage.
     cluster.wait_until(|_| {
         !node

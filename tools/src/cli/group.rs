@@ -1,4 +1,4 @@
-//! Commands and options of `filegridctl group` and `association move`, and the settings of `cluster set`.
+//! Options of `filegridctl group` and `association move`, and the settings of `cluster set`.
 
 use std::time::Duration;
 

@@ -42,7 +42,7 @@ enum BodyError {
     Node,
 }
 
-/// Returns the home node of an association, if a request has to be relayed to it. Waits if it is changing.
+/// Returns the home node of an association, if a request has to be relayed to it. Waits for a move.
 ///
 /// # Errors
 ///

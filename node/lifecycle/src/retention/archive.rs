@@ -45,7 +45,7 @@ struct Failures {
     refusals: Refusals,
 }
 
-/// Checks that all backups see the directory of a target. Its files would otherwise be lost with this machine.
+/// Checks that all backups see the directory of a target, whose files must outlast this machine.
 async fn check_shared(context: &LifecycleContext, directory: &str) -> Result<(), Error> {
     let probe = std::path::Path::new(directory).join(format!(".filegrid-probe-{}", Uuid::new_v4()));
     let path = probe.clone();

@@ -1,4 +1,4 @@
-//! Model of moves with the real registry and decisions: commands arrive late, nodes crash, copies get lost.
+//! Model of moves with the real registry and decisions: late commands, crashes and lost copies.
 
 use filegrid_common::registry::{
     Association, GroupChange, MoveCommand, MovePhase, Registry, RegistryCommand, ReplicaCommand, Replication,

@@ -23,7 +23,7 @@ pub(super) enum MoveStep {
     Propose(MoveCommand),
 }
 
-/// Returns the next step; `None` if another node has to act. The registry must be newer than the residence.
+/// Returns the next step; `None` if others have to act. The registry must be newer than the residence.
 pub(super) fn next_step(
     node: u64,
     association: Option<&Association>,

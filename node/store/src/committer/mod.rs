@@ -329,7 +329,7 @@ impl Committer {
         tracing::error!(
             log = self.number,
             %error,
-            "the log is fenced: the outcome of pending changes is unknown; restart the node, unless a replica takes over"
+            "the log is fenced: the outcome of pending changes is unknown; restart the node, unless it has replicas"
         );
     }
 }

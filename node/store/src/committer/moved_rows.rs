@@ -1,4 +1,4 @@
-//! Writes the rows of an association that arrives or is erased. They are no changes, so nobody ships them.
+//! Writes the rows of an association that arrives or is erased. Nobody ships them.
 //!
 //! # Layout
 //!

@@ -1,4 +1,4 @@
-//! State of an association that moves to or from a log. The log refuses its changes unless it is at home.
+//! State of an association that moves to or from a log, which takes its changes only at home.
 //!
 //! # Layout
 //!

@@ -95,6 +95,11 @@ pub trait Disk {
     /// Returns the space of the filesystem of a path.
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>>;
 
+    /// Returns true if other nodes have replicas, in sync or not.
+    fn has_replicas(&self) -> bool {
+        false
+    }
+
     /// Returns true if the completed operations have reached fewer replicas than the operator requires.
     fn lacks_copies(&self) -> bool {
         false

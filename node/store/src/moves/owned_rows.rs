@@ -11,7 +11,7 @@ use crate::{Consumer, ResumableUpload, StoreError, UploadResource};
 
 /// First bytes of the keys that continue with an association.
 const OF_ASSOCIATION: [u8; 6] = *b"efhkuy";
-/// First bytes of the keys that continue with a directory. `q` is erased last, since it leads to the others.
+/// First bytes of the keys that continue with a directory. `q` leads to the others, so it is last.
 const OF_DIRECTORY: [u8; 4] = *b"txdq";
 
 /// First key, and the first one after the range.
