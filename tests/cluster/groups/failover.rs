@@ -232,6 +232,9 @@ fn a_primary_with_an_older_disk_gives_way_to_its_backup() {
     cluster.nodes[0].allow_log("this replica has lost changes");
     cluster.nodes[0].start_again();
     drop(paused);
+    // Connections to the first node break when its role returns.
+    cluster.wait_until(|group| group.primary == cluster.ids[1]);
+    cluster.wait_for_primary(0);
     assert_files(&cluster.nodes[0], &[1, 2]);
 }
 
