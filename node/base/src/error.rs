@@ -155,7 +155,7 @@ impl Error {
     pub fn moving() -> Self {
         Self::Unavailable {
             detail: "the files of this association are being moved: try again".to_owned(),
-            retry_after: Duration::from_secs(1),
+            retry_after: Duration::from_secs(2),
         }
     }
 
