@@ -239,14 +239,6 @@ fn replicated_id(config: &mut Config) -> Result<Option<u64>, String> {
     }
 }
 
-/// Lets a new primary begin with a member that works. Each other one could cost its clients a timeout.
-fn prefer_leader(config: &mut Config, term: &Term) {
-    if let (MetadataConfig::Members { members, .. }, Some(leader)) = (&mut config.metadata, &term.leader) {
-        members.retain(|member| member != leader);
-        members.insert(0, leader.clone());
-    }
-}
-
 impl Nodes {
     fn replica_options(self: &Arc<Self>) -> Result<Option<ReplicaOptions>, String> {
         let config = &self.config;
@@ -361,7 +353,6 @@ impl Nodes {
 
     fn start_guest(&self, term: Term) -> Result<(), String> {
         let (group, mut config) = (term.group, self.config_for(term.directory.clone()));
-        prefer_leader(&mut config, &term);
         (config.addresses, config.acme) = (Addresses::default(), None);
         let guest = Node::start(config, self.seat(Role::Guest(term)), self.show)?;
         self.routes.guests.lock().insert(group, guest.relay_shards());
@@ -374,9 +365,7 @@ impl Runner for Nodes {
     fn start(self: Arc<Self>, term: Term) -> LocalBoxFuture<'static, Result<(), String>> {
         let started = self.on_thread(|nodes| {
             if Some(term.group) == nodes.id {
-                let mut config = nodes.config.clone();
-                prefer_leader(&mut config, &term);
-                nodes.start_front(config, Role::Own(term))
+                nodes.start_front(nodes.config.clone(), Role::Own(term))
             } else {
                 nodes.start_guest(term)
             }

@@ -81,6 +81,12 @@ pub(crate) const LEADER_TIMEOUT_S: u64 = 5;
 ///
 /// Longer than any time that a member itself waits.
 pub(crate) const REPLY_TIMEOUT_S: u64 = 12;
+/// Time without a reply after which a client pings the member.
+pub(crate) const PING_AFTER_S: u64 = 1;
+/// Timeout for that ping. A connection attempt ends earlier, so that its request counts as not sent.
+pub(crate) const PING_TIMEOUT_S: u64 = 3;
+/// Time for which a client avoids a member that has not replied: longer than between two of its pings.
+pub(crate) const SILENT_MEMBER_AVOIDED_S: u64 = 8;
 /// Reply timeout for changes of members: a new member has to catch up first.
 pub(crate) const MEMBERS_CHANGE_TIMEOUT_S: u64 = 330;
 /// Payload of one append request; a single longer entry may exceed it.

@@ -328,7 +328,7 @@ fn of_two_first_starts_at_once_one_makes_the_first_association() {
 
     let member = Member::started();
     let place = MetadataConfig::Members {
-        members: filegrid_meta::config::members(&[member.name()]).unwrap(),
+        members: filegrid_meta::config::members(&[member.name()]).unwrap().into(),
         node: None,
         cluster: "filegrid".to_owned(),
         credentials: member.credentials(),

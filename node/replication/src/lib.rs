@@ -10,7 +10,7 @@
 //! | `replicated_store`, `replicator` | disk and tree whose operations reach all replicas |
 //! | `peer`, `connection`, `link`, `catch_up` | the primary's side of another replica |
 //! | `hand_over` | a planned change of the primary, which needs no catch-up |
-//! | `backup`, `file_ops`, `staging`, `scrub` | the side of that replica; the search for its damage |
+//! | `backup`, `file_ops`, `staging` | the side of that replica |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
 //! | `system`, `simulation` | clock, threads, disks and network; a cluster from a seed in their place |
 
@@ -47,7 +47,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_base::stop_signal::StopSignal;
-use filegrid_common::rpc::{Destination, Security};
+use filegrid_common::rpc::Security;
+use filegrid_meta::raft::KnownMembers;
 use futures::future::LocalBoxFuture;
 use tokio::io::{BufReader, BufWriter};
 use tokio::sync::mpsc;
@@ -109,8 +110,8 @@ pub struct ReplicaOptions {
     pub shared_settings: BTreeMap<String, u32>,
     /// Name of the cluster.
     pub cluster: String,
-    /// Addresses of its members.
-    pub members: Vec<Destination>,
+    /// Its members.
+    pub members: KnownMembers,
     /// Certificates for members and other nodes.
     pub security: Security,
     /// Free bytes that a catch-up must leave on the disk.

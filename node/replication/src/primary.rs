@@ -109,7 +109,6 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
         directory: replica.directory(),
         start,
         is_claimed,
-        leader: replica.shared.cluster.network.leader(),
         has_others: lead
             .configuration()
             .is_some_and(|group| group.nodes().count() > 1 && !group.is_forced),

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_base::primary::Primary;
 use filegrid_common::registry::Registry;
-use filegrid_common::rpc::Destination;
 use filegrid_store::disk::Disk;
 use filegrid_store::kv::KvStore;
 use tokio::sync::watch;
@@ -26,8 +25,6 @@ pub struct Term {
     pub start: u64,
     /// True if the cluster has given the epoch to this start. A lone replica starts without it.
     pub is_claimed: bool,
-    /// Member that the node should try first. Another one may have failed with the last primary.
-    pub leader: Option<Destination>,
     /// True if the group has other replicas, and the operator has not preferred this one to them.
     pub(crate) has_others: bool,
     pub(crate) replicator: Arc<Replicator>,

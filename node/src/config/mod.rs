@@ -309,7 +309,7 @@ fn metadata(raw: &RawConfig) -> Result<MetadataConfig, String> {
     let ours = (!certificate.is_empty()).then(|| identities_of(Path::new(certificate)));
     let ours = ours.transpose().map_err(named)?.unwrap_or_default();
     let config = MetadataConfig::Members {
-        members,
+        members: members.into(),
         node: ours.iter().find_map(Identity::node_id),
         cluster: raw.metadata_cluster.clone(),
         credentials,

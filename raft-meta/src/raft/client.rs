@@ -4,19 +4,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
-use parking_lot::Mutex;
-use tokio::time::timeout;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::forwarding::{self, Wrapped};
+use super::known_members::{KnownMembers, Route};
 use super::membership::{MembersChange, MembersError};
 use super::proposer::{Batch, ProposalResult, ProposeError};
 use super::retry::{AttemptError, retry};
 use super::status::Status;
 use super::type_config::Commands;
-use crate::limits::{COMMAND_MAX_BYTES, MEMBERS_CHANGE_TIMEOUT_S, REPLY_TIMEOUT_S};
+use crate::limits::{
+    COMMAND_MAX_BYTES, MEMBERS_CHANGE_TIMEOUT_S, PING_AFTER_S, PING_TIMEOUT_S, REPLY_TIMEOUT_S,
+};
 
 const ANSWER_MAX: Duration = Duration::from_secs(REPLY_TIMEOUT_S);
 /// Timeout for changes of members: a new member has to catch up first.
 const CHANGE_MAX: Duration = Duration::from_secs(MEMBERS_CHANGE_TIMEOUT_S);
+const PING_MAX: Duration = Duration::from_secs(PING_TIMEOUT_S);
 
 /// Interval at which [`Client::learn_members`] requests the list of members.
 const LEARN_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,16 +29,11 @@ const LEARN_INTERVAL: Duration = Duration::from_secs(2);
 /// Sends requests to any reachable member, or to the leader if needed.
 pub struct Client<C = Dialer> {
     carrier: C,
-    known: Mutex<Known>,
+    known: KnownMembers,
 }
 
-struct Known {
-    /// The configured members, then those that the cluster has named.
-    members: Vec<Destination>,
-    configured_count: usize,
-    /// Counter that selects the member for the next request.
-    next: usize,
-    leader: Option<Destination>,
+fn no_member() -> CallError {
+    CallError::Unreachable("no member of the metadata cluster is configured".to_owned())
 }
 
 impl Client {
@@ -47,7 +47,7 @@ impl Client {
         match self.carrier.watch(&member, method, body).await {
             Ok(watch) => Ok((watch, member)),
             Err(error) => {
-                self.avoid_member(&member);
+                self.known.note_silence(&member);
                 Err(error)
             }
         }
@@ -57,65 +57,65 @@ impl Client {
 impl<C: Transport> Client<C> {
     /// Creates a client for a list of members. It stays with the first one that replies.
     #[must_use]
-    pub fn new(carrier: C, members: Vec<Destination>) -> Self {
-        Self {
-            carrier,
-            known: Mutex::new(Known {
-                configured_count: members.len(),
-                members,
-                next: 0,
-                leader: None,
-            }),
-        }
+    pub fn new(carrier: C, members: impl Into<KnownMembers>) -> Self {
+        let known = members.into();
+        Self { carrier, known }
     }
 
-    /// Keeps learning the members that are not configured, so that those may fail. Never returns.
+    /// Keeps learning the members that are not configured, and the return of silent ones. Never returns.
     pub async fn learn_members(&self) {
         loop {
-            tokio::time::sleep(LEARN_INTERVAL).await;
-            let Ok(member) = self.any() else { continue };
-            if let Ok(Ok(status)) = timeout(ANSWER_MAX, self.status(&member)).await {
-                let mut known = self.known.lock();
-                let (count, mut others) = (known.configured_count, status.destinations());
-                let before = known.members.split_off(count);
-                others.retain(|other| known.members.iter().all(|one| one.member != other.member));
-                let has_changed = others != before;
-                known.members.extend(others);
-                if has_changed {
-                    known.next = known.members.iter().position(|one| *one == member).unwrap_or(0);
-                }
+            sleep(LEARN_INTERVAL).await;
+            let (silent, Ok(member)) = (self.known.silent(), self.any()) else {
+                continue;
+            };
+            let pings = join_all(silent.iter().map(|member| self.ping(member)));
+            if let (Some(status), _) = tokio::join!(biased; self.ping(&member), pings) {
+                self.known.learn(&member, &status);
             }
         }
     }
 
-    /// Returns the leader that has replied last, unless it has failed since.
-    #[must_use]
-    pub fn leader(&self) -> Option<Destination> {
-        self.known.lock().leader.clone()
+    /// Returns the status of a member, and notes if it has replied.
+    async fn ping(&self, member: &Destination) -> Option<Status> {
+        let begun = Instant::now();
+        let status = timeout(PING_MAX, self.status(member)).await;
+        let status = status.ok().and_then(Result::ok);
+        if status.is_some() {
+            self.known.note_reply(member);
+        } else if !self.known.has_replied_since(member, begun) {
+            self.known.note_silence(member);
+        }
+        status
+    }
+
+    /// Waits until a member replies to nothing, while there are others to turn to.
+    ///
+    /// On a slow link the ping waits behind other requests, whose replies then count.
+    async fn wait_for_silence(&self, member: &Destination) {
+        loop {
+            let begun = Instant::now();
+            sleep(Duration::from_secs(PING_AFTER_S)).await;
+            let has_replied = || self.known.count() < 2 || self.known.has_replied_since(member, begun);
+            if !has_replied() && self.ping(member).await.is_none() && !has_replied() {
+                return;
+            }
+        }
     }
 
     /// Returns the member for requests that any member can serve.
     fn any(&self) -> Result<Destination, CallError> {
-        let known = self.known.lock();
-        let member = known.members.get(known.next % known.members.len().max(1));
-        member.cloned().ok_or_else(|| {
-            CallError::Unreachable("no member of the metadata cluster is configured".to_owned())
-        })
+        self.known.any().ok_or_else(no_member)
     }
 
-    /// Makes further requests avoid a member whose stream ended or that is unreachable.
+    /// Makes further requests avoid a member whose stream ended.
     pub fn avoid_member(&self, member: &Destination) {
-        let mut known = self.known.lock();
-        known.leader.take_if(|leader| leader == member);
-        if known.members.get(known.next % known.members.len().max(1)) == Some(member) {
-            known.next += 1;
-        }
+        self.known.avoid(member);
     }
 
     /// Makes [`Self::call`] use the next member, for example if the current one cannot serve the request.
     pub fn use_next_member(&self) {
-        let mut known = self.known.lock();
-        known.next = known.next.wrapping_add(1);
+        self.known.any().inspect(|member| self.known.avoid(member));
     }
 
     /// Sends a request to any member, and tries the next one if a member is unreachable.
@@ -126,18 +126,14 @@ impl<C: Transport> Client<C> {
     ///
     /// The error of the last attempt.
     pub async fn call(&self, method: Method, body: Bytes) -> Result<Bytes, CallError> {
-        let attempts = self.known.lock().members.len().max(1);
-        let mut last = CallError::Unreachable("no member of the metadata cluster is configured".to_owned());
-        for _ in 0..attempts {
+        let mut last = no_member();
+        for _ in 0..self.known.count() {
             let member = self.any()?;
             match self
                 .call_with_timeout(&member, method, body.clone(), ANSWER_MAX)
                 .await
             {
-                Err(error @ CallError::Unreachable(_)) => {
-                    self.avoid_member(&member);
-                    last = error;
-                }
+                Err(error @ CallError::Unreachable(_)) => last = error,
                 other => return other,
             }
         }
@@ -155,14 +151,18 @@ impl<C: Transport> Client<C> {
         body: Bytes,
         answer_max: Duration,
     ) -> Result<Bytes, CallError> {
-        let answer = timeout(answer_max, self.carrier.call(member, method, body)).await;
-        answer.unwrap_or_else(|_| {
-            self.avoid_member(member);
-            Err(CallError::Lost(format!(
-                "member {} does not reply",
-                member.member
-            )))
-        })
+        let answer = tokio::select! {
+            biased;
+            answer = timeout(answer_max, self.carrier.call(member, method, body)) => answer.ok(),
+            () = self.wait_for_silence(member) => None,
+        };
+        let silent = || CallError::Lost(format!("member {} does not reply", member.member));
+        let answer = answer.unwrap_or_else(|| Err(silent()));
+        match answer {
+            Ok(_) | Err(CallError::Refused(_)) => self.known.note_reply(member),
+            Err(CallError::Unreachable(_) | CallError::Lost(_)) => self.known.note_silence(member),
+        }
+        answer
     }
 
     /// Sends a request to the leader. Retries during an election, for a few seconds.
@@ -199,18 +199,29 @@ impl<C: Transport> Client<C> {
         body: Bytes,
         answer_max: Duration,
     ) -> Result<Bytes, AttemptError<CallError>> {
-        let leader = self.known.lock().leader.clone();
-        let member = leader.map_or_else(|| self.any(), Ok);
-        let member = member.map_err(AttemptError::Final)?;
+        let route = self.known.route_to_leader();
+        let (member, method, body) = match route.ok_or_else(|| AttemptError::Final(no_member()))? {
+            Route::Direct(member) => (member, method, body),
+            Route::Through(member) => {
+                let client = None;
+                (member, Method::FORWARD, Wrapped { client, method, body }.write())
+            }
+        };
         let why = match self.call_with_timeout(&member, method, body, answer_max).await {
             Ok(answer) => {
-                self.known.lock().leader = Some(member);
+                if method != Method::FORWARD {
+                    self.known.set_leader(member);
+                }
                 return Ok(answer);
             }
             Err(CallError::Refused(RpcError::NotLeader(Some(leader)))) => {
                 let why = format!("member {} should lead but does not", leader.member);
-                self.known.lock().leader = Some(leader);
+                self.known.set_leader(leader);
                 return Err(AttemptError::NotNow(why));
+            }
+            Err(CallError::Refused(refusal)) if forwarding::is_unknown(&refusal) => {
+                self.known.retry_leader();
+                return Err(AttemptError::NotNow("the leader does not reply".to_owned()));
             }
             Err(CallError::Refused(RpcError::NotLeader(None))) => "no member leads".to_owned(),
             Err(CallError::Unreachable(why) | CallError::Refused(RpcError::NotNow(why))) => why,
@@ -293,6 +304,8 @@ impl<C: Transport> Client<C> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use futures::future::BoxFuture;
 
     use super::*;
@@ -322,14 +335,50 @@ mod tests {
         }
     }
 
+    /// Members of 0.2.0, the first of which leads and is unreachable once.
+    struct Old(AtomicBool);
+
+    impl Transport for Old {
+        fn call(
+            &self,
+            to: &Destination,
+            method: Method,
+            _: Bytes,
+        ) -> BoxFuture<'static, Result<Bytes, CallError>> {
+            let reply = match (to.member, method) {
+                (1, _) if !self.0.swap(true, Ordering::Relaxed) => Err(CallError::Unreachable(String::new())),
+                (1, _) => Ok(Bytes::new()),
+                (2, Method::FORWARD) => Err(RpcError::BadRequest("unknown method 19".to_owned()).into()),
+                (_, Method::FORWARD) => Err(RpcError::Forbidden(
+                    "the role of the caller does not permit method 19".to_owned(),
+                )
+                .into()),
+                _ => Err(RpcError::NotLeader(Some(destination(1))).into()),
+            };
+            Box::pin(std::future::ready(reply))
+        }
+    }
+
+    fn destination(member: u64) -> Destination {
+        let address = member.to_string();
+        Destination { member, address }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn members_that_cannot_forward_cause_no_error() {
+        for other in [2, 3] {
+            let client = Client::new(Old(false.into()), vec![destination(1), destination(other)]);
+            assert_eq!(
+                client.call_leader(Method::PROPOSE, Bytes::new()).await,
+                Ok(Bytes::new())
+            );
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_member_that_stands_still_is_left() {
-        let to = |member| Destination {
-            member,
-            address: member.to_string(),
-        };
-        let client = Client::new(Mute, (1..=3).map(to).collect());
-        client.known.lock().leader = Some(to(1));
+        let client = Client::new(Mute, (1..=3).map(destination).collect::<Vec<_>>());
+        client.known.set_leader(destination(1));
         let lost = client.propose(b"x").await;
         assert!(
             matches!(lost, Err(ProposeError::Unknown(_))),
@@ -337,7 +386,7 @@ mod tests {
         );
         let answered = client.call_leader(Method::PROPOSE, Bytes::new()).await;
         assert_eq!(answered, Ok(Bytes::new()));
-        let client = Client::new(Mute, (1..=3).map(to).collect());
+        let client = Client::new(Mute, (1..=3).map(destination).collect::<Vec<_>>());
         let lost = client.call(Method::APPLICATION, Bytes::new()).await;
         assert!(matches!(lost, Err(CallError::Lost(_))), "{lost:?}");
         assert_eq!(

@@ -5,6 +5,8 @@
 mod applier;
 mod client;
 mod codec;
+mod forwarding;
+mod known_members;
 mod log_compaction;
 mod log_store;
 mod member;
@@ -23,6 +25,7 @@ pub(crate) mod tests;
 mod type_config;
 
 pub use self::client::Client;
+pub use self::known_members::KnownMembers;
 pub use self::member::Member;
 pub use self::membership::{MembersChange, MembersError};
 pub use self::options::{MemberOptions, Retention, StartError, Timing};

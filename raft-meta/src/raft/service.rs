@@ -6,6 +6,7 @@ use bytes::Bytes;
 use filegrid_common::rpc::{Identity, ItemSender, Method, Role, RpcError, Service};
 use futures::future::BoxFuture;
 
+use super::forwarding::Wrapped;
 use super::member::Member;
 use super::membership::{MembersChange, MembersError};
 use super::proposer::ProposeError;
@@ -36,6 +37,23 @@ impl MemberService {
         }
         Ok(commands)
     }
+
+    /// Serves [`Method::FORWARD`]. A request passes at most one member.
+    fn forward(&self, from: &Identity, body: Bytes) -> BoxFuture<'static, Result<Bytes, RpcError>> {
+        let member = self.member.clone();
+        let refusal = match (Wrapped::read(from, body), member.check_leader()) {
+            (None, _) => RpcError::BadRequest("cannot decode the forwarded request".to_owned()),
+            (Some(Wrapped { client, method, body }), Ok(())) => {
+                return self.call(client.as_ref().unwrap_or(from), method, body);
+            }
+            (Some(mut request @ Wrapped { client: None, .. }), Err(Some(leader))) => {
+                request.client = Some(from.clone());
+                return Box::pin(async move { member.forward(&leader, &request).await });
+            }
+            (Some(_), Err(leader)) => RpcError::NotLeader(leader),
+        };
+        Box::pin(std::future::ready(Err(refusal)))
+    }
 }
 
 /// Returns true if the role of a caller permits the method.
@@ -58,6 +76,9 @@ impl Service for MemberService {
     ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
         if method >= Method::APPLICATION {
             return self.application.call(from, method, body);
+        }
+        if method == Method::FORWARD {
+            return self.forward(from, body);
         }
         let allowed = may(from, method);
         let authorized = match method {

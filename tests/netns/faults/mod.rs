@@ -116,7 +116,7 @@ impl Trial<'_> {
         });
     }
 
-    fn cause(&mut self, fault: Fault, index: usize, has_moves: bool) {
+    fn cause(&mut self, fault: Fault, index: usize) {
         let (machine, volume) = (&mut self.site.machines[index], &self.volumes[index]);
         let (host, net) = (machine.host, std::sync::Arc::clone(&self.site.net));
         match fault {
@@ -143,12 +143,7 @@ impl Trial<'_> {
                     .iter()
                     .map(|&other| if is_outward { (host, other) } else { (other, host) });
                 links.clone().for_each(|(from, to)| net.drop_packets(from, to));
-                // A primary that cannot reach the leader keeps its role, and a move then holds its clients.
-                if has_moves {
-                    pause(DURATION);
-                } else {
-                    endure(self.load);
-                }
+                endure(self.load);
                 links.for_each(|(from, to)| net.pass_packets(from, to));
             }
             DeleteData => self.delete_data(index),
@@ -273,7 +268,7 @@ impl Trial<'_> {
         if has_moves {
             self.swap_homes();
         }
-        self.cause(fault, index, has_moves);
+        self.cause(fault, index);
         self.settle();
         let answers = self
             .load

@@ -30,9 +30,9 @@ use filegrid_base::error::Error;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::atomic_file;
-use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, Security};
+use filegrid_common::rpc::{Credentials, Dialer, Identity, Security};
 use filegrid_meta::cluster_state::{self, MetadataStore, Start, StoreCommand};
-use filegrid_meta::raft::Client;
+use filegrid_meta::raft::{Client, KnownMembers};
 use filegrid_meta::server::MemberServer;
 use filegrid_store::ShipProgress;
 use filegrid_tree::AssociationId;
@@ -62,8 +62,8 @@ pub enum MetadataConfig {
     Embedded(PathBuf),
     /// External members.
     Members {
-        /// Addresses of the members.
-        members: Vec<Destination>,
+        /// The members, as all nodes of the process know them.
+        members: KnownMembers,
         /// Node ID in the certificate of this node.
         node: Option<u64>,
         /// Name of the cluster.

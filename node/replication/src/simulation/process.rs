@@ -90,7 +90,7 @@ fn options(node: u64) -> ReplicaOptions {
         more_data: Vec::new(),
         shared_settings: BTreeMap::new(),
         cluster: String::new(),
-        members: Vec::new(),
+        members: Vec::new().into(),
         security: Security::Plain,
         low_water_bytes: LOW_WATER_BYTES,
         catch_up_bytes_per_s: 2 << 20,

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use filegrid_cluster::relay::connect_to_node;
-use filegrid_common::rpc::{Destination, Dialer, Identity, Reader, Security, Writer};
+use filegrid_common::rpc::{Dialer, Identity, Reader, Security, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
 use filegrid_meta::node_api::{GROUPS, Overview};
 use filegrid_meta::raft::Client;
@@ -48,10 +48,6 @@ impl Network {
     /// Learns the members that have joined after the configuration was written. Never returns.
     pub(crate) async fn learn_members(&self) {
         self.members.learn_members().await;
-    }
-
-    pub(crate) fn leader(&self) -> Option<Destination> {
-        self.members.leader()
     }
 
     /// Requests the overview from the leader. Members of earlier versions refuse that.

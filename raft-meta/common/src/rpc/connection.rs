@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::frame::{Decoder, Frame, HEADER_BYTES, Kind};
 use super::tls::{Reader, Stream, Writer};
-use super::{CallError, Destination, Identity, Method, RpcError, get_text, put_text};
+use super::{CallError, Destination, Identity, Method, RpcError};
 use crate::limits::{
     FRAME_COPY_MAX_BYTES, FRAME_MAX_BYTES, FRAMES_QUEUED_MAX_COUNT, HELLO_MAX_BYTES, READ_MAX_BYTES,
     READ_MIN_BYTES, WATCH_QUEUED_MAX_COUNT,
@@ -322,8 +322,7 @@ pub(super) fn put(to: &mut BytesMut, frame: &Frame) {
 pub(super) fn write_hello(cluster: &str, us: &Identity, member: u64) -> Bytes {
     let mut to = BytesMut::new();
     to.put_u64_le(member);
-    to.put_u8(us.role as u8);
-    put_text(&mut to, &us.name);
+    us.write(&mut to);
     to.put_slice(cluster.as_bytes());
     to.freeze()
 }
@@ -331,8 +330,7 @@ pub(super) fn write_hello(cluster: &str, us: &Identity, member: u64) -> Bytes {
 /// Decodes a hello: ID of the expected member, identity of the client, name of the cluster.
 pub(super) fn read_hello(mut from: Bytes) -> Option<(u64, Identity, String)> {
     let member = from.try_get_u64_le().ok()?;
-    let role = super::Role::of(from.try_get_u8().ok()?)?;
-    let name = get_text(&mut from)?;
+    let client = Identity::read(&mut from)?;
     let cluster = String::from_utf8(from.to_vec()).ok()?;
-    Some((member, Identity { role, name }, cluster))
+    Some((member, client, cluster))
 }

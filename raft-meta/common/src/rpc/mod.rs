@@ -51,6 +51,8 @@ impl Method {
     pub const STATUS: Self = Self(17);
     /// Changes the members, or the leader.
     pub const MEMBERS: Self = Self(18);
+    /// Passes a request on to the leader.
+    pub const FORWARD: Self = Self(19);
     /// First method of the application.
     pub const APPLICATION: Self = Self(256);
 }
@@ -120,6 +122,18 @@ impl Identity {
             role: Role::Operator,
             name: name.to_owned(),
         }
+    }
+
+    /// Encodes the role (1) and the name, as a text.
+    pub fn write(&self, to: &mut impl BufMut) {
+        to.put_u8(self.role as u8);
+        put_text(to, &self.name);
+    }
+
+    /// Decodes an identity. Returns `None` if the bytes are malformed.
+    pub fn read(from: &mut impl Buf) -> Option<Self> {
+        let role = Role::of(from.try_get_u8().ok()?)?;
+        get_text(from).map(|name| Self { role, name })
     }
 
     /// Returns the ID of a node, whose name has 16 hexadecimal digits.

@@ -1,4 +1,5 @@
 mod cluster;
+mod forwarding;
 pub(crate) mod hosts;
 mod install;
 pub(crate) mod machine;

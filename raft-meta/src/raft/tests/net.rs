@@ -15,6 +15,8 @@ use tokio::time::sleep;
 pub(crate) struct Net {
     pub(crate) services: BTreeMap<u64, Arc<dyn Service>>,
     pub(crate) cut: BTreeSet<u64>,
+    /// Pairs that cannot reach each other, although both reach all others.
+    pub(crate) cut_links: BTreeSet<[u64; 2]>,
     /// One message in `lost_one_in` is lost; 0 for none.
     pub(crate) lost_one_in: u64,
     /// Counter of restores. Earlier messages do not arrive: no connection survives a restore.
@@ -40,6 +42,7 @@ impl SharedNet {
         Self(Arc::new(Mutex::new(Net {
             services: BTreeMap::new(),
             cut: BTreeSet::new(),
+            cut_links: BTreeSet::new(),
             lost_one_in: 30,
             world: 0,
             random: Random::new(seed),
@@ -63,7 +66,8 @@ impl Net {
     }
 
     fn apart(&self, one: u64, other: u64) -> bool {
-        self.cut.contains(&one) || self.cut.contains(&other)
+        let is_cut = |link| self.cut_links.contains(&link);
+        self.cut.contains(&one) || self.cut.contains(&other) || is_cut([one, other]) || is_cut([other, one])
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
-use filegrid_common::rpc::{Destination, Reader, Writer};
+use filegrid_common::rpc::{Reader, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
 use filegrid_meta::node_api::Overview;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
@@ -74,10 +74,6 @@ impl Network {
     pub(crate) async fn accept(&self, connection: Incoming) -> io::Result<Incoming> {
         travel(connection.0, self.node).await;
         Ok(connection)
-    }
-
-    pub(crate) fn leader(&self) -> Option<Destination> {
-        None
     }
 
     pub(crate) async fn learn_members(&self) {}
