@@ -41,6 +41,20 @@ pub struct TreeWalk {
     is_at_end: bool,
 }
 
+/// Time slice that begins with its first row. Otherwise a slow seek would leave one row for each step.
+struct RowSlice(Option<Slice>);
+
+impl RowSlice {
+    async fn begin(files: &UserFiles) -> Self {
+        Slice::begin(Party::Association(files.association())).await;
+        Self(None)
+    }
+
+    fn is_over(&mut self) -> bool {
+        self.0.get_or_insert_with(Slice::first).is_over()
+    }
+}
+
 impl UserFiles {
     /// Returns the present moment for [`UserFiles::is_unchanged`]; `None` while rows are being changed.
     #[must_use]
@@ -152,7 +166,7 @@ impl TreeWalk {
             return Ok(());
         }
         let Snapshot { files, view } = &self.snapshot;
-        let slice = Slice::begin(Party::Association(files.association())).await;
+        let mut slice = RowSlice::begin(files).await;
         files.check_current()?;
         let mut last = None;
         walk(
@@ -250,7 +264,7 @@ impl DirWalk {
         let Some(directory) = self.directory.filter(|_| !self.is_at_end) else {
             return Ok(());
         };
-        let slice = Slice::begin(Party::Association(self.files.association())).await;
+        let mut slice = RowSlice::begin(&self.files).await;
         self.files.check_current()?;
         let view = self.view();
         let view = view.as_ref();

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::ops::{Bound, ControlFlow};
+use std::mem::replace;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -194,21 +195,59 @@ impl View for TableSnapshot {
     }
 }
 
+/// Changed rows in the order of a scan; `None` for a removed one.
+type ChangedRows = Vec<(Key, Option<Slice>)>;
+
 impl TableSnapshot {
     /// Visits the rows of the base and the changed ones, in the order of their keys.
+    ///
+    /// Each step scans the base only as far as its changed rows go. Once the table is written, the LSM tree has these
+    /// too, hidden from an older snapshot, and would pass all of them in search of its first row.
     fn merge(&self, from: &[u8], to: &[u8], is_back: bool, visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        if from >= to {
-            return Ok(());
+        let (mut rest, mut count) = (Key::from_slice(from)..Key::from_slice(to), STEP_MIN_ROWS);
+        while rest.start < rest.end {
+            let (changed, border) = self.copy_changed(&rest, is_back, count);
+            let step = if is_back {
+                let start = border.unwrap_or_else(|| rest.start.clone());
+                start.clone()..replace(&mut rest.end, start)
+            } else {
+                let end = border.unwrap_or_else(|| rest.end.clone());
+                replace(&mut rest.start, end.clone())..end
+            };
+            if self.merge_step(&step, is_back, changed, visit)?.is_break() {
+                break;
+            }
+            count = (2 * count).min(STEP_MAX_ROWS);
         }
-        let mut changed = ChangedRows {
-            snapshot: self,
-            rest: Some((Bound::Included(from.into()), Bound::Excluded(to.into()))),
-            is_back,
-            step_rows: STEP_MIN_ROWS,
-            step: Vec::new().into_iter(),
+        Ok(())
+    }
+
+    /// Copies the changed rows among the next `count` keys of a range.
+    ///
+    /// If further keys follow, also returns the one at which the range is split between them.
+    fn copy_changed(&self, range: &Range<Key>, is_back: bool, count: usize) -> (ChangedRows, Option<Key>) {
+        let state = self.table.state.read();
+        let mut rows = state.newest.range::<Key, _>(&range.start..&range.end);
+        let mut next = || if is_back { rows.next_back() } else { rows.next() };
+        let (mut changed, mut last) = (Vec::new(), None);
+        for (key, newest) in std::iter::from_fn(&mut next).take(count) {
+            let version = state.version_at(key, newest, self.writes);
+            changed.extend(version.map(|version| (Key::from_slice(key), version.value.clone())));
+            last = Some(key);
         }
-        .peekable();
-        let mut flow = ControlFlow::Continue(());
+        let border = next().and_then(|(following, _)| if is_back { last } else { Some(following) });
+        (changed, border.cloned())
+    }
+
+    /// Visits the rows of the base in a range, and all changed ones of that range.
+    fn merge_step(
+        &self,
+        range: &Range<Key>,
+        is_back: bool,
+        changed: ChangedRows,
+        visit: &mut Visit<'_>,
+    ) -> Result<ControlFlow<()>, ViewError> {
+        let (mut changed, mut flow) = (changed.into_iter().peekable(), ControlFlow::Continue(()));
         let mut merge_row = |key: &[u8], value: &[u8]| {
             let is_due = |other: &[u8]| if is_back { other >= key } else { other <= key };
             let mut is_replaced = false;
@@ -228,60 +267,48 @@ impl TableSnapshot {
         };
         let base = Arc::clone(&self.table.state.read().base);
         if is_back {
-            base.scan_back(from, to, visit_base)?;
+            base.scan_back(&range.start, &range.end, visit_base)?;
         } else {
-            base.scan(from, to, visit_base)?;
+            base.scan(&range.start, &range.end, visit_base)?;
         }
-        if flow.is_continue() {
-            let _ = changed
-                .try_for_each(|(key, new)| new.map_or(ControlFlow::Continue(()), |new| visit(&key, &new)));
+        if flow.is_break() {
+            return Ok(flow);
         }
-        Ok(())
+        Ok(changed.try_for_each(|(key, new)| new.map_or(ControlFlow::Continue(()), |new| visit(&key, &new))))
     }
 }
 
-/// Iterator over the changed rows of a snapshot in a range. It copies them in steps.
-struct ChangedRows<'s> {
-    snapshot: &'s TableSnapshot,
-    /// Range that no step has copied yet.
-    rest: Option<(Bound<Key>, Bound<Key>)>,
-    is_back: bool,
-    step_rows: usize,
-    step: std::vec::IntoIter<(Key, Option<Slice>)>,
-}
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
 
-impl Iterator for ChangedRows<'_> {
-    type Item = (Key, Option<Slice>);
+    use super::*;
 
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(row) = self.step.next() {
-                return Some(row);
-            }
-            let (from, to) = self.rest.take()?;
-            let state = self.snapshot.table.state.read();
-            let mut range = state.newest.range::<Key, _>((from.as_ref(), to.as_ref()));
-            let mut next = || {
-                if self.is_back {
-                    range.next_back()
-                } else {
-                    range.next()
-                }
-            };
-            let (mut step, mut count) = (Vec::new(), 0);
-            while let Some((key, newest)) = next() {
-                if let Some(version) = state.version_at(key, newest, self.snapshot.writes) {
-                    step.push((Key::from_slice(key), version.value.clone()));
-                }
-                count += 1;
-                if count == self.step_rows {
-                    let last = Bound::Excluded(Key::from_slice(key));
-                    self.rest = Some(if self.is_back { (from, last) } else { (last, to) });
-                    break;
-                }
-            }
-            self.step = step.into_iter();
-            self.step_rows = (2 * self.step_rows).min(STEP_MAX_ROWS);
+    /// Base without rows, which notes the end of each scan.
+    #[derive(Default)]
+    struct Ends(Mutex<Vec<Vec<u8>>>);
+
+    impl View for Ends {
+        fn get(&self, _: &[u8], _: &mut dyn FnMut(&[u8])) -> Result<bool, ViewError> {
+            Ok(false)
         }
+
+        fn scan(&self, _: &[u8], to: &[u8], _: &mut Visit<'_>) -> Result<(), ViewError> {
+            self.0.lock().push(to.to_vec());
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_short_scan_does_not_search_the_base_below_all_changed_rows() {
+        let (base, mut batch) = (Arc::new(Ends::default()), KvBatch::default());
+        let table = RowTable::over(base.clone());
+        (0..200).for_each(|key| batch.put(vec![key], Vec::new()));
+        table.write(batch);
+        let first = table
+            .snapshot()
+            .scan(&[], &[255], &mut |_, _| ControlFlow::Break(()));
+        first.unwrap();
+        assert_eq!(*base.0.lock(), [[8]]);
     }
 }
