@@ -149,9 +149,10 @@ fn changes_need_as_many_copies_as_the_operator_requires() {
     cluster.kill(1);
     cluster.wait_until(|group| group.in_sync.len() == 1);
     let node = &cluster.nodes[0];
+    // Reads wait until it has. An earlier upload would wait for the second copy.
+    assert_files(node, &[1]);
     let refused = until(503, || node.upload(&[("f", "a", b"1")], None));
     assert!(refused.text().contains("too few nodes could keep a copy"));
-    assert_files(node, &[1]);
     cluster.nodes[1].start_again();
     put_files(&cluster.nodes[0], 2);
 }

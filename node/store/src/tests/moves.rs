@@ -12,7 +12,7 @@ use super::group::{Body, Group};
 use crate::ResidenceState::{Arrived, Arriving, Gone, Home, Leaving};
 use crate::disk::sim::{Faults, Random, SimDisk};
 use crate::kv::MemoryStore;
-use crate::simulation::audit::{audit, blobs_in, large_blobs};
+use crate::simulation::audit::{audit, blobs_in, is_path_bound, large_blobs};
 use crate::simulation::life::{Life, association, read};
 use crate::{Consumer, MoveLink, MoveSender, Residence, ResidenceState, StoreError, collect_garbage, sweep};
 
@@ -118,6 +118,8 @@ impl Machine {
     }
 
     /// Returns all rows but those of the log itself and of the other association.
+    ///
+    /// The audit checks the path bounds instead: a rebuilt tree may have lower ones.
     fn contents(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
         let has = |key: &[u8], part: &[u8]| key.windows(part.len()).any(|window| window == part);
         let is_other = |key: &[u8]| {
@@ -127,6 +129,7 @@ impl Machine {
         let rows = map
             .iter()
             .filter(|(key, _)| !b"absv".contains(&key[0]) && !key.starts_with(b"wz") && !is_other(key));
+        let rows = rows.filter(|(key, _)| key[0] != b'y' || !is_path_bound(key));
         rows.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
     }
 
@@ -204,6 +207,16 @@ fn attempt(
     )
 }
 
+#[track_caller]
+fn assert_same(left: &[(Vec<u8>, Vec<u8>)], right: &[(Vec<u8>, Vec<u8>)]) {
+    let only = |these: &[(Vec<u8>, Vec<u8>)], others: &[_]| {
+        let rows = these.iter().filter(|row| !others.contains(*row));
+        rows.map(|(key, value)| format!("{}: {}", key.escape_ascii(), value.escape_ascii()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(only(left, right), only(right, left));
+}
+
 fn play(seed: u64) {
     let random = &mut Random::new(seed);
     let machine = |seed| Machine::on(SimDisk::new(seed, Faults::default()), MemoryStore::with_copies());
@@ -242,7 +255,7 @@ fn play(seed: u64) {
             source.set(Home, generation);
         }
         destination.disk.set_faults(Faults::default());
-        assert!(source.contents() == destination.contents(), "the copy differs");
+        assert_same(&source.contents(), &destination.contents());
         assert_eq!(
             destination.life.committers[0].residence(moved()).unwrap().state,
             Arrived
@@ -261,7 +274,7 @@ fn play(seed: u64) {
         destination.life.pool.run_until_stalled();
         let contents = destination.contents();
         destination.clean_and_check(random);
-        assert!(contents == destination.contents(), "the replay differs");
+        assert_same(&contents, &destination.contents());
         source.set(Gone, generation);
         source.clean_and_check(random);
         assert_eq!(source.contents(), []);
