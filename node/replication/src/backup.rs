@@ -16,7 +16,7 @@ use futures::executor::block_on;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::catch_up::Pace;
+use crate::catch_up::{Pace, is_published};
 use crate::frame::{Frame, Request, check_path, invalid, read_rows};
 use crate::hand_over::{self, SealSlot};
 use crate::limits::UNAPPLIED_MAX_BYTES;
@@ -237,6 +237,7 @@ impl Session {
             (Some(Request::Stage { path, size, is_whole }), Stage::CatchingUp) => {
                 staging.stage(check_path(path)?, (*size, *is_whole), self.spare_bytes)?;
             }
+            (Some(Request::Rescue), Stage::CatchingUp) => staging.rescue()?,
             (Some(Request::Settle(path)), Stage::CatchingUp) => staging.settle(check_path(path)?)?,
             (Some(Request::Discard(path)), Stage::CatchingUp) => staging.discard(check_path(path)?)?,
             (other, _) => return Err(invalid(&format!("unexpected request {other:?}"))),
@@ -267,7 +268,7 @@ impl TreeWorker {
             ..
         } = self;
         match (&frame.request, &tree) {
-            (Some(Request::Begin), None) => *tree = Some(Arc::new(session.staging.begin()?)),
+            (Some(Request::Begin), None) => *tree = Some(session.staging.begin()?),
             (Some(Request::CheckRows), Some(tree)) => {
                 scrub::compare_rows(tree.snapshot().as_ref(), &frame.payload)?
             }
@@ -286,12 +287,15 @@ impl TreeWorker {
             (Some(Request::Switch), Some(new)) => {
                 block_on(new.persist()).map_err(io::Error::other)?;
                 *tree = None;
-                let orphans = session.staging.switch()?;
+                let mut orphans = session.staging.switch()?;
                 // Clients wait for this reply. Rows can wait for the tree, since the log has their changes.
                 send(results, frame.number, Ok(Vec::new()), None);
+                let current = tree.insert(session.set_tree(fs::open_tree(&session.root.join("tree"))?));
+                // If a row refers to one, the primary has lost it, and this copy may be the last.
+                let view = current.snapshot();
+                orphans.retain(|blob| !is_published(view.as_ref(), blob));
                 // The start as primary finds those that remain.
                 spawn_blocking(move || orphans.iter().for_each(|blob| drop(fs::remove_file(blob))));
-                *tree = Some(session.set_tree(fs::open_tree(&session.root.join("tree"))?));
                 staging::recover(&session.root)?;
             }
             (Some(Request::Resume { .. }), None) => {

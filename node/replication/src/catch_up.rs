@@ -1,7 +1,7 @@
 //! Brings a learner up to date while the store continues.
 //!
 //! 1. The learner gets all rows, and from then on each batch of the store.
-//! 2. It gets the files whose fingerprints differ from its own.
+//! 2. It gets the files whose fingerprints differ from its own, and keeps its blobs that are intact.
 //! 3. It gets the bytes that have changed meanwhile, in rounds that become shorter.
 //! 4. During the last round the operations of the store wait. The learner then switches to the new state, and executes
 //!    them.
@@ -68,6 +68,10 @@ pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
     link.with(|link| link.enter(Phase::Copying(Changed::new())))?;
     send_rows(link, pace, Request::Rows, CHUNK_BYTES).await?;
     compare_all(link, pace).await?;
+    // With relaxed durability all segments were copied, and the learner would read each small file.
+    if !link.replicator.is_relaxed {
+        link.call(&Request::Rescue, Bytes::new()).await?;
+    }
     copy_file(link, Path::new("state"), WHOLE, None).await?;
     for _ in 0..ROUNDS_MAX_COUNT {
         let begun = system::now();

@@ -70,6 +70,8 @@ pub(crate) enum Request {
     Settle(PathBuf),
     /// Notes a file that the primary does not have.
     Discard(PathBuf),
+    /// Keeps the small files that the replica has intact, and the staged segments have not.
+    Rescue,
     /// Ends a catch-up: replaces the tree and the files in one step that survives a crash.
     Switch,
     /// Ends an epoch: makes the rows durable, and notes that the replica is as the primary has left it.

@@ -11,6 +11,7 @@
 //! | `peer`, `connection`, `link`, `catch_up` | the primary's side of another replica |
 //! | `hand_over` | a planned change of the primary, which needs no catch-up |
 //! | `backup`, `file_ops`, `staging` | the side of that replica |
+//! | `scrub`, `rescue` | the search for its damage; its protection from the primary's |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
 //! | `system`, `simulation` | clock, threads, disks and network; a cluster from a seed in their place |
 
@@ -30,6 +31,7 @@ mod replica;
 mod replica_file;
 mod replicated_store;
 mod replicator;
+mod rescue;
 mod rules;
 mod scrub;
 #[cfg(test)]

@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use filegrid_base::metrics;
 use filegrid_store::kv::KvStore as _;
-use filegrid_store::{extents_of, large_blob_path, large_blobs_after};
+use filegrid_store::limits::SCRUB_SMALL_FILE_BYTES;
+use filegrid_store::{InlineRecord, StoredBlob, blobs_after, extents_of, large_blob_path};
 use filegrid_tree::{BlobId, Extent, Id, View};
 use tokio::time::sleep;
 
 use crate::backup::Session;
 use crate::catch_up::{Pace, send_rows};
 use crate::connection::LinkRef;
-use crate::file_ops::list;
+use crate::file_ops::{Files, list};
 use crate::frame::{Request, RowRange, invalid, scan_rows};
 use crate::limits::{CHECKED_ROWS_BYTES, CHUNK_BYTES, SCRUB_DELAY, SCRUB_PAUSE, SCRUB_STEP_COUNT};
 use crate::system::blocking;
@@ -42,23 +43,24 @@ pub(crate) fn compare_rows(view: &dyn View, payload: &[u8]) -> io::Result<()> {
     Err(invalid("its rows differ from those of the primary"))
 }
 
-/// Verifies the large blobs of a backup, round after round. Returns the first damage.
+/// Verifies the blobs of a backup, round after round. Returns the first damage.
 pub(crate) async fn check_blobs(session: &Arc<Session>, pace: &Pace) -> io::Result<Infallible> {
     sleep(SCRUB_DELAY).await;
     let root = session.root.clone();
     let mut logs = blocking(move || list(&root)).await?.1;
     logs.retain(|name| name.starts_with("shard-"));
-    let logs: Vec<_> = logs.iter().map(|name| session.root.join(name)).collect();
+    let mut logs: Vec<_> = logs.iter().map(|name| session.root.join(name)).collect();
     loop {
         let mut next = Some(Id([0; 16]));
         while let Some(after) = next {
-            let step = read_tree(session, move |view| {
-                large_blobs_after(view, after, SCRUB_STEP_COUNT)
-            });
+            let step = read_tree(session, move |view| blobs_after(view, after, SCRUB_STEP_COUNT));
             let blobs;
             (blobs, next) = step.await?.map_err(io::Error::other)?;
             for blob in blobs {
-                check_blob(session, &logs, blob, pace).await?;
+                match blob {
+                    StoredBlob::Large(blob) => check_blob(session, &logs, blob, pace).await?,
+                    StoredBlob::Inline(record) => check_record(session, &mut logs, record, pace).await?,
+                }
             }
             pace.spend(CHECKED_ROWS_BYTES).await;
         }
@@ -101,12 +103,52 @@ async fn check_blob(session: &Arc<Session>, logs: &[PathBuf], blob: BlobId, pace
         };
         // The removal of a deleted file may have overtaken its rows.
         sleep(SCRUB_DELAY).await;
-        if extents().await?.contains(&extent) && session.staging.distrust(blob.to_string()) {
-            metrics::mine().replica_conflicts.add(1);
-            return Err(invalid(&format!("the blob {blob} is damaged: {cause}")));
+        if extents().await?.contains(&extent) {
+            report(session, blob, (blob.to_string(), 0), &cause)?;
         }
     }
     Ok(())
+}
+
+/// Verifies an inline blob, which is in one of the logs. The next search begins with that one.
+async fn check_record(
+    session: &Arc<Session>,
+    logs: &mut [PathBuf],
+    record: InlineRecord,
+    pace: &Pace,
+) -> io::Result<()> {
+    for index in 0..logs.len() {
+        logs.swap(0, index);
+        let segment = logs.first().map(|log| log.join("log").join(record.segment()));
+        let read = blocking(move || record.read(&Files, &segment.unwrap_or_default())).await;
+        pace.spend(record.length().max(SCRUB_SMALL_FILE_BYTES)).await;
+        if read.is_ok() {
+            return Ok(());
+        }
+    }
+    // The next use of its segment may have overtaken the rows.
+    let is_current = || read_tree(session, move |view| record.is_current(view));
+    if is_current().await? {
+        sleep(SCRUB_DELAY).await;
+        if is_current().await? {
+            report(
+                session,
+                record.blob,
+                (record.segment(), record.generation()),
+                "its record does not match its checksum",
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends the connection, so that a catch-up copies the file of a blob, unless one has done so.
+fn report(session: &Session, blob: BlobId, file: (String, u64), cause: &str) -> io::Result<()> {
+    if !session.staging.distrust(file) {
+        return Ok(());
+    }
+    metrics::mine().replica_conflicts.add(1);
+    Err(invalid(&format!("the blob {blob} is damaged: {cause}")))
 }
 
 async fn is_intact(path: &Path, extent: &Extent, pace: &Pace) -> io::Result<bool> {

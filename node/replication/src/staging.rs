@@ -12,15 +12,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use filegrid_store::Fingerprints;
 use filegrid_store::kv::KvStore as _;
+use filegrid_tree::View;
 use parking_lot::Mutex;
 
 use crate::catch_up::is_published;
 use crate::file_ops::{Files, create_directories, ignore_missing, list, sync_parent};
 use crate::frame::{Listed, check_path};
+use crate::rescue::{OldSegment, is_intact_blob, rescue_records};
 use crate::system::fs::{self, File, Tree};
 
 const NEXT: &str = "next";
@@ -28,14 +30,16 @@ const FILES: &str = "next/files";
 const NEXT_TREE: &str = "next/tree";
 const MARK: &str = "next/switch";
 
-/// Names of the damaged blobs of a replica, each with true once a catch-up has copied it again.
-pub(crate) type Distrusted = Arc<Mutex<BTreeMap<String, bool>>>;
+/// Damaged files by name and generation, each with true once a catch-up has copied it again.
+pub(crate) type Distrusted = Arc<Mutex<BTreeMap<(String, u64), bool>>>;
 
 /// A catch-up on the side of the learner. All methods block.
 pub(crate) struct Staging {
     root: PathBuf,
     /// Tree of the old state; `None` if there is none, or it is damaged.
     old_tree: Mutex<Option<Tree>>,
+    /// Tree of the new state, while it is open.
+    new_tree: Mutex<Weak<Tree>>,
     /// Files of the old state that the primary does not have.
     discarded: Mutex<BTreeSet<PathBuf>>,
     distrusted: Distrusted,
@@ -46,20 +50,21 @@ impl Staging {
         Self {
             root: root.to_owned(),
             old_tree: Mutex::default(),
+            new_tree: Mutex::default(),
             discarded: Mutex::default(),
             distrusted,
         }
     }
 
-    /// Makes the next catch-up copy a blob.
+    /// Makes the next catch-up copy a segment of a generation, or a blob with the generation 0.
     ///
     /// Returns false if one has, so that the primary has no better bytes.
-    pub(crate) fn distrust(&self, name: String) -> bool {
-        !*self.distrusted.lock().entry(name).or_insert(false)
+    pub(crate) fn distrust(&self, file: (String, u64)) -> bool {
+        !*self.distrusted.lock().entry(file).or_insert(false)
     }
 
     /// Begins a catch-up, and returns the new, empty tree.
-    pub(crate) fn begin(&self) -> io::Result<Tree> {
+    pub(crate) fn begin(&self) -> io::Result<Arc<Tree>> {
         recover(&self.root)?;
         let (old, mark) = (self.root.join("tree"), self.root.join("tree.rebuild"));
         if fs::exists(&old)? && !fs::exists(&mark)? {
@@ -70,7 +75,9 @@ impl Staging {
             }
         }
         create_directories(&self.root.join(FILES))?;
-        fs::create_tree(&self.root.join(NEXT_TREE))
+        let tree = Arc::new(fs::create_tree(&self.root.join(NEXT_TREE))?);
+        *self.new_tree.lock() = Arc::downgrade(&tree);
+        Ok(tree)
     }
 
     /// Returns the place of a staged file.
@@ -90,17 +97,55 @@ impl Staging {
         self.discarded
             .lock()
             .extend(others.map(|name| directory.join(name)));
-        let view = self.old_tree.lock().as_ref().map(Tree::snapshot);
+        let distrusted = self.distrusted.lock().clone().into_iter();
+        let distrusted: HashSet<_> = distrusted
+            .filter_map(|((name, _), is_copied)| (!is_copied).then_some(name))
+            .collect();
+        let (old, new) = (
+            self.old_tree.lock().as_ref().map(Tree::snapshot),
+            self.new_view()?,
+        );
         // Without fingerprints everything is copied.
-        let own = view
+        let own = old
             .as_ref()
             .and_then(|view| Fingerprints::new(view.as_ref(), &Files, &path).ok());
         let is_equal = |(name, theirs): &Listed| {
-            let is_trusted = self.distrusted.lock().get(name) != Some(&false);
-            is_trusted && theirs.is_some() && own.as_ref().and_then(|own| own.of(name)) == *theirs
+            let has_fingerprint = || own.as_ref().and_then(|own| own.of(name)) == *theirs;
+            theirs.is_some_and(|theirs| {
+                !distrusted.contains(name)
+                    && (has_fingerprint() || is_intact_blob(new.as_ref(), &path, name, theirs))
+            })
         };
         let indexes = files.iter().enumerate().filter(|(_, file)| !is_equal(file));
         Ok(indexes.map(|(index, _)| index).collect())
+    }
+
+    fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
+        let tree = self.new_tree.lock().upgrade();
+        Ok(tree
+            .ok_or_else(|| io::Error::other("the tree is closed"))?
+            .snapshot())
+    }
+
+    /// Keeps the records that are intact in the old segments, and that the primary has lost.
+    pub(crate) fn rescue(&self) -> io::Result<()> {
+        let staged = list(&self.root.join(FILES))?.0.into_iter();
+        let staged = staged.map(|name| OldSegment {
+            path: self.root.join(name.replace('+', "/")),
+            staged: Some(self.root.join(FILES).join(name)),
+        });
+        let discarded = self.discarded.lock().clone();
+        let discarded = discarded.iter().map(|path| OldSegment {
+            path: self.root.join(path),
+            staged: None,
+        });
+        let is_segment = |old: &OldSegment| old.path.parent().is_some_and(|parent| parent.ends_with("log"));
+        let segments: Vec<_> = staged.chain(discarded).filter(is_segment).collect();
+        let needed = rescue_records(self.new_view()?.as_ref(), &segments)?;
+        self.discarded
+            .lock()
+            .retain(|path| !needed.contains(self.root.join(path).as_path()));
+        Ok(())
     }
 
     /// Prepares a staged file for writes. Returns an error unless `spare_bytes` stay free on the disk.
@@ -154,7 +199,7 @@ impl Staging {
 
     /// Replaces the old state. The new tree must be durable and closed.
     ///
-    /// Returns the blobs that are orphans now. The primary need not wait for their removal, or for [`recover`].
+    /// Returns the blobs that the primary lacks. The primary need not wait for their removal, or for [`recover`].
     pub(crate) fn switch(&self) -> io::Result<Vec<PathBuf>> {
         drop(self.old_tree.lock().take());
         let discarded = std::mem::take(&mut *self.discarded.lock());
@@ -167,19 +212,7 @@ impl Staging {
             .lock()
             .values_mut()
             .for_each(|is_copied| *is_copied = true);
-        // The primary has found its own copy of such a blob damaged, so this one may be the last.
-        let is_damaged_there = |blob: &&PathBuf| {
-            let (log, name) = (
-                blob.iter().next().unwrap_or_default(),
-                blob.file_name().unwrap_or_default(),
-            );
-            fs::exists(&self.root.join(log).join("damaged").join(name)).unwrap_or(true)
-        };
-        Ok(blobs
-            .iter()
-            .filter(|blob| !is_damaged_there(blob))
-            .map(|blob| self.root.join(blob))
-            .collect())
+        Ok(blobs.iter().map(|blob| self.root.join(blob)).collect())
     }
 }
 

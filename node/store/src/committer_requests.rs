@@ -8,6 +8,7 @@ use futures::StreamExt;
 use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, LocalBoxFuture, select};
 
+use super::log::RecordLocation;
 use super::{
     ChangeId, ChangeSource, Committer, FileStream, InlineBlob, PinSet, Pinned, Residence, ResumableCommand,
     ResumableOp, StagedBlob, StagedContent, Store, StoreError, Submission, UploadCommand, UploadOp,
@@ -34,6 +35,8 @@ pub enum CommitterRequest {
     StoreContent(AssociationId, FileStream, Reply<StagedContent>),
     /// See [`Store::receive_move`].
     Move(AssociationId, Residence, Vec<u8>, Reply<Vec<u8>>),
+    /// Payload that another replica has for the damaged record of an inline blob.
+    Repair(BlobId, RecordLocation, Vec<u8>),
 }
 
 /// Sends the result of a request back.
@@ -86,6 +89,7 @@ impl CommitterRequest {
             Self::Move(association, arriving, request, reply) => {
                 drop(reply.send(Box::pin(store.execute_move(association, arriving, &request)).await))
             }
+            Self::Repair(blob, place, payload) => committer.request_repair(blob, place, payload),
             Self::Read(wanted, reply) => store.stream_file(wanted, reply).await,
             Self::StoreContent(association, bytes, reply) => {
                 let stored = store.store_stream(association, bytes, committer.is_relaxed());

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use filegrid_base::limits::{BLOCK_BYTES, COLD_READ_BYTES};
 use filegrid_base::uring::AlignedBuf;
+use filegrid_common::limits::REPLICAS_MAX_COUNT;
 use filegrid_tree::{AssociationId, BlobId, Extent};
 
 use super::blob::blob_path;
@@ -22,7 +23,7 @@ use super::pins::PinSet;
 use super::record_payload::BLOB_ID_BYTES;
 use super::remote_content::RemoteReader;
 use super::verifier::{StoredBytes, Verifier};
-use super::{DamagedContent, StoreError};
+use super::{CommitterRequest, CommitterSender, DamagedContent, Shared, StoreError};
 use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::OPEN_SEGMENTS_MAX_COUNT;
 
@@ -378,7 +379,7 @@ impl FileReader {
         Ok(source)
     }
 
-    /// Reads an inline blob. If compaction has moved its record, reads the copy.
+    /// Reads an inline blob, from the copy of compaction or from another replica if need be.
     pub(super) async fn record(&self, blob: BlobId, mut place: RecordLocation) -> Result<Bytes, StoreError> {
         loop {
             let read = self.reader.record(self.log, blob, &place, self.direct).await;
@@ -386,9 +387,14 @@ impl FileReader {
                 (Err(_), Some(pins)) => pins.place(blob).filter(|copy| *copy != place),
                 _ => None,
             };
-            match copy {
-                Some(copy) => place = copy,
-                None => return read,
+            match (copy, read) {
+                (Some(copy), _) => place = copy,
+                (None, Ok(bytes)) => return Ok(bytes),
+                (None, Err(error)) => {
+                    return Box::pin(self.reader.fetch(self.log, blob, place))
+                        .await
+                        .ok_or(error);
+                }
             }
         }
     }
@@ -399,6 +405,7 @@ pub(super) struct Reader {
     disk: Rc<dyn Disk>,
     data: PathBuf,
     damaged: Arc<DamagedContent>,
+    committers: Vec<CommitterSender>,
     segments: RefCell<HashMap<SegmentKey, Rc<dyn DiskFile>>>,
 }
 
@@ -406,11 +413,12 @@ pub(super) struct Reader {
 type SegmentKey = (u8, u32, bool);
 
 impl Reader {
-    pub(super) fn new(disk: Rc<dyn Disk>, data: PathBuf, damaged: Arc<DamagedContent>) -> Self {
+    pub(super) fn new(disk: Rc<dyn Disk>, shared: &Shared) -> Self {
         Self {
             disk,
-            data,
-            damaged,
+            data: shared.data.clone(),
+            damaged: Arc::clone(&shared.damaged),
+            committers: shared.committers.clone(),
             segments: RefCell::new(HashMap::new()),
         }
     }
@@ -444,13 +452,17 @@ impl Reader {
             })
     }
 
+    fn segment_path(&self, log: u8, segment: u32) -> PathBuf {
+        super::log_directory(&self.data, log)
+            .join("log")
+            .join(segment_name(segment))
+    }
+
     async fn segment(&self, log: u8, segment: u32, direct: bool) -> Result<Rc<dyn DiskFile>, StoreError> {
         if let Some(file) = self.segments.borrow().get(&(log, segment, direct)) {
             return Ok(Rc::clone(file));
         }
-        let path = super::log_directory(&self.data, log)
-            .join("log")
-            .join(segment_name(segment));
+        let path = self.segment_path(log, segment);
         let file = self
             .open(&path, direct)
             .await
@@ -500,17 +512,44 @@ impl Reader {
             buffer
         };
         let record = buffer.get(start..).unwrap_or_default();
-        // Compaction copies the record under another kind.
-        let payload = verify_record(record, place, RecordKind::Blob)
-            .or_else(|_| verify_record(record, place, RecordKind::MovedBlob))
-            .map_err(|damage| damaged(log, blob, place, &damage.to_string()))?;
-        if payload.first_chunk() != Some(&blob.0) {
-            return Err(damaged(log, blob, place, "the record holds another blob"));
-        }
+        let payload = inline_payload(record, blob, place).map_err(|why| damaged(log, blob, place, &why))?;
         let end = start + RECORD_HEADER_BYTES + payload.len();
         let from = start + RECORD_HEADER_BYTES + BLOB_ID_BYTES;
         Ok(Bytes::from_owner(buffer).slice(from..end))
     }
+
+    /// Reads an inline blob from another replica, and lets the committer write it to the log again.
+    async fn fetch(&self, log: u8, blob: BlobId, place: RecordLocation) -> Option<Bytes> {
+        let (path, start) = (self.segment_path(log, place.segment), u64::from(place.offset));
+        let range = start..start + RECORD_HEADER_BYTES as u64 + u64::from(place.length);
+        for replica in 0..usize::from(REPLICAS_MAX_COUNT) {
+            if let Some(record) = self.disk.read_replica(replica, &path, range.clone()).await
+                && let Ok(payload) = inline_payload(&record, blob, &place)
+            {
+                let repair = CommitterRequest::Repair(blob, place, payload.to_vec());
+                // The node is stopping. The next read finds the damage again.
+                let _ = self.committers.get(usize::from(log))?.unbounded_send(repair);
+                return Some(record.slice(RECORD_HEADER_BYTES + BLOB_ID_BYTES..));
+            }
+        }
+        None
+    }
+}
+
+/// Verifies the record of an inline blob, and returns its payload, which begins with the ID.
+pub(super) fn inline_payload<'r>(
+    record: &'r [u8],
+    blob: BlobId,
+    place: &RecordLocation,
+) -> Result<&'r [u8], String> {
+    // Compaction copies the record under another kind.
+    let payload = verify_record(record, place, RecordKind::Blob)
+        .or_else(|_| verify_record(record, place, RecordKind::MovedBlob))
+        .map_err(|damage| damage.to_string())?;
+    if payload.first_chunk() != Some(&blob.0) {
+        return Err("the record holds another blob".to_owned());
+    }
+    Ok(payload)
 }
 
 /// Returns a range of an inline blob.

@@ -4,18 +4,15 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use filegrid_tree::{BlobId, Extent, Id, Row, View, keys};
+use filegrid_tree::View;
 
-use crate::blob::blob_path;
-use crate::blob_index::{self, BlobRow};
-use crate::committer::{applied_position, live_segments, read_row};
-use crate::kv::continue_if;
+use crate::committer::{applied_position, live_segments};
 use crate::log::{BATCH_HEADER_BYTES, BatchHeader, segment_name};
 use crate::orphan_gc::blob_named;
-use crate::{BlobLocation, StoreError};
+use crate::{StoreError, extents_of};
 
 /// Bytes of a segment that are read at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -91,56 +88,6 @@ impl<'a> Fingerprints<'a> {
     }
 }
 
-/// Returns the ranges that a file has of a large blob. That of an unfinished upload has none. Blocks.
-#[must_use]
-pub fn extents_of(view: &dyn View, blob: BlobId) -> Option<Vec<Extent>> {
-    let row = read_row(view, blob).ok()?;
-    let row = row.filter(|row| row.place == BlobLocation::File)?;
-    let (directory, name) = row.references.iter().find(|(_, name)| !name.is_empty())?;
-    let mut file = None;
-    let read = view.get(&keys::row(*directory, name), &mut |bytes| {
-        file = Row::decode(bytes).ok()
-    });
-    let Some(Row::File(file)) = read.ok().and(file) else {
-        return None;
-    };
-    Some(
-        file.extents
-            .into_iter()
-            .filter(|extent| extent.blob == blob)
-            .collect(),
-    )
-}
-
-/// Returns the large ones among the next `count` blobs after an ID, and the last of all. Blocks.
-///
-/// # Errors
-///
-/// If the tree cannot be read.
-pub fn large_blobs_after(
-    view: &dyn View,
-    after: BlobId,
-    count: usize,
-) -> Result<(Vec<BlobId>, Option<BlobId>), StoreError> {
-    let (mut from, mut large, mut last, mut left) = (blob_index::key(after), Vec::new(), None, count);
-    from.push(0);
-    view.scan(&from, b"c", &mut |key, value| {
-        last = key.last_chunk().map(|id| Id(*id));
-        large.extend(
-            last.filter(|_| BlobRow::decode(value).is_some_and(|row| row.place == BlobLocation::File)),
-        );
-        left -= 1;
-        continue_if(left > 0)
-    })?;
-    Ok((large, last))
-}
-
-/// Returns the path that a large blob has in the directory of a log.
-#[must_use]
-pub fn large_blob_path(log: &Path, blob: BlobId) -> PathBuf {
-    blob_path(&log.join("blobs"), blob)
-}
-
 /// Adds the first header of a segment that its start has filled, and all bytes of any other.
 ///
 /// Replicas may differ in the batches that were being written when a start ended.
@@ -193,7 +140,7 @@ fn last_generations(
     Ok(last)
 }
 
-fn first_header(files: &dyn StoredFiles, path: &Path) -> Option<BatchHeader> {
+pub(crate) fn first_header(files: &dyn StoredFiles, path: &Path) -> Option<BatchHeader> {
     let mut bytes = [0; BATCH_HEADER_BYTES];
     files.read_at(path, &mut bytes, 0).ok()?;
     BatchHeader::decode(&bytes).filter(|header| header.offset == 0)

@@ -22,7 +22,7 @@
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
 //! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
-//! | `fingerprint`, `repair` | equal files of two replicas; damaged blobs that another replica has |
+//! | `fingerprint`, `stored_blobs`, `repair` | equal files and intact blobs of replicas; their repair |
 //! | `moves` | copying an association to the store of another node |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
@@ -65,6 +65,7 @@ mod ship_progress;
 pub mod simulation;
 mod staged_content;
 mod start_numbers;
+mod stored_blobs;
 mod usage;
 mod verifier;
 
@@ -107,14 +108,12 @@ pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
-pub use self::fingerprint::{
-    Fingerprint, Fingerprints, StoredFiles, extents_of, large_blob_path, large_blobs_after,
-};
+pub use self::fingerprint::{Fingerprint, Fingerprints, StoredFiles};
 pub use self::moves::{MoveLink, MoveSender, failure_reply};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};
-pub use self::orphan_gc::{SweepStats, clean_quarantine, sweep};
+pub use self::orphan_gc::{SweepStats, blob_named, clean_quarantine, sweep};
 pub use self::pins::{AllPins, PinSet, Pinned, Pins};
 pub use self::references::{ARCHIVE_DIRECTORY, RemoteFile, RemoteFileScan, recovering_associations};
 pub use self::remote_content::RemoteStore;
@@ -125,6 +124,9 @@ pub use self::resumable::{
 pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
+pub use self::stored_blobs::{
+    InlineRecord, StoredBlob, blobs_after, extents_of, generation_of, large_blob_path,
+};
 pub use self::usage::{
     AccountQuota, AssociationUsage, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Usage,
 };
@@ -238,11 +240,7 @@ impl Store {
     #[must_use]
     pub fn new(shared: Shared, shard: u8, disk: Rc<dyn Disk>) -> Self {
         let ids = shared.ids(shard);
-        let reader = Rc::new(Reader::new(
-            Rc::clone(&disk),
-            shared.data.clone(),
-            Arc::clone(&shared.damaged),
-        ));
+        let reader = Rc::new(Reader::new(Rc::clone(&disk), &shared));
         let pins = shared.pins.of(usize::from(shard));
         let files = Rc::new(BlobFiles::new(Rc::clone(&disk), &shared));
         let hot_files = HotFiles::new(shared.shards);

@@ -88,6 +88,10 @@ pub(crate) const KNOWN_CONTENTS_MAX_COUNT: usize = 1 << 14;
 pub(crate) const EVENTS_READ_MAX_BYTES: usize = 1 << 20;
 /// Tree entries that the scrub reads in one step: a few milliseconds.
 pub(crate) const SCRUB_LOOK_MAX_COUNT: usize = 10_000;
+/// Bytes that the scrub counts at least for a small file, since each one costs a seek.
+pub const SCRUB_SMALL_FILE_BYTES: usize = 32 << 10;
+/// Damaged small files of a log that wait in memory for their repair, for at most a second.
+pub(crate) const REPAIRS_WAITING_MAX_COUNT: usize = 64;
 /// Bytes that the scrub reads before it saves its position: a restart makes it read them again.
 pub(crate) const SCRUB_SAVE_BYTES: u64 = 256 << 20;
 /// Resumable uploads kept for one account: a client that interrupts more resumes none of them.

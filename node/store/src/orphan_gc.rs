@@ -146,7 +146,9 @@ fn quarantined(name: &str) -> Option<(BlobId, u64)> {
     Some((blob_named(blob)?, since_s.parse().ok()?))
 }
 
-pub(crate) fn blob_named(name: &str) -> Option<BlobId> {
+/// Returns the ID of the large blob whose file has a name.
+#[must_use]
+pub fn blob_named(name: &str) -> Option<BlobId> {
     let id = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
     Some(Id(id.to_be_bytes()))
 }

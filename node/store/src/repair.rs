@@ -6,12 +6,17 @@ use std::rc::Rc;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::limits::REPLICAS_MAX_COUNT;
-use filegrid_tree::{AssociationId, Extent};
+use filegrid_tree::{AssociationId, BlobId, Extent};
 
 use crate::blob::blob_path;
 use crate::disk::{DiskFile, OpenHow};
 use crate::limits::CHECKSUM_SLICE_BYTES;
 use crate::{Store, StoreError, content_of, log_directory};
+
+pub(crate) fn note_repair(blob: BlobId) {
+    metrics::mine().blobs_repaired.add(1);
+    tracing::warn!(%blob, "repaired a damaged blob from another replica; check this disk");
+}
 
 impl Store {
     /// Returns true if the file of a pinned or held blob has an extent with its checksum.
@@ -50,8 +55,7 @@ impl Store {
         };
         for replica in 0..usize::from(REPLICAS_MAX_COUNT) {
             if repair(replica).await.is_some() {
-                metrics::mine().blobs_repaired.add(1);
-                tracing::warn!(blob = %extent.blob, "repaired a damaged blob from another replica; check this disk");
+                note_repair(extent.blob);
                 return true;
             }
         }

@@ -3,6 +3,8 @@
 //! Readers verify only what is read, and nothing that `sendfile` sends. The scrub finds the other damage.
 //! A damaged blob that no other replica has is moved to `damaged/`, where the operator can find it.
 //! From then on, also after a restart, reading it fails and no wrong byte is served.
+//!
+//! With replicas it reads the small files too, which repairs them while another copy exists.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -10,7 +12,9 @@ use std::ops::ControlFlow;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{AssociationId, BlobId, ROOTS, Row, TreeError, TreePath, list_dir, lookup, walk};
+use filegrid_tree::{
+    AssociationId, BlobId, FileRow, ROOTS, Row, TreeError, TreePath, list_dir, lookup, walk,
+};
 
 use super::committer::read_row;
 use super::kv::KvBatch;
@@ -19,6 +23,7 @@ use super::{FileChunk, FileReader, OpenFile, Store, StoreError, blob, log_direct
 use crate::kv::continue_if;
 use crate::limits::{
     CHECKSUM_SLICE_BYTES, INLINE_MAX_BYTES, KNOWN_CONTENTS_MAX_COUNT, SCRUB_LOOK_MAX_COUNT, SCRUB_SAVE_BYTES,
+    SCRUB_SMALL_FILE_BYTES,
 };
 
 /// Result of one step of the scrub.
@@ -37,6 +42,10 @@ pub struct Scrub {
     /// Association and path of the last file that was checked.
     at: Option<(AssociationId, TreePath)>,
     reading: Option<Reading>,
+    /// Small files up to that path that are not read yet.
+    small: Vec<(AssociationId, FileRow)>,
+    /// True if the round ends with these files.
+    has_seen_all: bool,
     unsaved_bytes: u64,
     /// Extents that this round has read. Copies share them, and would delay other associations.
     verified: HashSet<StoredBytes>,
@@ -61,7 +70,7 @@ impl Reading {
 }
 
 impl Store {
-    /// Verifies the next slice of the large files whose committers run on this shard.
+    /// Verifies the next slice of the files whose committers run on this shard.
     ///
     /// # Errors
     ///
@@ -69,6 +78,12 @@ impl Store {
     pub async fn scrub_step(&self, scrub: &mut Scrub) -> Result<ScrubStep, StoreError> {
         if !std::mem::replace(&mut scrub.started, true) {
             scrub.at = self.saved_position()?;
+        }
+        if let Some((association, row)) = scrub.small.pop() {
+            let bytes = row.size.max(SCRUB_SMALL_FILE_BYTES as u64);
+            scrub.unsaved_bytes += bytes;
+            self.scrub_small(association, row).await?;
+            return Ok(ScrubStep::Bytes(bytes));
         }
         let Some(mut reading) = scrub.reading.take() else {
             return self.next_file(scrub);
@@ -86,19 +101,8 @@ impl Store {
             return Ok(ScrubStep::Bytes(0));
         }
         let version = reading.version;
-        let read = match self
-            .scrub_slice(reading.association, &reading.content, reading.at)
-            .await
-        {
-            // Reported in an earlier round of this start.
-            Err(StoreError::Damaged(_)) if self.is_unreadable(version) => 0,
-            Err(StoreError::Damaged(place)) => {
-                tracing::error!(place, "cannot read a file: its content is damaged");
-                self.mark_unreadable(version);
-                0
-            }
-            read => read?,
-        };
+        let read = self.scrub_slice(reading.association, &reading.content, reading.at);
+        let read = self.report_damage(version, read.await)?.unwrap_or(0);
         if read > 0 {
             if let Some((bytes, _)) = reading.extent().filter(|(_, end)| *end == reading.at + read) {
                 if scrub.verified.len() >= KNOWN_CONTENTS_MAX_COUNT {
@@ -111,6 +115,28 @@ impl Store {
             scrub.reading = Some(reading);
         }
         Ok(ScrubStep::Bytes(read))
+    }
+
+    /// Logs a damaged file once in each start, and returns `None` for it.
+    fn report_damage<T>(&self, version: u64, read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+        let Err(StoreError::Damaged(place)) = read else {
+            return read.map(Some);
+        };
+        if !self.is_unreadable(version) {
+            tracing::error!(place, "cannot read a file: its content is damaged");
+            self.mark_unreadable(version);
+        }
+        Ok(None)
+    }
+
+    /// Reads a small file, unless it was deleted meanwhile.
+    async fn scrub_small(&self, association: AssociationId, row: FileRow) -> Result<(), StoreError> {
+        let Some(file) = self.pin_row(association, row)? else {
+            return Ok(());
+        };
+        let content = self.read_pinned(association, &file).for_verification();
+        let read = self.scrub_content(association, &content).await;
+        self.report_damage(file.row.version, read).map(drop)
     }
 
     /// Verifies all large blobs of a reader that was made [for that](FileReader::for_verification).
@@ -130,6 +156,9 @@ impl Store {
 
     /// Finds the next large file. Checks a limited number of entries.
     fn next_file(&self, scrub: &mut Scrub) -> Result<ScrubStep, StoreError> {
+        if std::mem::take(&mut scrub.has_seen_all) {
+            return Ok(ScrubStep::Round);
+        }
         if scrub.unsaved_bytes >= SCRUB_SAVE_BYTES {
             self.save_position(scrub.at.as_ref())?;
             scrub.unsaved_bytes = 0;
@@ -146,7 +175,7 @@ impl Store {
         };
         let view = self.view();
         let (mut looked_at, mut found, mut last) = (0, None, None);
-        let root = TreePath::root();
+        let (root, has_replicas) = (TreePath::root(), self.0.disk.has_replicas());
         walk(
             view.as_ref(),
             association,
@@ -157,6 +186,11 @@ impl Store {
                 let large = row.size() > INLINE_MAX_BYTES as u64 && !row.is_remote();
                 if large {
                     found = Some(TreePath::from_walk(path));
+                } else if has_replicas
+                    && let Ok(Row::File(file)) = row.to_row()
+                    && !file.extents.is_empty()
+                {
+                    scrub.small.push((association, file));
                 }
                 if large || looked_at >= SCRUB_LOOK_MAX_COUNT {
                     last = Some(TreePath::from_walk(path));
@@ -188,7 +222,7 @@ impl Store {
         };
         if scrub.at.is_none() {
             self.save_position(None)?;
-            return Ok(ScrubStep::Round);
+            scrub.has_seen_all = true;
         }
         Ok(ScrubStep::Bytes(0))
     }

@@ -4,8 +4,7 @@ use filegrid_common::registry::GroupChange;
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::sftp::Sftp;
-use filegrid_harness::wire::Wire;
-use filegrid_harness::{Connection, Server, blobs, poll, random_bytes, tus, until};
+use filegrid_harness::{Server, poll, random_bytes, tus, until};
 use serde_json::{Value, json};
 
 use super::{Cluster, assert_files, put_files};
@@ -258,86 +257,4 @@ fn changes_continue_without_the_cluster_and_after_its_restore() {
     }
     assert_files(&cluster.nodes[0], &[1, 2]);
     cluster.wait_for_primary(0);
-}
-
-/// Changes a byte of `/large` on a primary, lets that find the damage, and returns the blob.
-fn damage_and_read(node: &Server, bytes: &[u8]) -> std::path::PathBuf {
-    let blob = blobs(node.data()).pop().unwrap();
-    let file = std::fs::File::options().write(true).open(&blob).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, &[!bytes[500_000]], 500_000).unwrap();
-    file.sync_all().unwrap();
-    // A download over TLS passes through the process, which verifies it.
-    let stream = std::net::TcpStream::connect(("127.0.0.1", node.port_of("https"))).unwrap();
-    let mut download = Connection::new(Wire::secure(stream, &node.data().join("tls/self-made.pem")));
-    download.send(&filegrid_harness::request(
-        &node.token,
-        "GET",
-        "/api/download/single?path=/large",
-        &[("Connection", "close")],
-        b"",
-    ));
-    let _ = std::io::Read::read_to_end(&mut download, &mut Vec::new());
-    blob
-}
-
-#[test]
-fn a_changed_byte_is_repaired_from_a_replica_that_was_away() {
-    let mut cluster = Cluster::replicated(2, &[]);
-    cluster.nodes[0].allow_log("does not match its checksum");
-    cluster.nodes[0].allow_log("damaged");
-    let bytes = random_bytes(1_000_000, 1);
-    cluster.nodes[0].put("/large", &bytes);
-    // A catch-up syncs the rows, by which the next one knows that it need not copy the file.
-    cluster.kill(1);
-    cluster.wait_until(|group| group.in_sync.len() == 1);
-    cluster.nodes[1].start_again();
-    cluster.wait_until(|group| group.in_sync.len() == 2);
-    cluster.kill(1);
-    cluster.wait_until(|group| group.in_sync.len() == 1);
-    damage_and_read(&cluster.nodes[0], &bytes);
-    poll(|| cluster.nodes[0].log().contains("no backup has the right bytes"));
-    cluster.nodes[1].start_again();
-    cluster.wait_until(|group| group.in_sync.len() == 2);
-    assert!(until(200, || cluster.nodes[0].get("/large")).body == bytes);
-}
-
-#[test]
-fn a_changed_byte_is_repaired_from_the_backup() {
-    let mut cluster = Cluster::replicated(2, &[]);
-    cluster.nodes[0].expect_log("repaired a damaged blob from another replica");
-    cluster.nodes[0].allow_log("does not match its checksum");
-    cluster.nodes[0].allow_log("damaged");
-    let (node, bytes) = (&cluster.nodes[0], random_bytes(1_000_000, 1));
-    node.put("/large", &bytes);
-    let blob = damage_and_read(node, &bytes);
-    // Two readers may find and repair the same damage.
-    cluster.wait_until(|_| {
-        !node
-            .probe("/metrics")
-            .text()
-            .contains("\nfilegrid_blobs_repaired_total 0\n")
-    });
-    assert_eq!(std::fs::read(&blob).unwrap()[500_000], bytes[500_000]);
-    assert!(until(200, || node.get("/large")).body == bytes);
-}
-
-#[test]
-fn a_backup_finds_its_changed_byte_and_catches_up() {
-    let mut cluster = Cluster::replicated(2, &[]);
-    cluster.nodes[1].expect_log("is damaged: it does not match its checksum");
-    let bytes = random_bytes(1_000_000, 1);
-    cluster.nodes[0].put("/large", &bytes);
-    // A catch-up syncs the rows. Without the row of the file, the next one would copy it anyway.
-    cluster.kill(1);
-    cluster.wait_until(|group| group.in_sync.len() == 1);
-    cluster.nodes[1].start_again();
-    cluster.wait_until(|group| group.in_sync.len() == 2);
-    cluster.kill(1);
-    let blob = blobs(cluster.nodes[1].data()).pop().unwrap();
-    let file = std::fs::File::options().write(true).open(&blob).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, &[!bytes[500_000]], 500_000).unwrap();
-    cluster.nodes[1].start_again();
-    cluster.wait_until(|_| std::fs::read(&blob).is_ok_and(|stored| stored[500_000] == bytes[500_000]));
-    let metrics = cluster.nodes[1].probe("/metrics").text();
-    assert!(metrics.contains("\nfilegrid_replica_conflicts_total 1\n"));
 }

@@ -1,5 +1,6 @@
 //! Tests of groups: copies of every file on several nodes, and failover.
 
+mod damage;
 mod failover;
 mod moves;
 mod operations;

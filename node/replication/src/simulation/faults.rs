@@ -8,7 +8,9 @@ use filegrid_base::clock;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_store::disk::Disk as _;
 use filegrid_store::disk::sim::Faults;
-use filegrid_store::kv::{KvBatch, KvStore as _};
+use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
+use filegrid_store::{StoredBlob, blobs_after, large_blob_path};
+use filegrid_tree::Id;
 
 use super::process::{DATA, LOW_WATER_BYTES};
 use super::run::{Run, Verdict, operate};
@@ -46,13 +48,15 @@ pub(super) enum Fault {
     CutAt(Trap),
     /// A blob of a backup changes or vanishes, or its rows change.
     Decay,
+    /// A blob of the primary changes while the backup is away, which may lack its row.
+    DecayOfPrimary,
     /// Many faults that overlap. None of them destroys a disk.
     Storm,
 }
 
 use Fault::{
-    Blackout, CutAt, Decay, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk, MembersAway, OlderDisk,
-    OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
+    Blackout, CutAt, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk,
+    MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
 };
 
 impl Fault {
@@ -86,6 +90,7 @@ impl Run {
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
             Decay => self.decay().await?,
+            DecayOfPrimary => self.decay_primary().await?,
             _ => {
                 let count = |text| world().trace.count(text);
                 let (transfers, catch_ups) = (count(TRANSFER), count(CATCH_UP));
@@ -160,7 +165,7 @@ impl Run {
                     self.switched_off.remove(&node);
                 }
             }
-            Pause | OlderDisk | Blackout | CutAt(_) | Decay | Storm => {}
+            Pause | OlderDisk | Blackout | CutAt(_) | Decay | DecayOfPrimary | Storm => {}
         }
     }
 
@@ -268,10 +273,32 @@ impl Run {
         // No upload may replace the damaged file.
         self.clients.is_resting.set(true);
         self.pass(Duration::from_millis(1500)).await;
-        damage(node);
+        match below(4) {
+            0 => add_row(node),
+            kind => damage_blob(node, kind == 1),
+        }
         self.damaged_count += 1;
         self.wait("no backup has noticed its damage", 2 * ANSWER_MAX, |_| {
             reports() > before
+        })
+        .await?;
+        self.clients.is_resting.set(false);
+        Ok(())
+    }
+
+    /// Damages the primary, whose bytes the catch-up of its backup must not take, and waits for the repair.
+    async fn decay_primary(&mut self) -> Verdict {
+        let (node, world) = (self.backup(), world());
+        self.clients.is_resting.set(true);
+        self.pass(Duration::from_millis(1500)).await;
+        self.switch_off(node, true).await;
+        let repairs = || world.trace.count("repaired a damaged blob");
+        let before = repairs();
+        damage_blob(self.group().primary, false);
+        self.pass(Duration::from_millis(500)).await;
+        self.switched_off.remove(&node);
+        self.wait("the primary has not repaired its blob", 6 * ANSWER_MAX, |_| {
+            repairs() > before
         })
         .await?;
         self.clients.is_resting.set(false);
@@ -291,8 +318,8 @@ async fn stop_clock(node: u64) {
     }
 }
 
-/// Changes or removes a blob of the group on a node, or adds a row.
-fn damage(node: u64) {
+/// Returns the directory and the tree of the group's replica on a node.
+fn replica_on(node: u64) -> (PathBuf, MemoryStore) {
     let world = world();
     let root = match node {
         GROUP => PathBuf::from(DATA),
@@ -300,21 +327,35 @@ fn damage(node: u64) {
     };
     world.running.set(node);
     let index = crate::system::fs::read(root.join("tree")).unwrap();
-    let storage = world.machine(node).storage.borrow();
-    let tree = &storage.trees[usize::from_le_bytes(index.try_into().unwrap())];
-    let is_used = |path: &Path| crate::catch_up::is_published(tree.snapshot().as_ref(), path);
-    let blobs = storage
-        .disk
-        .files(|path| path.starts_with(root.join("shard-00/blobs")));
-    let blob = blobs.into_iter().find(|(path, _)| is_used(path));
     world.running.set(0);
-    match blob.filter(|_| below(2) == 0) {
-        Some((path, _)) if below(2) == 0 => futures::executor::block_on(storage.disk.remove(&path)).unwrap(),
-        Some((path, _)) => storage.disk.flip_bit(&path, 3),
-        None => {
-            let mut batch = KvBatch::default();
-            batch.put(b"zz".to_vec(), Vec::new());
-            tree.write(batch).unwrap();
+    let trees = &world.machine(node).storage.borrow().trees;
+    (
+        root,
+        trees[usize::from_le_bytes(index.try_into().unwrap())].clone(),
+    )
+}
+
+fn add_row(node: u64) {
+    let mut batch = KvBatch::default();
+    batch.put(b"zz".to_vec(), Vec::new());
+    replica_on(node).1.write(batch).unwrap();
+}
+
+/// Changes a bit of a random blob on a node. If it has a file of its own, that may vanish instead.
+fn damage_blob(node: u64, removes_file: bool) {
+    let ((root, tree), world) = (replica_on(node), world());
+    let (blobs, _) = blobs_after(tree.snapshot().as_ref(), Id([0; 16]), usize::MAX).unwrap();
+    let (blob, log) = (choose(&blobs), root.join("shard-00"));
+    world.trace.add(format_args!("damage of {blob:?} on {node}"));
+    let disk = &world.machine(node).storage.borrow().disk;
+    match blob {
+        StoredBlob::Large(blob) if removes_file => {
+            futures::executor::block_on(disk.remove(&large_blob_path(&log, blob))).unwrap();
+        }
+        StoredBlob::Large(blob) => disk.flip_bit(&large_blob_path(&log, blob), 3),
+        StoredBlob::Inline(record) => {
+            let bit = 8 * record.offset() + below(8 * record.length() as u64);
+            disk.flip_bit(&log.join("log").join(record.segment()), bit);
         }
     }
 }

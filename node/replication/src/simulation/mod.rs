@@ -62,6 +62,15 @@ fn groups_lose_nothing_and_answer_in_time() {
 }
 
 #[test]
+fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
+    play_all(seeds(6), |seed| {
+        if let (trace, Err(broken)) = play(seed, None, &[Fault::DecayOfPrimary]) {
+            panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
+        }
+    });
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     play_all(0..2, |seed| {
         let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));

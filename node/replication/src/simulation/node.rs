@@ -13,6 +13,7 @@ use filegrid_cluster::shipping::LogShipper;
 use filegrid_meta::cluster_state::Start;
 use filegrid_store::disk::Disk;
 use filegrid_store::log::{Durability, LogOptions};
+use filegrid_store::scrub::{Scrub, ScrubStep};
 use filegrid_store::{
     AllPins, Committer, CommitterOptions, NodeState, Shared, Spawn, StartNumbers, Store, UploadLocks,
     collect_garbage, log_directory, sweep,
@@ -237,9 +238,24 @@ async fn maintain(store: &Store, committer: &Rc<Committer>, shared: &Shared, ter
             let _ = collect_garbage(committer, run).await;
         }
     };
+    let scrub = async {
+        let mut scrub = Scrub::default();
+        loop {
+            let step = store.scrub_step(&mut scrub).await;
+            sleep(Duration::from_millis(
+                if matches!(step, Ok(ScrubStep::Bytes(_))) {
+                    5
+                } else {
+                    15_000
+                },
+            ))
+            .await;
+        }
+    };
     tokio::select! {
         biased;
         () = watch => {}
+        () = scrub => {}
         () = collect => {}
     }
 }

@@ -11,8 +11,9 @@ use super::events::EventRows;
 use super::queue::Queued;
 use crate::StoreError;
 use crate::blob_index::BlobLocation;
-use crate::limits::BATCH_TARGET_BYTES;
+use crate::limits::{BATCH_TARGET_BYTES, REPAIRS_WAITING_MAX_COUNT};
 use crate::log::{NewRecord, RecordKind, RecordLocation, SegmentInfo, WritePriority};
+use crate::repair::note_repair;
 
 /// ID of a blob, and the payload of its record.
 type Copied = (BlobId, Vec<u8>);
@@ -79,6 +80,28 @@ impl Committer {
             }
         }
         Ok(moved + self.relocate(blobs).await?)
+    }
+
+    /// Notes the right payload of a damaged record. If too many wait, the next read repeats the request.
+    pub(crate) fn request_repair(&self, blob: BlobId, place: RecordLocation, payload: Vec<u8>) {
+        let mut repairs = self.repairs.borrow_mut();
+        if repairs.len() < REPAIRS_WAITING_MAX_COUNT {
+            repairs.insert(blob, (place, payload));
+        }
+    }
+
+    /// Writes copies of the damaged records. A write in place could hit a segment that is being recycled.
+    pub(super) async fn repair_records(&self) -> Result<(), StoreError> {
+        for (blob, (place, payload)) in self.repairs.take() {
+            if self.is_needed_at(blob, place)? {
+                match self.relocate(vec![(blob, payload)]).await {
+                    // Recycling must go on. The next read repeats the request.
+                    Err(StoreError::Full) => break,
+                    moved => moved.map(|_| note_repair(blob))?,
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if a file or a pin needs the record of a blob at this location.

@@ -121,6 +121,7 @@ impl Committer {
     /// If the tree cannot be persisted, which fences the log, or the copies cannot be written.
     pub(crate) async fn reclaim(self: &Rc<Self>) -> Result<(), StoreError> {
         self.check_writable(WritePriority::Reclaim)?;
+        self.repair_records().await?;
         if !self.recheck_segments.replace(false) {
             return Ok(());
         }

@@ -31,7 +31,7 @@ mod shares;
 mod upload_resource;
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ use self::queue::Queued;
 use self::residence::Residences;
 use super::event_log::EventSignal;
 use super::kv::KvStore;
-use super::log::{Log, Position};
+use super::log::{Log, Position, RecordLocation};
 use super::pins::{AllPins, PinSet, Pins};
 use super::resumable::ResumableIndex;
 use super::usage::{QuotaCheck, UsageTable};
@@ -226,6 +226,8 @@ pub struct Committer {
     recheck_segments: Cell<bool>,
     /// Generations of the segments that compaction has processed.
     compacted: RefCell<HashSet<u64>>,
+    /// Damaged records of inline blobs, with the payloads that other replicas have.
+    repairs: RefCell<BTreeMap<BlobId, (RecordLocation, Vec<u8>)>>,
     /// Number of checks in a row that found pinned records, by generation of the segment.
     pinned: RefCell<HashMap<u64, u32>>,
     fenced: Cell<bool>,

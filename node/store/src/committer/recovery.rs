@@ -94,7 +94,6 @@ impl Committer {
         let uploads = ResumableIndex::read(rows.snapshot().as_ref(), &is_own)?;
         let stored = StoredAssociations::read(rows.snapshot().as_ref(), &is_own)?;
         let mut replay = Replay::new((node, number), Arc::clone(&rows), start, uploads, stored);
-        let from = replay.position;
         // After a power cut the tree may have changes that a relaxed log has lost.
         let may_lack_changes = closed.is_none() && options.durability == Durability::Relaxed;
         let mut recovered = Recovered::read(
@@ -102,7 +101,7 @@ impl Committer {
             directory.join("log"),
             options,
             closed,
-            from,
+            replay.position,
             &live,
             &mut |replayed| replay.add(&replayed),
         )
@@ -160,6 +159,7 @@ impl Committer {
             cannot_remove: Cell::new(false),
             recheck_segments: Cell::new(true),
             compacted: RefCell::default(),
+            repairs: RefCell::default(),
             pinned: RefCell::default(),
             fenced: Cell::new(false),
             closing: Cell::new(false),

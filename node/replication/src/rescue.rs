@@ -1,0 +1,107 @@
+//! Keeps a catch-up from replacing intact bytes by damaged ones of the primary. Everything here blocks.
+//!
+//! The rows of the primary decide what is intact: those of the learner may lack its last files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_store::{
+    Fingerprint, Fingerprints, StoredBlob, blob_named, blobs_after, extents_of, generation_of,
+};
+use filegrid_tree::{Extent, Id, View};
+
+use crate::file_ops::{Files, sync_parent};
+use crate::limits::{CHUNK_BYTES, SCRUB_STEP_COUNT};
+use crate::system::fs::{self, File};
+
+/// Returns true if a file is a large blob with a fingerprint, and is whole and durable.
+pub(crate) fn is_intact_blob(view: &dyn View, directory: &Path, name: &str, wanted: Fingerprint) -> bool {
+    let Some(extents) = blob_named(name).and_then(|blob| extents_of(view, blob)) else {
+        return false;
+    };
+    let fingerprints = Fingerprints::new(view, &Files, directory);
+    fingerprints.is_ok_and(|all| all.of(name) == Some(wanted))
+        && verify_and_sync(&directory.join(name), &extents).unwrap_or(false)
+}
+
+/// Returns false unless the extents match, and leave out no bytes that another file might use.
+fn verify_and_sync(path: &Path, extents: &[Extent]) -> io::Result<bool> {
+    let (file, mut end, mut buffer) = (File::open_to_write(path)?, 0, vec![0; CHUNK_BYTES]);
+    let reader = File::open(path)?;
+    for extent in extents {
+        if extent.offset != end {
+            return Ok(false);
+        }
+        end += extent.length;
+        let mut sum = crc32fast::Hasher::new();
+        for offset in (extent.offset..end).step_by(CHUNK_BYTES) {
+            buffer.resize(
+                usize::try_from(end - offset).map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES)),
+                0,
+            );
+            let read = reader.read_at(&mut buffer, offset)?;
+            sum.update(buffer.get(..read).unwrap_or_default());
+        }
+        if sum.finalize() != extent.crc32 {
+            return Ok(false);
+        }
+    }
+    file.sync()?;
+    sync_parent(path)?;
+    Ok(file.size()? <= end.next_multiple_of(BLOCK_BYTES as u64))
+}
+
+/// Segment of the old state that the switch would replace or remove.
+pub(crate) struct OldSegment {
+    pub path: PathBuf,
+    /// File that replaces it; `None` if the primary lacks the segment.
+    pub staged: Option<PathBuf>,
+}
+
+/// Copies each record that only an old segment has intact to the staged one.
+///
+/// Returns the segments without a staged one that have such a record.
+pub(crate) fn rescue_records<'s>(
+    view: &dyn View,
+    segments: &'s [OldSegment],
+) -> io::Result<BTreeSet<&'s Path>> {
+    let (mut by_use, mut needed) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+    for segment in segments {
+        let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
+        if let Some(generation) = generation_of(&Files, &segment.path) {
+            by_use
+                .entry((name.into_owned(), generation))
+                .or_default()
+                .push(segment);
+        }
+    }
+    let mut next = (!by_use.is_empty()).then_some(Id([0; 16]));
+    while let Some(after) = next {
+        let blobs;
+        (blobs, next) = blobs_after(view, after, SCRUB_STEP_COUNT).map_err(io::Error::other)?;
+        for blob in blobs {
+            let StoredBlob::Inline(record) = blob else {
+                continue;
+            };
+            for OldSegment { path, staged } in by_use
+                .get(&(record.segment(), record.generation()))
+                .into_iter()
+                .flatten()
+            {
+                if staged
+                    .as_ref()
+                    .is_none_or(|staged| record.read(&Files, staged).is_err())
+                    && let Ok(bytes) = record.read(&Files, path)
+                {
+                    match staged {
+                        Some(staged) => fs::write(staged, record.offset(), &bytes, true)?,
+                        None => drop(needed.insert(path.as_path())),
+                    }
+                }
+            }
+        }
+    }
+    Ok(needed)
+}
