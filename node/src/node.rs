@@ -215,6 +215,7 @@ impl Node {
         context.webhooks.thread.close();
         context.lifecycle.thread.stop();
         let _ = context.drain.set(drain);
+        context.registry.note_stop();
         context.stop.store(true, Ordering::Release);
         self.sftp.stop_listening();
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];

@@ -4,7 +4,7 @@
 //! cluster, this is its own registry.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -40,6 +40,7 @@ pub struct RegistryCache {
     host: OnceLock<u64>,
     /// Right to serve the group, if that may have other replicas.
     primary: OnceLock<Arc<dyn Primary>>,
+    is_stopping: AtomicBool,
     /// Maximum time without contact to the cluster in which the node accepts changes and logins.
     contact_timeout_ms: AtomicI64,
     /// Held during a rewrite of the copy on disk. Lock it before `saved`.
@@ -70,6 +71,7 @@ impl RegistryCache {
             node: AtomicU64::new(0),
             host: OnceLock::new(),
             primary: OnceLock::new(),
+            is_stopping: AtomicBool::new(false),
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
             saved: Mutex::new(Saved { copy, confirmed_ms }),
@@ -98,6 +100,18 @@ impl RegistryCache {
     pub fn host(&self) -> u64 {
         let host = self.host.get().copied();
         host.unwrap_or_else(|| self.node.load(Ordering::Acquire))
+    }
+
+    /// Notes that this node has begun to stop.
+    pub fn note_stop(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+    }
+
+    /// Returns true if this node stops to make room for the primary of its own group.
+    #[must_use]
+    pub fn makes_room_for(&self, group: u64) -> bool {
+        let is_own = group == self.host() && self.current().serving_node(group) == group;
+        is_own && self.is_stopping.load(Ordering::Acquire)
     }
 
     /// Checks that no other replica can have become primary, as far as the monotonic clock tells.

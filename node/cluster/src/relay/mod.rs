@@ -10,11 +10,13 @@ mod connection_pool;
 mod node_dialer;
 mod sessions;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_net::GroupPreface;
+use futures::future::{Either, select};
 
 use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT};
 
@@ -64,9 +66,21 @@ async fn dial_primary<T, P: Future, D: Future<Output = Result<T, String>>>(
 ) -> Result<T, String> {
     let deadline = clock::monotonic() + FAILOVER_WAIT;
     loop {
-        match dial().await {
-            Err(_) if may_fail_over(registry, home) && clock::monotonic() < deadline => {}
-            dialed => return dialed,
+        // The primary begins when this node has ended, and that waits for its requests.
+        if registry.makes_room_for(home) {
+            return Err("its primary is about to start here".to_owned());
+        }
+        let node = registry.current().serving_node(home);
+        // A lost machine does not refuse connections.
+        let has_changed = async {
+            while registry.current().serving_node(home) == node && !registry.makes_room_for(home) {
+                pause(FAILOVER_POLL).await;
+            }
+        };
+        match select(pin!(dial()), pin!(has_changed)).await {
+            Either::Left((Err(_), _)) if may_fail_over(registry, home) && clock::monotonic() < deadline => {}
+            Either::Left((dialed, _)) => return dialed,
+            Either::Right(_) => continue,
         }
         pause(FAILOVER_POLL).await;
     }
