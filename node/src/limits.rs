@@ -66,4 +66,4 @@ pub(crate) const MOVE_DRAIN_MAX: Duration = Duration::from_secs(5);
 pub(crate) const MOVE_QUIET: Duration = Duration::from_millis(250);
 
 /// Time for the last round of a move, after which the source serves its clients again.
-pub(crate) const MOVE_FROZEN_MAX: Duration = Duration::from_secs(10);
+pub(crate) const MOVE_FROZEN_MAX: Duration = Duration::from_secs(5);
