@@ -10,9 +10,9 @@ import rust
 from needs import ROOT, TARGET, search_path
 from tally import Tally
 
-# Sizes of randomised tests. Plain `cargo test` uses smaller ones.
-SIZES = {"FILEGRID_SEEDS": "400", "FILEGRID_PARAMIKO_MIB": "256"}
-LONG_SIZES = {"FILEGRID_CRASH_ROUNDS": "100", "FILEGRID_HANDSHAKES": "5000"}
+# Sizes of tests. Plain `cargo test` uses smaller ones. Many tests wait for timers, so a further thread fills the cores.
+SIZES = {"FILEGRID_PARAMIKO_MIB": "256", "RUST_TEST_THREADS": str(len(os.sched_getaffinity(0)) + 1)}
+LONG_SIZES = {"FILEGRID_SEEDS": "400", "FILEGRID_CRASH_ROUNDS": "100", "FILEGRID_HANDSHAKES": "5000"}
 
 
 def main() -> int:
