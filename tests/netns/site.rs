@@ -376,6 +376,8 @@ impl Volume {
 
     pub(crate) fn clear(&self) {
         std::fs::remove_file(self.0.join("filling")).unwrap();
+        // The next fault may drop what is not synced.
+        std::fs::File::open(&self.0).unwrap().sync_all().unwrap();
     }
 
     /// Lets all writes fail, and drops those that are not synced.
