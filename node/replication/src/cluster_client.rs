@@ -72,6 +72,10 @@ impl ClusterClient {
 
     /// Proposes a command for a version of a group, and requests the overview. Only that tells the outcome.
     pub(crate) async fn propose(&self, group: u64, version: u64, command: ReplicaCommand) {
+        // A node that can send but not receive would remove its backups, and then serve nobody.
+        if !self.is_reachable() {
+            return self.tick().await;
+        }
         let change = GroupChange::Replica {
             node: self.node,
             version,

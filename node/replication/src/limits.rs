@@ -63,7 +63,7 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for which the successor waits for the replicas that can stay in sync. Clients wait too.
 pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Age of the overview beyond which a primary keeps its role: a transfer needs the members.
+/// Age of the overview beyond which a node proposes nothing, and a primary keeps its role.
 pub(crate) const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(750);
 
 /// Time beyond its drain after which a primary that stops no longer waits for its backups.

@@ -33,6 +33,8 @@ pub(super) enum Fault {
     Isolation,
     /// One link carries nothing in one direction.
     OneWayCut,
+    /// A node can send, but receives nothing.
+    Deafness,
     MembersAway,
     Drain,
     FullDisk,
@@ -55,7 +57,7 @@ pub(super) enum Fault {
 }
 
 use Fault::{
-    Blackout, CutAt, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk,
+    Blackout, CutAt, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk,
     MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
 };
 
@@ -132,6 +134,10 @@ impl Run {
                 fail_at: soon,
                 ..healthy()
             }),
+            Deafness => {
+                let others = NODES.into_iter().chain([MEMBERS]).filter(|other| *other != node);
+                world.cuts.borrow_mut().extend(others.map(|other| (other, node)));
+            }
             Stop => self
                 .processes
                 .get(&node)

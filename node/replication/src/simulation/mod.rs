@@ -71,6 +71,15 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 }
 
 #[test]
+fn a_backup_replaces_a_primary_that_only_sends() {
+    play_all(seeds(4), |seed| {
+        if let (trace, Err(broken)) = play(seed, None, &[Fault::Deafness]) {
+            panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
+        }
+    });
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     play_all(0..2, |seed| {
         let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));
