@@ -20,6 +20,8 @@ const _: () = assert!(
         && LEASE.as_millis() < PRIMARY_SILENCE_MAX.as_millis()
 );
 
+/// Time for which a removal waits for an error of the own disk. It must come before the lease ends.
+pub(crate) const DISK_PROBE_WAIT: Duration = Duration::from_millis(200);
 /// Silence of a learner after which its catch-up ends. No client waits for it.
 pub(crate) const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(15);
 

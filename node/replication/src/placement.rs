@@ -64,8 +64,17 @@ pub(crate) fn find_all(options: &ReplicaOptions) -> Result<Stored, String> {
     Ok(stored)
 }
 
+/// Returns true if the disk of a directory stores no file, although nothing is used up. Blocks.
+pub(crate) fn has_failed(directory: &Path, group: u64) -> bool {
+    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
+    probe(directory, group).is_err_and(|error| {
+        !matches!(error.kind(), OutOfMemory | QuotaExceeded | StorageFull)
+            && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+    })
+}
+
 /// Checks that the disk of a directory stores a file. Blocks.
-pub(crate) fn probe(directory: &Path, group: u64) -> io::Result<()> {
+fn probe(directory: &Path, group: u64) -> io::Result<()> {
     let path = directory.join(format!("probe-{group:016x}"));
     fs::replace(&path, b"")?;
     fs::remove_file(&path)

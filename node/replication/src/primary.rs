@@ -16,17 +16,16 @@ use tokio::time::{sleep, timeout};
 
 use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
-    CLOSE_TIMEOUT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX, STOP_GRACE, TICK,
-    TRANSFER_DRAIN, TRANSFER_TIMEOUT,
+    CLOSE_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX,
+    STOP_GRACE, TICK, TRANSFER_DRAIN, TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
 use crate::replica::Replica;
 use crate::replicator::Replicator;
 use crate::rules::{Contact, Situation};
-use crate::staging;
 use crate::system::blocking;
 use crate::term::{Progress, Term};
-use crate::{since, system};
+use crate::{placement, since, staging, system};
 
 /// Time for which the node that has created a group must be current before it gets the role back.
 #[derive(Default)]
@@ -63,6 +62,7 @@ pub(crate) struct Lead {
     /// True once the cluster has given the epoch to this start.
     is_claimed: Cell<bool>,
     is_deposed: Cell<bool>,
+    has_failed_disk: Cell<bool>,
     progress: Arc<Progress>,
     /// Lets the starting node serve; `None` if it never may.
     opener: RefCell<Option<watch::Sender<bool>>>,
@@ -100,6 +100,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
         id: replica.id(),
         is_claimed: Cell::new(is_claimed),
         is_deposed: Cell::new(false),
+        has_failed_disk: Cell::new(false),
         progress: Arc::default(),
         opener: RefCell::new(Some(opener)),
         peers: RefCell::default(),
@@ -290,6 +291,9 @@ impl Lead {
             if let Err(error) = shared.options.runner.check(replica.group) {
                 return End::Failure(error);
             }
+            if self.has_failed_disk.get() {
+                return End::Failure(format!("cannot write to {}", replica.directory().display()));
+            }
             if shared.stop.is_stopped() {
                 return End::Exit;
             }
@@ -336,10 +340,25 @@ impl Lead {
             match command {
                 // The ID must be durable before the cluster knows it.
                 Some((0, _)) if !replica.store(None).await => shared.cluster.tick().await,
+                Some((_, ReplicaCommand::RemoveInSync(_))) if !self.may_remove().await => {
+                    shared.cluster.tick().await;
+                }
                 Some((version, command)) => shared.cluster.propose(replica.group, version, command).await,
                 None => shared.cluster.tick().await,
             }
         }
+    }
+
+    /// Returns false if the own disk has failed, which breaks the connections to backups too.
+    async fn may_remove(&self) -> bool {
+        if !self.replica.shared.cluster.is_reachable() {
+            return false;
+        }
+        let (directory, group) = (self.replica.directory(), self.replica.group);
+        let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
+        let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)));
+        self.has_failed_disk.set(self.has_failed_disk.get() || has_failed);
+        !has_failed
     }
 
     /// Acts on the configuration. Returns the next command, with the version that it is for.

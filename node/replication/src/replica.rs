@@ -221,8 +221,7 @@ impl Replica {
         }
         let shelves = placement::shelves(options);
         let has_better = blocking(move || {
-            let has_failed = placement::probe(&directory, group)
-                .is_err_and(|error| error.kind() != io::ErrorKind::StorageFull);
+            let has_failed = placement::has_failed(&directory, group);
             Ok(has_failed && placement::choose(&shelves, group)? != directory)
         });
         if has_better.await.unwrap_or(false) && is_learner() {

@@ -40,6 +40,8 @@ pub(super) enum Fault {
     FullDisk,
     /// One write or sync returns an error.
     DiskError,
+    /// The disk of a primary dies while it waits for its backup.
+    DeadDisk,
     StalledDisk,
     LostDisk,
     /// The disk is replaced by an earlier snapshot.
@@ -57,8 +59,8 @@ pub(super) enum Fault {
 }
 
 use Fault::{
-    Blackout, CutAt, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill, LostDisk,
-    MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
+    Blackout, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill,
+    LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
 };
 
 impl Fault {
@@ -91,6 +93,7 @@ impl Run {
             OlderDisk => self.return_to_older_disk(node).await,
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
+            DeadDisk => self.break_disk_and_link().await?,
             Decay => self.decay().await?,
             DecayOfPrimary => self.decay_primary().await?,
             _ => {
@@ -171,8 +174,29 @@ impl Run {
                     self.switched_off.remove(&node);
                 }
             }
-            Pause | OlderDisk | Blackout | CutAt(_) | Decay | DecayOfPrimary | Storm => {}
+            Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | Decay | DecayOfPrimary | Storm => {}
         }
+    }
+
+    async fn break_disk_and_link(&mut self) -> Verdict {
+        let (primary, backup) = (self.group().primary, self.backup());
+        world()
+            .cuts
+            .borrow_mut()
+            .extend([(primary, backup), (backup, primary)]);
+        self.pass(Duration::from_secs(1)).await;
+        let begun = clock::monotonic();
+        while self.clients.answered.get() < Some(begun) {
+            if clock::monotonic() - begun > ANSWER_MAX {
+                return Err("no backup has replaced a primary with a dead disk".to_owned());
+            }
+            world().machine(primary).storage.borrow().disk.set_faults(Faults {
+                fail_at: Some(1),
+                ..healthy()
+            });
+            self.pass(Duration::from_millis(1)).await;
+        }
+        Ok(())
     }
 
     /// Ends the faults of a node.

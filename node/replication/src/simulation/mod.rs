@@ -71,9 +71,9 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 }
 
 #[test]
-fn a_backup_replaces_a_primary_that_only_sends() {
+fn a_primary_that_cannot_serve_removes_no_backup() {
     play_all(seeds(4), |seed| {
-        if let (trace, Err(broken)) = play(seed, None, &[Fault::Deafness]) {
+        if let (trace, Err(broken)) = play(seed, None, &[Fault::Deafness, Fault::DeadDisk]) {
             panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
         }
     });
