@@ -157,3 +157,93 @@ fn each_page_shows_the_directory_as_it_is_then() {
     );
     assert_eq!((names(&page), &page["total"]), (vec!["b", "a"], &json!(7)));
 }
+
+/// Returns the paths that a search finds, with the number of its pages.
+fn search(server: &Server, token: &str, mut body: Value) -> (Vec<String>, usize) {
+    body["recursive"] = true.into();
+    let mut paths = Vec::new();
+    for count in 1.. {
+        let page = server.json(token, "/api/list/entries", &body).json();
+        assert_eq!(page.get("total"), Some(&Value::Null), "{page}");
+        let items = page["items"].as_array().unwrap().iter();
+        paths.extend(items.map(|item| item["path"].as_str().unwrap().to_owned()));
+        if page["cursor"].is_null() {
+            return (paths, count);
+        }
+        body["cursor"] = page["cursor"].clone();
+    }
+    unreachable!()
+}
+
+#[test]
+fn a_search_finds_names_at_any_depth_below_the_root() {
+    let server = Server::start();
+    for path in [
+        "/a/1.csv",
+        "/a/b.csv/2.csv",
+        "/a/b.csv/3.txt",
+        "/a/c/d/4.csv",
+        "/a.csv",
+        "/e/5.csv",
+    ] {
+        server.put(path, b"x");
+    }
+    let below = ["/a/1.csv", "/a/b.csv", "/a/b.csv/2.csv", "/a/c/d/4.csv"];
+    let (all, _) = search(&server, &server.token, json!({"match": "*.csv"}));
+    assert_eq!(all, [&below[..], &["/a.csv", "/e/5.csv"]].concat());
+    let (paged, count) = search(
+        &server,
+        &server.token,
+        json!({"path": "/a", "match": "*.csv", "limit": 1}),
+    );
+    assert_eq!((paged, count), (below.map(str::to_owned).to_vec(), 5));
+
+    let rooted = server.user("file.list", "/a");
+    let (inside, _) = search(&server, &rooted, json!({"match": "*.csv", "limit": 2}));
+    assert_eq!(inside, below.map(|path| &path[2..]));
+    for cursor in ["r./..", "r./../e", "r./", "r.//", "r./c/../../a.csv"] {
+        let (found, _) = search(&server, &rooted, json!({"match": "*.csv", "cursor": cursor}));
+        assert!(
+            found.iter().all(|path| inside.contains(path)),
+            "{cursor}: {found:?}"
+        );
+    }
+    let without_root = server.user("file.list", "/new");
+    assert_eq!(search(&server, &without_root, json!({})), (Vec::new(), 1));
+
+    let reader = server.user("file.read", "/");
+    for (token, status, body) in [
+        (&reader, 403, json!({"recursive": true})),
+        (&rooted, 404, json!({"recursive": true, "path": "/e"})),
+        (&rooted, 400, json!({"recursive": true, "sort": "size"})),
+        (&rooted, 400, json!({"recursive": true, "descending": true})),
+        (&rooted, 400, json!({"recursive": true, "cursor": "n.1.0.a"})),
+        (
+            &rooted,
+            400,
+            json!({"recursive": true, "cursor": format!("r./{}", "a".repeat(256))}),
+        ),
+    ] {
+        assert_eq!(
+            server.json(token, "/api/list/entries", &body).status,
+            status,
+            "{body}"
+        );
+    }
+}
+
+#[test]
+fn a_search_continues_after_an_entry_that_is_gone() {
+    let server = Server::start();
+    for path in ["/a/b/x", "/a/b/y", "/a/c/x"] {
+        server.put(path, b"");
+    }
+    let first = list(&server, json!({"recursive": true, "match": "x", "limit": 1}));
+    server.call("/api/delete", json!({"Filelist": ["/a/b"]}));
+    let (rest, _) = search(
+        &server,
+        &server.token,
+        json!({"match": "x", "cursor": first["cursor"]}),
+    );
+    assert_eq!(rest, ["/a/c/x"]);
+}

@@ -178,6 +178,21 @@ async function checkStates(page, folderName) {
   await page.getByRole("link", { name: "Files", exact: true }).click();
 }
 
+/** Searches from the top for a file in a folder, and opens it. */
+async function searchFile(page) {
+  await page.getByRole("searchbox").fill("no such name");
+  await press(page, "Search subfolders");
+  const dialog = page.getByRole("dialog");
+  await dialog.getByText("No name contains").waitFor();
+  await dialog.getByLabel("Name").fill("ONERROR");
+  await dialog.getByText("1 item found").waitFor();
+  await checkState(page, "search");
+  await dialog.getByRole("link", { name: HOSTILE }).click();
+  await page.getByText("<script>window.hacked=1</script>").waitFor();
+  await page.keyboard.press("Escape");
+  await page.getByRole("navigation", { name: "Navigation" }).getByRole("link", { name: "Files", exact: true }).click();
+}
+
 /** Runs an action that downloads the folder, and compares the archive with it. Its paths begin at `base`. */
 async function compareArchive(page, folder, base, click) {
   const [download] = await Promise.all([page.waitForEvent("download"), click()]);
@@ -283,6 +298,7 @@ await withBrowser(async (browser) => {
   await second.getByRole("link", { name: folderName, exact: true }).waitFor();
   await second.close();
   await checkStates(page, folderName);
+  await searchFile(page);
 
   await row(page, folderName).getByRole("checkbox").click({ force: true });
   await compareArchive(page, folder, directory, () => press(page, "Download"));

@@ -42,6 +42,10 @@ pub(crate) const MISSING_OBJECTS_PAGE_COUNT: usize = 1000;
 pub(crate) const ADMIN_PAGE_MAX_COUNT: usize = 500;
 /// Maximum number of entries on a page of `/api/list/entries`: some 300 KiB.
 pub(crate) const ENTRIES_PAGE_MAX_COUNT: usize = 1000;
+/// Entries that one page of a search reads, part of the API contract.
+pub(crate) const SEARCH_READ_MAX_COUNT: usize = 200_000;
+/// Length of the found paths after which a page of a search ends.
+pub(crate) const SEARCH_PATHS_MAX_BYTES: usize = 256 << 10;
 
 /// Events on one page of the change feed, part of the API contract.
 pub(crate) const EVENTS_PAGE_MAX_COUNT: usize = 1000;

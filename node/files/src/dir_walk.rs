@@ -147,6 +147,15 @@ impl Snapshot {
 }
 
 impl TreeWalk {
+    /// Begins the walk after a path, which need not exist.
+    #[must_use]
+    pub fn after(self, path: TreePath) -> Self {
+        Self {
+            after: Some(path),
+            ..self
+        }
+    }
+
     /// Returns true after the last entry.
     #[must_use]
     pub fn is_at_end(&self) -> bool {

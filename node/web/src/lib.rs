@@ -42,9 +42,9 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
         "client":
             "bin_view.js" "change_feed.js" "directory_dialog.js" "drag_and_drop.js" "entry_grid.js"
             "file_actions.js" "file_requests.js" "files_view.js" "index.html" "listing.js" "main.js"
-            "preview.js" "share_dialog.js" "shares_view.js" "shortcuts.js" "transfers_panel.js"
-            "upload_queue.js" "upload_requests.js" "upload_start.js" "upload_store.js" "virtual_rows.js"
-            "workspace.js";
+            "preview.js" "search_dialog.js" "share_dialog.js" "shares_view.js" "shortcuts.js"
+            "transfers_panel.js" "upload_queue.js" "upload_requests.js" "upload_start.js" "upload_store.js"
+            "virtual_rows.js" "workspace.js";
         "share":
             "share.css" "share.html" "share.js";
         "console":

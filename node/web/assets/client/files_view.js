@@ -121,6 +121,13 @@ export class FilesView {
     return element("label", { class: "filter" }, icon("search"), this.filter, hint);
   }
 
+  /** Searches this directory and all below it, first for the text of the filter. */
+  async #search() {
+    // Most visits do not need this dialog.
+    const { showSearch } = await import("./search_dialog.js");
+    await showSearch(this.directory, this.#title(), this.filter.value.trim());
+  }
+
   async #filterBy(filter) {
     if (filter === this.listing.filter) return;
     await this.listing.arrange({ filter });
@@ -197,7 +204,9 @@ export class FilesView {
   /** Returns the buttons for new entries, and those for the selected ones, which take their place. */
   #buildToolbar() {
     this.count = element("span", { class: "soft count" });
-    this.newBar = element("div", { class: "toolbar" }, this.#newButtons(), this.count);
+    this.newButtons = this.#newButtons();
+    this.searchButton = button("search", t("searchBelow"), () => this.#search(), { hidden: true });
+    this.newBar = element("div", { class: "toolbar" }, this.newButtons, this.searchButton, this.count);
     this.selectedCount = element("span", { class: "count", role: "status" });
     const operations = this.#operations([null]).map(({ icon: name, label }) =>
       button(name, label, () => this.#operations(this.grid.selectedRows).find((one) => one.label === label).run(), {
@@ -214,6 +223,9 @@ export class FilesView {
   #showToolbar() {
     const count = this.grid?.selected.size ?? 0;
     this.count.textContent = this.#countText();
+    // A phone has no room for all of them.
+    this.searchButton.hidden = !this.listing.filter || !can("file.list");
+    for (const other of this.newButtons) other.hidden = !this.searchButton.hidden;
     const hadFocus = this.selectionBar.contains(document.activeElement);
     this.newBar.hidden = count > 0;
     this.selectionBar.hidden = count === 0;

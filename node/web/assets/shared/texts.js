@@ -69,6 +69,9 @@ const TEXTS = {
   clearFilter: ["Clear filter", "Filter aufheben"],
   nothingFound: ["No name contains “{text}”", "Kein Name enthält „{text}“"],
   filterIsLocal: ["Only this folder was searched.", "Nur dieser Ordner wurde durchsucht."],
+  searchBelow: ["Search subfolders", "Unterordner durchsuchen"],
+  searchIn: ["Search {name} and its subfolders", "{name} mit Unterordnern durchsuchen"],
+  firstFound: ["These are the first {count}. Type more letters.", "Das sind die ersten {count}. Tippen Sie weiter."],
   emptyTitle: ["This folder is empty", "Dieser Ordner ist leer"],
   emptyText: [
     "Drop files or folders here, or choose them.",

@@ -1,6 +1,7 @@
 //! `POST /api/list/entries`: lists the files and directories of one directory, sorted and in pages.
 
 mod order;
+mod search;
 mod sorted_list;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,8 @@ pub(crate) struct EntriesRequest {
     descending: Option<bool>,
     #[serde(default, rename = "match")]
     pattern: Option<String>,
+    #[serde(default, deserialize_with = "body::flag")]
+    recursive: Option<bool>,
 }
 
 impl EntriesRequest {
@@ -48,7 +51,32 @@ impl EntriesRequest {
             sort: SortField::Name,
             descending: None,
             pattern: None,
+            recursive: None,
         }
+    }
+
+    fn limit(&self) -> Result<usize, Error> {
+        let limit = usize::try_from(self.limit).unwrap_or(usize::MAX);
+        if !(1..=ENTRIES_PAGE_MAX_COUNT).contains(&limit) {
+            return Err(Error::BadRequest(format!(
+                "limit: expected a number from 1 to {ENTRIES_PAGE_MAX_COUNT}, not {limit}"
+            )));
+        }
+        Ok(limit)
+    }
+
+    fn cursor(&self) -> Option<&str> {
+        self.cursor.as_deref().filter(|cursor| !cursor.is_empty())
+    }
+
+    fn pattern_text(&self) -> Option<&str> {
+        self.pattern.as_deref().filter(|pattern| !pattern.is_empty())
+    }
+
+    fn pattern(&self) -> Result<Option<Pattern>, Error> {
+        let too_long = || Error::BadRequest(format!("match: longer than {NAME_MAX_BYTES} bytes"));
+        let parse = |pattern| Pattern::parse_name(pattern).ok_or_else(too_long);
+        self.pattern_text().map(parse).transpose()
     }
 }
 
@@ -218,6 +246,10 @@ impl Api {
         let request: EntriesRequest = body::read(exchange).await?;
         let path = files.parse_path(request.path.as_deref().unwrap_or("/"))?;
         exchange.log().set_paths([&path]);
+        if request.recursive == Some(true) {
+            let found = search::read_page(&files, &path, &request).await?;
+            return self.json_of(exchange, &found).await;
+        }
         let page = self.read_page(&files, &path, request).await?;
         self.json_of(exchange, &page).await
     }
@@ -229,24 +261,13 @@ impl Api {
         path: &TreePath,
         request: EntriesRequest,
     ) -> Result<PageJson, Error> {
-        let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
-        if !(1..=ENTRIES_PAGE_MAX_COUNT).contains(&limit) {
-            return Err(Error::BadRequest(format!(
-                "limit: expected a number from 1 to {ENTRIES_PAGE_MAX_COUNT}, not {limit}"
-            )));
-        }
+        let limit = request.limit()?;
         let order = SortOrder {
             field: request.sort,
             is_descending: request.descending.unwrap_or(false),
         };
-        let cursor = request.cursor.filter(|cursor| !cursor.is_empty());
-        let cursor = cursor.map(|cursor| PageCursor::parse(&cursor, order));
-        let pattern_text = request.pattern.filter(|pattern| !pattern.is_empty());
-        let pattern = pattern_text.as_deref().map(|pattern| {
-            let too_long = || Error::BadRequest(format!("match: longer than {NAME_MAX_BYTES} bytes"));
-            Pattern::parse_name(pattern).ok_or_else(too_long)
-        });
-        let pattern = pattern.transpose()?;
+        let cursor = request.cursor().map(|cursor| PageCursor::parse(cursor, order));
+        let pattern = request.pattern()?;
         let mut page = PageBuilder {
             order,
             limit,
@@ -273,7 +294,7 @@ impl Api {
         let list = ListKey {
             directory,
             order,
-            pattern: pattern_text,
+            pattern: request.pattern_text().map(str::to_owned),
         };
         self.read_sorted(&mut page, (files, since), list, walk).await?;
         Ok(page.finish())
