@@ -6,6 +6,7 @@ mod deliveries;
 mod feed;
 mod hook;
 mod links;
+mod mail;
 mod origins;
 mod retries;
 mod standard;

@@ -23,6 +23,7 @@ use filegrid_outbound::acme::AcmeSettings;
 use filegrid_outbound::{AllowedNetworks, HttpProxy};
 use filegrid_store::limits::{BATCH_TARGET_BYTES, FILES_DESCRIPTORS_PART};
 use filegrid_store::log::{Durability, LogOptions};
+use filegrid_webhooks::MailSettings;
 
 use crate::limits::{LOG_FIRST_SEGMENT_BYTES, STALL_MIN_BYTES};
 
@@ -108,6 +109,8 @@ pub struct Config {
     pub target_networks: AllowedNetworks,
     /// Proxy for webhooks, storage targets and ACME.
     pub outbound_proxy: Option<HttpProxy>,
+    /// Mail server for webhooks.
+    pub mail: Option<MailSettings>,
     /// Certificates; if empty, an authority issues one, or a self-signed one is created.
     pub certificates: Vec<CertificateFiles>,
     /// Certificate that an authority issues by ACME.
@@ -234,6 +237,7 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
         webhook_networks,
         target_networks: target_networks(&raw)?,
         outbound_proxy: outbound_proxy(&raw.outbound_proxy)?,
+        mail: MailSettings::parse(&raw.smtp_url, &raw.smtp_from, &raw.mail_domains)?,
         certificates,
         acme: acme(&raw, addresses.https)?,
         shards,

@@ -150,6 +150,12 @@ pub struct RawConfig {
     pub outbound_proxy: String,
     /// File with further certificate authorities of webhooks, storage targets and ACME.
     pub outbound_ca: PathBuf,
+    /// URL of the mail server; if empty, the node sends no mails.
+    pub smtp_url: String,
+    /// Sender of mails.
+    pub smtp_from: String,
+    /// Domains to which webhooks may send mails; `*` allows all.
+    pub mail_domains: Vec<String>,
     /// Maximum number of connections.
     pub connections_max: u32,
     /// Maximum number of connections from one address. An IPv6 /64 counts as one address.
@@ -238,6 +244,9 @@ impl Default for RawConfig {
             target_directories: Vec::new(),
             outbound_proxy: String::new(),
             outbound_ca: PathBuf::new(),
+            smtp_url: String::new(),
+            smtp_from: String::new(),
+            mail_domains: Vec::new(),
             connections_max: 100_000,
             connections_per_address_max: 10_000,
             head_timeout_s: 15,

@@ -14,6 +14,10 @@ impl Config {
         let mut values = vec![
             ("external_url", json!(self.external_url)),
             ("webhook_networks", json!(raw.webhook_networks)),
+            ("mail_domains", json!(raw.mail_domains)),
+            // Each node may have a relay of its own.
+            ("smtp_url", json!(self.mail.is_some())),
+            ("smtp_from", json!(raw.smtp_from)),
             ("target_networks", json!(raw.target_networks)),
             (
                 "target_directories",

@@ -172,6 +172,7 @@ fn start_webhooks(
         proxy: config.outbound_proxy.clone(),
         ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
         external_url: config.external_url.clone(),
+        mail: config.mail.clone(),
     })
 }
 

@@ -71,6 +71,7 @@ mod tests {
             checksum: false,
             link_url: "https://files.example.com".to_owned(),
             format: WebhookFormat::Standard,
+            digest_seconds: None,
             enabled: true,
             disabled_reason: String::new(),
             root: "/in/a".to_owned(),

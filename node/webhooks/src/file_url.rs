@@ -89,6 +89,7 @@ mod tests {
             checksum: false,
             link_url: link_url.to_owned(),
             format: WebhookFormat::Standard,
+            digest_seconds: None,
             enabled: true,
             disabled_reason: String::new(),
             root: "/in".to_owned(),

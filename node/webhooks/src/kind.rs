@@ -21,6 +21,7 @@ use tokio::task::yield_now;
 use super::WebhookOptions;
 use super::access::stopped_reason;
 use super::job::WebhookJob;
+use super::mail::Mailer;
 use super::progress::Progress;
 use super::queue::Snapshot;
 use super::receivers::Receivers;
@@ -34,6 +35,7 @@ pub(super) struct Webhooks {
     pub events: EventLog,
     pub external_url: Option<String>,
     pub receivers: Mutex<Receivers>,
+    pub mailer: Mailer,
     /// Bytes of the rows of all webhooks that are not written yet.
     pub unwritten_bytes: AtomicUsize,
     /// Time of the last test of each association.
@@ -49,12 +51,13 @@ pub(super) struct WebhookSettings {
 }
 
 impl Webhooks {
-    pub(super) fn new(options: &WebhookOptions, connector: Connector) -> Self {
+    pub(super) fn new(options: &WebhookOptions, connector: Connector, mailer: Mailer) -> Self {
         Self {
             registrar: Arc::clone(&options.registrar),
             events: options.events.clone(),
             external_url: options.external_url.clone(),
             receivers: Mutex::new(Receivers::new(connector)),
+            mailer,
             unwritten_bytes: AtomicUsize::new(0),
             tests: Mutex::default(),
             health: Arc::clone(&options.health),

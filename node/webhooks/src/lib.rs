@@ -1,4 +1,4 @@
-//! Delivers the events of associations to URLs of customers.
+//! Delivers the events of associations to URLs and mail addresses of customers.
 //!
 //! It must not know the protocol that has caused an event, or storage targets.
 //!
@@ -14,6 +14,7 @@
 //! | `queue`, `progress`, `access` | state of a webhook in memory and stored; rights of its creator |
 //! | `rows` | stored state |
 //! | `receivers`, `sender`, `signature`, `message` | limits and connections; HTTP requests |
+//! | `mail` | webhooks that send mails |
 //! | `file_url` | URLs in events, from which receivers download the files |
 //! | `delivery` | types that clients see |
 
@@ -24,6 +25,7 @@ mod file_url;
 mod job;
 mod kind;
 mod limits;
+mod mail;
 mod message;
 mod progress;
 mod queue;
@@ -52,12 +54,14 @@ use uuid::Uuid;
 
 use self::access::stopped_reason;
 use self::kind::Webhooks;
+use self::mail::Mailer;
 use self::progress::Progress;
 use self::requests::UserRequest;
 use self::rows::{DeliveryReader, read_progress};
 
 pub use self::access::needs_new_creator;
 pub use self::delivery::{Delivery, DeliveryAttempt, DeliveryState, TestResult, WebhookStatus};
+pub use self::mail::MailSettings;
 
 /// Everything that the deliveries need.
 pub struct WebhookOptions {
@@ -77,6 +81,8 @@ pub struct WebhookOptions {
     pub ca: Option<PathBuf>,
     /// URL at which clients reach the cluster, without a slash at its end.
     pub external_url: Option<String>,
+    /// Mail server; without one, no webhook sends mails.
+    pub mail: Option<MailSettings>,
 }
 
 /// Position from which events are delivered again.
@@ -105,11 +111,22 @@ impl WebhookService {
         let (allowed, proxy) = (options.allowed.clone(), options.proxy.clone());
         let connector = Connector::new(allowed, proxy, options.ca.as_deref())
             .map_err(|error| format!("outbound_ca: {error}"))?;
-        let kind = Webhooks::new(&options, connector);
+        let mailer = Mailer::new(options.mail.clone(), options.ca.as_deref())?;
+        let kind = Webhooks::new(&options, connector, mailer);
         let supervisor = Supervisor::new(kind, options.registrar.registry(), &options.events, options.node);
         let running = Arc::clone(&supervisor);
         let thread = JobThread::start("webhooks", async move |stop| running.run(stop).await)?;
         Ok(Arc::new(Self { thread, supervisor }))
+    }
+
+    /// Checks that the operator allows mails to the addresses in the URL of a webhook, if it has any.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`], which names the operator's setting.
+    pub fn check_recipients(&self, url: &str) -> Result<(), Error> {
+        let checked = self.supervisor.kind.mailer.check(url);
+        checked.map_err(|reason| Error::BadRequest(format!("url: {reason}")))
     }
 
     /// Sends a test message and returns the response, or the reason why there was none.

@@ -29,3 +29,21 @@ pub(crate) const WEBHOOK_CHECKSUM_TIMEOUT_MS: i64 = 15 * 60_000;
 pub(crate) const WEBHOOK_LINK_LIFETIME_MS: i64 = 3_600_000;
 /// Interval between two tests of an association's webhooks, part of the API contract.
 pub(crate) const WEBHOOK_TEST_INTERVAL_MS: i64 = 1000;
+/// Events that a mail lists, part of the API contract. It counts the others.
+pub(crate) const MAIL_EVENTS_MAX_COUNT: u64 = 100;
+/// Longest path or name that a mail shows. A hundred events must fit into one row.
+pub(crate) const MAIL_TEXT_MAX_BYTES: usize = 200;
+/// Mails of an association in an hour, part of the API contract.
+pub(crate) const MAILS_AN_HOUR_MAX_COUNT: usize = 100;
+/// Unfinished mails of a webhook. Beyond, events are collected until the mail server accepts one.
+pub(crate) const MAILS_UNFINISHED_MAX_COUNT: usize = 10;
+/// Longest pause before a mail is tried again: an alert that is hours late helps nobody.
+pub(crate) const MAIL_RETRY_MAX_MS: i64 = 5 * 60_000;
+/// Connections to the mail server. Microsoft 365 allows three for a mailbox.
+pub(crate) const MAIL_CONNECTIONS_MAX_COUNT: usize = 3;
+/// Timeout for connecting and logging in to the mail server. Some delay their greeting.
+pub(crate) const MAIL_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of a mail after that. A server may scan it, and delivers it even if the client has left.
+pub(crate) const MAIL_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for which a mail waits until its delivery is stored. A full disk must not prevent alerts.
+pub(crate) const MAIL_STORE_WAIT_MS: i64 = 5000;

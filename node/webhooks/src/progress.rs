@@ -5,6 +5,8 @@ use filegrid_common::registry::Webhook;
 use filegrid_files::events::EventCursor;
 use serde::{Deserialize, Serialize};
 
+use super::mail::Digest;
+
 /// Time of failures after which a webhook is disabled, part of the API contract.
 const FAILING_MAX_MS: i64 = 5 * DAY_MS;
 /// Time without requests after which earlier failures no longer count.
@@ -19,7 +21,7 @@ const DOWNTIME_MS: i64 = DAY_MS;
 /// Position and failures of a webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
-    /// Position up to which all events are delivered or have a stored delivery.
+    /// Position up to which all events are delivered, have a stored delivery, or are in the digest.
     pub cursor: String,
     /// Number of the next delivery.
     pub next: u64,
@@ -40,6 +42,12 @@ pub(super) struct Progress {
     /// The three days of the deliveries from before begin again then.
     #[serde(default)]
     pub resumed_at: i64,
+    /// Events before `cursor` that wait for their mail.
+    #[serde(default, skip_serializing_if = "Digest::is_empty")]
+    pub digest: Digest,
+    /// Time at which the last digest became a delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mailed_at: Option<i64>,
 }
 
 impl Progress {
@@ -55,6 +63,8 @@ impl Progress {
             last_error: String::new(),
             replay_end: 0,
             resumed_at: 0,
+            digest: Digest::default(),
+            mailed_at: None,
         }
     }
 
@@ -104,6 +114,8 @@ mod tests {
             last_error: String::new(),
             replay_end: 0,
             resumed_at: 0,
+            digest: Digest::default(),
+            mailed_at: None,
         }
     }
 

@@ -16,11 +16,12 @@ use super::ReplayFrom;
 use super::delivery::{DeliveryState, TestResult};
 use super::job::{Finished, STORE_INTERVAL_MS, WebhookJob};
 use super::kind::Webhooks;
+use super::mail::Digest;
 use super::message::{self, TEST, content_type};
 use super::rows::{StoredDelivery, delivery_key, open_key};
 use super::sender::Message;
 use super::steps::encode;
-use crate::limits::WEBHOOK_TEST_INTERVAL_MS;
+use crate::limits::{MAILS_AN_HOUR_MAX_COUNT, WEBHOOK_TEST_INTERVAL_MS};
 
 /// Request of a user for a webhook.
 pub(super) enum UserRequest {
@@ -58,8 +59,15 @@ impl WebhookJob<'_> {
             Err(error) => return drop(reply.send(Err(error))),
         };
         let receiver = self.queue.settings.receiver.clone();
+        let (mailer, association) = (
+            self.is_mail().then_some(&self.shared.mailer),
+            self.key.association,
+        );
         self.tasks.push(Box::pin(async move {
-            let result = receiver.send_test(&message).await.attempt;
+            let result = match mailer {
+                Some(mailer) => mailer.send(association, &message).await.attempt,
+                None => receiver.send_test(&message).await.attempt,
+            };
             let is_accepted = result.error.is_none();
             let _ = reply.send(Ok(result));
             Finished::Tested { is_accepted }
@@ -78,10 +86,21 @@ impl WebhookJob<'_> {
         tests.insert(self.key.association, now_ms);
         let id = format!("test-{}", Uuid::new_v4());
         let webhook = &self.queue.settings.webhook;
+        let mut body = message::encode(self.key.association, &id, TEST, now_ms, serde_json::json!({}))?;
+        if self.is_mail() {
+            let counted = self.shared.mailer.limit.lock().take(self.key.association, now_ms);
+            counted.map_err(|time_ms| Error::TooManyRequests {
+                detail: format!("an association can send {MAILS_AN_HOUR_MAX_COUNT} mails an hour"),
+                retry_after: Duration::from_millis(time_ms.abs_diff(now_ms)),
+            })?;
+            let mut digest = Digest::default();
+            digest.add(&body);
+            body = digest.message(webhook);
+        }
         Ok(Message {
             url: webhook.url.clone(),
             content_type: content_type(webhook.format),
-            body: message::encode(self.key.association, &id, TEST, now_ms, serde_json::json!({}))?,
+            body,
             id,
             secrets: self.queue.settings.valid_secrets(now_ms),
         })

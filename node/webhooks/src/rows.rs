@@ -276,6 +276,8 @@ mod tests {
             last_error: String::new(),
             replay_end: 0,
             resumed_at: 0,
+            digest: crate::mail::Digest::default(),
+            mailed_at: None,
         };
         batch.put(progress_key(key(1)), serde_json::to_vec(&progress).unwrap());
         batch.put(

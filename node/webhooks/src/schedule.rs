@@ -149,6 +149,11 @@ impl Schedule {
         self.has_unread = has_unread;
     }
 
+    /// Returns true if the store may have events that were not read.
+    pub(super) fn has_unread(&self) -> bool {
+        self.has_unread
+    }
+
     /// Notes if there is room for the deliveries of further events.
     pub(super) fn set_room(&mut self, has_room: bool) {
         self.has_room = has_room;

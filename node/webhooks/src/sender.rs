@@ -28,7 +28,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest body that is read to keep the connection.
 const REPLY_READ_MAX_BYTES: usize = 64 << 10;
 /// Longest text of an error. Some contain long texts, such as all names in a certificate.
-const ERROR_MAX_BYTES: usize = 512;
+pub(super) const ERROR_MAX_BYTES: usize = 512;
 
 /// A message to a receiver.
 pub(super) struct Message {
@@ -169,7 +169,7 @@ async fn read_reply(mut body: Incoming) -> String {
 /// Shortens a text of a receiver, and replaces its control characters.
 ///
 /// These could change what a terminal shows, and would take six bytes each in the stored JSON.
-fn shorten(text: &str, max_bytes: usize) -> String {
+pub(super) fn shorten(text: &str, max_bytes: usize) -> String {
     let replace = |character: char| match character {
         '\t' | '\n' | '\r' => character,
         _ if character.is_control() => char::REPLACEMENT_CHARACTER,

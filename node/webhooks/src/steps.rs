@@ -20,12 +20,17 @@ use super::queue::POSITION_MAX_BYTES;
 use super::rows::{StoredDelivery, delivery_key, open_key};
 use super::schedule::{NextStep, retry_at};
 use super::sender::{Message, SendResult};
-use crate::limits::{WEBHOOK_CHECKSUM_TIMEOUT_MS, WEBHOOK_DELIVERIES_MAX_COUNT, WEBHOOK_EVENT_MAX_BYTES};
+use crate::limits::{
+    MAIL_RETRY_MAX_MS, MAIL_STORE_WAIT_MS, MAILS_UNFINISHED_MAX_COUNT, WEBHOOK_CHECKSUM_TIMEOUT_MS,
+    WEBHOOK_DELIVERIES_MAX_COUNT, WEBHOOK_EVENT_MAX_BYTES,
+};
 
 /// Steps of one webhook before others take their turns.
 const STEPS_MAX_COUNT: usize = 16;
 /// Time after which a turn ends early. Some steps are slow, for example those with many patterns.
 const TURN_TIMEOUT: Duration = Duration::from_millis(1);
+/// Events that a webhook reads at a time for its mails.
+const MAIL_READ_COUNT: usize = 100;
 /// Pause after an error of this node.
 const ERROR_PAUSE_MS: i64 = 1000;
 /// Shortest and longest pause between two checks for a missing SHA-256.
@@ -44,11 +49,16 @@ impl WebhookJob<'_> {
                 return None;
             }
             let now_ms = clock::now_ms();
-            let done = match self.queue.schedule.next(now_ms) {
-                NextStep::Wait => return None,
-                NextStep::WaitUntil(time_ms) => return Some(time_ms),
-                NextStep::Read(max) => self.read(max, now_ms),
-                NextStep::Send(number) => self.send(number, now_ms),
+            let mail_at = self.mail_at(now_ms);
+            let done = if mail_at.is_some_and(|time_ms| time_ms <= now_ms) {
+                self.add_mail(now_ms)
+            } else {
+                match self.queue.schedule.next(now_ms) {
+                    NextStep::Wait => return mail_at,
+                    NextStep::WaitUntil(time_ms) => return Some(time_ms.min(mail_at.unwrap_or(time_ms))),
+                    NextStep::Read(max) => self.read(max, now_ms),
+                    NextStep::Send(number) => self.send(number, now_ms),
+                }
             };
             if let Err(error) = done {
                 self.job.report(&error);
@@ -61,8 +71,56 @@ impl WebhookJob<'_> {
         Some(clock::now_ms())
     }
 
+    /// Returns true if the webhook sends mails instead of requests.
+    pub(super) fn is_mail(&self) -> bool {
+        self.queue.settings.webhook.mail_interval_s().is_some()
+    }
+
+    /// Returns the time at which the digest becomes a delivery; `None` if something must happen first.
+    fn mail_at(&self, now_ms: i64) -> Option<i64> {
+        let (progress, schedule) = (&self.queue.progress, &self.queue.schedule);
+        // The other files of an upload belong in the same mail.
+        let is_complete = !schedule.has_unread() || progress.digest.is_full();
+        if progress.digest.is_empty()
+            || !is_complete
+            || schedule.unfinished_count() >= MAILS_UNFINISHED_MAX_COUNT
+        {
+            return None;
+        }
+        let interval_ms = i64::from(self.queue.settings.webhook.mail_interval_s()?) * 1000;
+        // The clock may have been set back since the last mail.
+        let due_ms = progress
+            .mailed_at
+            .filter(|last_ms| *last_ms <= now_ms)
+            .map(|last_ms| last_ms + interval_ms);
+        let blocked_ms = self
+            .shared
+            .mailer
+            .limit
+            .lock()
+            .blocked_until(self.key.association, now_ms);
+        Some(due_ms.max(blocked_ms).unwrap_or(now_ms))
+    }
+
+    /// Creates the delivery of the digest.
+    fn add_mail(&mut self, now_ms: i64) -> Result<(), Error> {
+        let (digest, webhook) = (
+            std::mem::take(&mut self.queue.progress.digest),
+            &self.queue.settings.webhook,
+        );
+        self.queue.progress.mailed_at = Some(now_ms);
+        self.add(new_delivery(
+            digest.id(webhook),
+            &digest.first_type,
+            None,
+            now_ms,
+            digest.message(webhook),
+        ))
+    }
+
     /// Reads further events, and creates their deliveries.
     fn read(&mut self, max: usize, now_ms: i64) -> Result<(), Error> {
+        let max = if self.is_mail() { MAIL_READ_COUNT } else { max };
         let (association, filter) = (self.key.association, &self.queue.settings.filter);
         let batch = next_events(&self.shared.events, association, filter, &self.queue.cursor, max)?;
         if let Some((first, last)) = batch.expired {
@@ -85,6 +143,10 @@ impl WebhookJob<'_> {
             && checksum_of(&self.shared.events, self.key.association, &event)? == ChecksumState::Pending;
         // After this nothing may fail before the delivery is added, or the event would be lost.
         let position = std::mem::replace(&mut self.queue.cursor, event.cursor.clone());
+        if self.is_mail() {
+            self.queue.progress.digest.add(&body);
+            return Ok(());
+        }
         if body.len() > WEBHOOK_EVENT_MAX_BYTES {
             // All files in a moved directory have its sequence, which is reported once.
             let is_new = std::mem::replace(&mut self.queue.missed, event.sequence) != event.sequence;
@@ -109,7 +171,7 @@ impl WebhookJob<'_> {
         let id = format!("missed-{first}-{last}");
         let data = MissedEvents { first, last };
         let body = message::encode(self.key.association, &id, MISSED, now_ms, data)?;
-        self.add(new_delivery(id, MISSED, None, now_ms, body))
+        self.add_message(id, MISSED, now_ms, body)
     }
 
     /// Creates the delivery of an event without a sequence, if the webhook names its type.
@@ -119,7 +181,17 @@ impl WebhookJob<'_> {
         }
         let (id, kind, time_ms) = (notice.id.clone(), notice.kind, notice.time_ms);
         let body = message::encode(self.key.association, &id, kind, time_ms, &notice.data)?;
-        self.add(new_delivery(id, kind, None, time_ms, body))
+        self.add_message(id, kind, time_ms, body)
+    }
+
+    /// Adds an event that cannot be read again.
+    fn add_message(&mut self, id: String, kind: &str, time_ms: i64, body: String) -> Result<(), Error> {
+        if !self.is_mail() {
+            return self.add(new_delivery(id, kind, None, time_ms, body));
+        }
+        self.queue.progress.digest.add(&body);
+        self.store_within(STORE_INTERVAL_MS);
+        Ok(())
     }
 
     /// Stores a new delivery, and removes the oldest one if there are too many.
@@ -151,8 +223,25 @@ impl WebhookJob<'_> {
                 return Err(error);
             }
         };
+        let (mailer, association) = (
+            self.is_mail().then_some(&self.shared.mailer),
+            self.key.association,
+        );
+        if let Some(Err(time_ms)) = mailer.map(|mailer| mailer.limit.lock().take(association, now_ms)) {
+            // An earlier mail may fail meanwhile, and then does not count.
+            self.queue
+                .schedule
+                .postpone(number, time_ms.min(now_ms + MAIL_RETRY_MAX_MS));
+            return Ok(());
+        }
         let (receiver, stored) = (self.queue.settings.receiver.clone(), Box::new(stored));
-        let sent = async move { Finished::Sent(number, stored, receiver.send(&message).await) };
+        let sent = async move {
+            let result = match mailer {
+                Some(mailer) => Box::pin(mailer.send(association, &message)).await,
+                None => receiver.send(&message).await,
+            };
+            Finished::Sent(number, stored, result)
+        };
         self.tasks.push(Box::pin(sent));
         Ok(())
     }
@@ -172,6 +261,14 @@ impl WebhookJob<'_> {
                 return Ok(None);
             }
         };
+        // After a crash its events would be collected again, with later ones and under another ID.
+        let is_young = (0..MAIL_STORE_WAIT_MS).contains(&(now_ms - stored.delivery.created_at));
+        if self.is_mail() && is_young && !self.rows.is_row_written(&delivery_key(self.key, number)) {
+            self.queue
+                .schedule
+                .postpone(number, now_ms + STORE_INTERVAL_MS / 2);
+            return Ok(None);
+        }
         if let Some(since_ms) = stored.unhashed_since {
             // The clock may have been set back since then.
             let waited_ms = now_ms.saturating_sub(since_ms).saturating_abs();
@@ -277,6 +374,12 @@ impl WebhookJob<'_> {
             stored.failures += 1;
             let first_ms = stored.first_attempt_at.unwrap_or(now_ms);
             let retry_ms = retry_at(first_ms, now_ms, stored.failures, wait_ms, jitter);
+            let latest_ms = if self.is_mail() {
+                now_ms + MAIL_RETRY_MAX_MS
+            } else {
+                i64::MAX
+            };
+            let retry_ms = retry_ms.map(|time_ms| time_ms.min(latest_ms));
             let is_gone = status == Some(GONE);
             // A webhook that is enabled again continues with this delivery.
             let retry_ms = if is_gone { Some(now_ms) } else { retry_ms };
@@ -319,7 +422,10 @@ impl WebhookJob<'_> {
             DeliveryOutcome::Delivered => {
                 stored.delivery.state = DeliveryState::Delivered;
                 stored.delivery.next_attempt_at = None;
-                stored.body = stored.body.filter(|_| stored.position.is_none());
+                // Whoever takes the webhook over must not get its earlier mails.
+                stored.body = stored
+                    .body
+                    .filter(|_| stored.position.is_none() && !self.is_mail());
             }
             DeliveryOutcome::Failed => stored.delivery.state = DeliveryState::Failed,
         }

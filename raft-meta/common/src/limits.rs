@@ -56,6 +56,12 @@ pub(crate) const USERS_MAX_COUNT: usize = 10_000;
 pub(crate) const WEBHOOKS_MAX_COUNT: usize = 100;
 /// Longest URL of a webhook: common servers and proxies accept it.
 pub(crate) const WEBHOOK_URL_MAX_BYTES: usize = 2048;
+/// Addresses to which one webhook sends its mails, part of the API contract.
+pub(crate) const MAIL_RECIPIENTS_MAX_COUNT: usize = 10;
+/// Usual time for which events are collected after a mail, part of the API contract.
+pub(crate) const MAIL_DIGEST_DEFAULT_S: u32 = 300;
+/// Longest such time: one mail a day.
+pub(crate) const MAIL_DIGEST_MAX_S: u32 = 86_400;
 /// Types of events that a webhook lists: there are about ten.
 pub(crate) const WEBHOOK_TYPES_MAX_COUNT: usize = 32;
 /// Longest of these types.

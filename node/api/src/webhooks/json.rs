@@ -1,7 +1,7 @@
 //! JSON of webhooks: bodies of requests, and the objects in responses.
 
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Webhook, WebhookChange, WebhookFormat};
+use filegrid_common::registry::{Edit, Webhook, WebhookChange, WebhookFormat};
 use filegrid_webhooks::WebhookStatus;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,8 @@ pub(super) struct WebhookRequest {
     link: Option<Option<bool>>,
     #[serde(deserialize_with = "body::nullable")]
     format: Option<Option<WebhookFormat>>,
+    #[serde(deserialize_with = "body::nullable")]
+    digest_seconds: Option<Option<u32>>,
     #[serde(deserialize_with = "body::nullable")]
     enabled: Option<Option<bool>>,
     // Read-only fields of replies, so that a client can send a reply back.
@@ -69,6 +71,11 @@ impl WebhookRequest {
                 Some(_) => Some(String::new()),
             },
             format: self.format.map(Option::unwrap_or_default),
+            digest_seconds: match self.digest_seconds {
+                None => Edit::Keep,
+                Some(None) => Edit::Clear,
+                Some(Some(seconds)) => Edit::Set(seconds),
+            },
             enabled: self.enabled.map(|enabled| enabled.unwrap_or(true)),
             ..WebhookChange::default()
         })
@@ -103,6 +110,9 @@ pub(super) struct WebhookJson<'a> {
     checksum: bool,
     link: bool,
     format: WebhookFormat,
+    /// Only for mails.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    digest_seconds: Option<u32>,
     enabled: bool,
     /// Null unless the server has disabled the webhook.
     disabled_reason: Option<&'a str>,
@@ -125,6 +135,7 @@ impl<'a> WebhookJson<'a> {
             checksum: webhook.checksum,
             link: !webhook.link_url.is_empty(),
             format: webhook.format,
+            digest_seconds: webhook.mail_interval_s(),
             enabled: webhook.enabled,
             disabled_reason: Some(webhook.disabled_reason.as_str()).filter(|reason| !reason.is_empty()),
             root: strip_root(prefix, &webhook.root),
@@ -205,6 +216,7 @@ mod tests {
             checksum: true,
             link_url: "https://files.example.com".to_owned(),
             format: WebhookFormat::CloudEvents,
+            digest_seconds: None,
             enabled: false,
             disabled_reason: "it has failed".to_owned(),
             root: "/customers/a".to_owned(),

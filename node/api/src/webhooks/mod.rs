@@ -81,6 +81,7 @@ impl Api {
             checksum: values.checksum.unwrap_or_default(),
             link_url: values.link_url.unwrap_or_default(),
             format: values.format.unwrap_or_default(),
+            digest_seconds: values.digest_seconds.apply_to(None),
             enabled: values.enabled.unwrap_or(true),
             disabled_reason: String::new(),
             root: principal.root.to_string(),
@@ -96,6 +97,7 @@ impl Api {
         };
         // A refused webhook must not let the association store events.
         self.registrar.current().resolve(&create(&webhook))?;
+        self.engines.webhooks.check_recipients(&webhook.url)?;
         webhook.begin = exchange.files()?.store_events().await?;
         self.registrar.submit(create(&webhook)).await?;
         let created = NewWebhookJson {
@@ -152,6 +154,9 @@ impl Api {
             change.created_by = Some(principal.access_key.clone());
         }
         check_patterns(&changed)?;
+        if changed.url != old.url {
+            self.engines.webhooks.check_recipients(&changed.url)?;
+        }
         self.submit_change(&changed, change).await?;
         self.get_webhook(exchange, principal).await
     }

@@ -53,4 +53,4 @@ pub use self::scope::{Scope, Scopes};
 pub use self::ssh_key::SshKey;
 pub use self::state::{AssociationState, Registry};
 pub use self::user::ApiUser;
-pub use self::webhook::{Webhook, WebhookChange, WebhookFormat, WebhookSecret};
+pub use self::webhook::{Webhook, WebhookChange, WebhookFormat, WebhookSecret, mail_recipients};

@@ -19,6 +19,7 @@ pub fn webhook(association: u128, id: u128) -> Webhook {
         checksum: false,
         link_url: String::new(),
         format: WebhookFormat::Standard,
+        digest_seconds: None,
         enabled: true,
         disabled_reason: String::new(),
         root: "/".to_owned(),

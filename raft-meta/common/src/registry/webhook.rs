@@ -4,6 +4,10 @@ use filegrid_tree::AssociationId;
 use serde::{Deserialize, Deserializer, Serialize};
 use uuid::Uuid;
 
+use super::Edit;
+use super::limits::is_default;
+use crate::limits::MAIL_DIGEST_DEFAULT_S;
+
 /// Form of the messages that a webhook receives.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -31,7 +35,7 @@ pub struct Webhook {
     pub association: AssociationId,
     /// ID, newly generated.
     pub id: Uuid,
-    /// URL that receives the events.
+    /// URL that receives the events, or `mailto:` and addresses.
     pub url: String,
     /// Types of events, such as `file.created`; empty for all.
     pub types: Vec<String>,
@@ -52,6 +56,9 @@ pub struct Webhook {
     pub link_url: String,
     /// Form of the messages.
     pub format: WebhookFormat,
+    /// Time for which events are collected after a mail; `None` for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest_seconds: Option<u32>,
     /// False keeps the position and sends nothing.
     pub enabled: bool,
     /// Reason why the server has disabled it; empty if it has not.
@@ -66,6 +73,20 @@ pub struct Webhook {
     pub begin: u64,
     /// Signing secrets, the current one first.
     pub secrets: Vec<WebhookSecret>,
+}
+
+impl Webhook {
+    /// Returns the time for which events are collected after a mail; `None` if it sends requests.
+    #[must_use]
+    pub fn mail_interval_s(&self) -> Option<u32> {
+        mail_recipients(&self.url).map(|_| self.digest_seconds.unwrap_or(MAIL_DIGEST_DEFAULT_S))
+    }
+}
+
+/// Returns the addresses in the URL of a webhook; `None` if it sends requests.
+#[must_use]
+pub fn mail_recipients(url: &str) -> Option<impl Iterator<Item = &str> + Clone> {
+    Some(url.strip_prefix("mailto:")?.split(','))
 }
 
 /// New values of a webhook; `None` keeps the old one.
@@ -95,6 +116,9 @@ pub struct WebhookChange {
     pub link_url: Option<String>,
     /// See [`Webhook::format`].
     pub format: Option<WebhookFormat>,
+    /// See [`Webhook::digest_seconds`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub digest_seconds: Edit<u32>,
     /// See [`Webhook::enabled`]. Enabling also clears the reason.
     pub enabled: Option<bool>,
     /// See [`Webhook::disabled_reason`].

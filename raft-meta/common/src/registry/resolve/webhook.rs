@@ -7,15 +7,19 @@ use uuid::Uuid;
 
 use super::{ResolvedCommand, check_room, check_text, done, exists_already, parse_root, replaced, set};
 use crate::limits::{
-    DESCRIPTION_MAX_BYTES, WEBHOOK_PATTERN_MAX_BYTES, WEBHOOK_PATTERNS_MAX_COUNT, WEBHOOK_SECRET_MAX_BYTES,
-    WEBHOOK_SECRETS_MAX_COUNT, WEBHOOK_TYPE_MAX_BYTES, WEBHOOK_TYPES_MAX_COUNT, WEBHOOK_URL_MAX_BYTES,
-    WEBHOOKS_MAX_COUNT,
+    DESCRIPTION_MAX_BYTES, MAIL_DIGEST_MAX_S, MAIL_RECIPIENTS_MAX_COUNT, WEBHOOK_PATTERN_MAX_BYTES,
+    WEBHOOK_PATTERNS_MAX_COUNT, WEBHOOK_SECRET_MAX_BYTES, WEBHOOK_SECRETS_MAX_COUNT, WEBHOOK_TYPE_MAX_BYTES,
+    WEBHOOK_TYPES_MAX_COUNT, WEBHOOK_URL_MAX_BYTES, WEBHOOKS_MAX_COUNT,
 };
 use crate::registry::limits::check_count;
-use crate::registry::{Registry, RegistryError, Row, RowChange, RowKey, Webhook, WebhookChange};
+use crate::registry::{
+    Registry, RegistryError, Row, RowChange, RowKey, Webhook, WebhookChange, mail_recipients,
+};
 
 /// Longest host name (RFC 1035, section 2.3.4).
 const HOST_MAX_BYTES: usize = 253;
+/// Longest part of a mail address before the `@` (RFC 5321, section 4.5.3.1.1).
+const MAILBOX_MAX_BYTES: usize = 64;
 
 impl Registry {
     pub(super) fn create_webhook(&self, webhook: &Webhook) -> Result<ResolvedCommand, RegistryError> {
@@ -57,6 +61,7 @@ impl Registry {
         set(&mut new.checksum, change.checksum.as_ref());
         set(&mut new.link_url, change.link_url.as_ref());
         set(&mut new.format, change.format.as_ref());
+        new.digest_seconds = change.digest_seconds.apply_to(old.digest_seconds.as_ref());
         set(&mut new.enabled, change.enabled.as_ref());
         set(&mut new.disabled_reason, change.disabled_reason.as_ref());
         set(&mut new.secrets, change.secrets.as_ref());
@@ -66,6 +71,11 @@ impl Registry {
             new.disabled_reason.clear();
         }
         let new = checked(new)?;
+        // Its unfinished deliveries have the other form.
+        if new.mail_interval_s().is_some() != old.mail_interval_s().is_some() {
+            let reason = "cannot change between mail and HTTP; create another webhook";
+            return Err(RegistryError::invalid("url", reason.to_owned()));
+        }
         Ok(done(replaced(old, new, |row| Row::Webhook(Box::new(row)))))
     }
 
@@ -88,7 +98,14 @@ impl Registry {
 
 /// Checks a webhook, and returns it in the form in which it is stored.
 fn checked(mut webhook: Webhook) -> Result<Webhook, RegistryError> {
-    check_url(&webhook.url)?;
+    match mail_recipients(&webhook.url) {
+        Some(recipients) => check_mail(&webhook, recipients)?,
+        None if webhook.digest_seconds.is_some() => {
+            let reason = "only a webhook with mailto: collects events";
+            return Err(RegistryError::invalid("digestSeconds", reason.to_owned()));
+        }
+        None => check_url(&webhook.url)?,
+    }
     let types = (WEBHOOK_TYPES_MAX_COUNT, WEBHOOK_TYPE_MAX_BYTES);
     check_list("types", types, webhook.types.iter())?;
     let patterns = (WEBHOOK_PATTERNS_MAX_COUNT, WEBHOOK_PATTERN_MAX_BYTES);
@@ -125,6 +142,45 @@ fn check_list<'a>(
     Ok(())
 }
 
+/// Checks a webhook that sends mails. The nodes check the domains before each one.
+fn check_mail<'a>(
+    webhook: &Webhook,
+    mut recipients: impl Iterator<Item = &'a str> + Clone,
+) -> Result<(), RegistryError> {
+    check_count("url", recipients.clone().count(), MAIL_RECIPIENTS_MAX_COUNT)?;
+    let (field, reason) = if !recipients.all(is_mail_address) {
+        let example = "mailto:ops@example.com,edi@example.com";
+        (
+            "url",
+            format!("must have addresses in ASCII and nothing else, as in {example}"),
+        )
+    } else if webhook.digest_seconds > Some(MAIL_DIGEST_MAX_S) {
+        ("digestSeconds", format!("must be from 0 to {MAIL_DIGEST_MAX_S}"))
+    } else if !webhook.link_url.is_empty() {
+        ("link", "mails have no download URLs".to_owned())
+    } else if webhook.checksum {
+        ("checksum", "mails have no checksums".to_owned())
+    } else {
+        return Ok(());
+    };
+    Err(RegistryError::invalid(field, reason))
+}
+
+/// Returns true for a usual address. With `%`, `!` or quotes, it might be routed to another domain.
+fn is_mail_address(address: &str) -> bool {
+    let has_words = |text: &str, signs: &[u8]| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
+        text.split('.')
+            .all(|word| !word.is_empty() && word.bytes().all(is_allowed))
+    };
+    address.split_once('@').is_some_and(|(name, domain)| {
+        name.len() <= MAILBOX_MAX_BYTES
+            && domain.len() <= HOST_MAX_BYTES
+            && has_words(name, b"-_+='")
+            && has_words(domain, b"-")
+    })
+}
+
 /// Checks an absolute URL (RFC 3986). The nodes check its address before each connection.
 fn check_url(url: &str) -> Result<(), RegistryError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/?[]@!$&'()*+,;=%".contains(&byte);
@@ -134,7 +190,7 @@ fn check_url(url: &str) -> Result<(), RegistryError> {
     let authority = rest.and_then(|rest| rest.split(['/', '?', '#']).next());
     let reason = match authority {
         _ if url.len() > WEBHOOK_URL_MAX_BYTES => format!("longer than {WEBHOOK_URL_MAX_BYTES} bytes"),
-        None => "must begin with https:// or http://".to_owned(),
+        None => "must begin with https:// or http://, or with mailto:".to_owned(),
         Some(_) if url.contains('#') => "must not have a fragment (#)".to_owned(),
         Some(authority) if authority.contains('@') => {
             "must not contain a user name or password; a receiver can verify the signature instead".to_owned()

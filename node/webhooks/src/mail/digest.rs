@@ -1,0 +1,147 @@
+//! Text of a mail: some events as lines for people.
+
+use std::fmt::Write as _;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use filegrid_common::registry::Webhook;
+use filegrid_common::safe_text::escape;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::limits::{MAIL_EVENTS_MAX_COUNT, MAIL_TEXT_MAX_BYTES};
+
+/// Events that wait for their mail.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// Type of the first event.
+    pub first_type: String,
+    first_id: String,
+    /// Type and path of the first event.
+    title: String,
+    /// Number of events, also of those that are not listed.
+    count: u64,
+    /// The listed events.
+    lines: String,
+}
+
+impl Digest {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Returns true if further events are only counted.
+    pub(crate) fn is_full(&self) -> bool {
+        self.count >= MAIL_EVENTS_MAX_COUNT
+    }
+
+    /// Adds an event, as JSON in the form that clients receive.
+    pub(crate) fn add(&mut self, event: &str) {
+        if !self.is_full() {
+            self.list(&serde_json::from_str(event).unwrap_or_default());
+        }
+        self.count += 1;
+    }
+
+    fn list(&mut self, event: &Value) {
+        let text = |pointer: &str| event.pointer(pointer).map_or_else(String::new, shown);
+        let title = format!("{} {}", text("/type"), text("/subject"));
+        let title = title.trim_end();
+        if self.is_empty() {
+            (self.first_type, self.first_id, self.title) = (text("/type"), text("/id"), title.to_owned());
+        }
+        let mut facts = Vec::new();
+        if event.get("sequence").is_some() {
+            let actor = format!("{} {}", text("/data/actor/kind"), text("/data/actor/name"));
+            facts.extend([
+                ("old path", text("/data/from")),
+                ("bytes", text("/data/size")),
+                ("by", actor.trim_end().to_owned()),
+                ("protocol", text("/data/protocol")),
+                ("address", text("/data/clientAddress")),
+            ]);
+        } else if let Some(data) = event.get("data").and_then(Value::as_object) {
+            facts.extend(data.iter().map(|(name, value)| (name.as_str(), shown(value))));
+        }
+        // Writing to a String cannot fail.
+        let _ = writeln!(self.lines, "{title}\n  time: {}", text("/time"));
+        for (name, value) in facts.iter().filter(|(_, value)| !value.is_empty()) {
+            let _ = writeln!(self.lines, "  {name}: {value}");
+        }
+        self.lines.push('\n');
+    }
+
+    /// Returns the ID of the mail, which stays if the same events are collected again after a crash.
+    pub(crate) fn id(&self, webhook: &Webhook) -> String {
+        let events = format!("{} {} {} {}", webhook.id, self.first_id, self.count, self.lines);
+        let sum = digest(&SHA256, events.as_bytes());
+        let hexadecimal = |id: String, byte: &u8| format!("{id}{byte:02x}");
+        sum.as_ref().iter().take(16).fold(String::new(), hexadecimal)
+    }
+
+    /// Returns the subject, a line feed, and the text.
+    pub(crate) fn message(&self, webhook: &Webhook) -> String {
+        let name = Some(cut(&webhook.description)).filter(|name| !name.is_empty());
+        let mut text = format!("[{}] {}", name.as_deref().unwrap_or("filegrid"), self.title);
+        if self.count > 1 {
+            let _ = write!(text, " and {} more", self.count - 1);
+        }
+        let _ = write!(text, "\n{}", self.lines);
+        if self.count > MAIL_EVENTS_MAX_COUNT {
+            let _ = writeln!(
+                text,
+                "Further events that are not listed: {}\n",
+                self.count - MAIL_EVENTS_MAX_COUNT
+            );
+        }
+        let _ = writeln!(text, "Sent by filegrid for the webhook {}.", webhook.id);
+        text
+    }
+}
+
+/// Returns a value of an event as a part of a line; empty for null.
+fn shown(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => cut(text),
+        other => cut(&other.to_string()),
+    }
+}
+
+/// Escapes a text of a client, and leaves out the middle of a long one: a path ends with the name.
+fn cut(text: &str) -> String {
+    let text = escape(text);
+    if text.len() <= MAIL_TEXT_MAX_BYTES {
+        return text.into_owned();
+    }
+    let half = MAIL_TEXT_MAX_BYTES / 2;
+    let (front, _) = text.split_at(text.floor_char_boundary(half));
+    let (_, end) = text.split_at(text.ceil_char_boundary(text.len() - half));
+    format!("{front}…{end}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn names_of_clients_stay_in_their_lines() {
+        let mut digest = Digest::default();
+        let path = format!("/a\r\nBcc: x@y.z\u{202e}/{}/end.csv", "ü".repeat(500));
+        let data = json!({"size": 3, "actor": {"kind": "account", "name": "an\nna"}, "clientAddress": null});
+        digest.add(
+            &json!({"type": "file.created", "subject": path, "sequence": "1", "time": "T", "data": data})
+                .to_string(),
+        );
+        digest.add(&json!({"type": "quota.reached", "time": "U", "data": {"percent": 80}}).to_string());
+        let lines: Vec<_> = digest.lines.lines().collect();
+        assert!(
+            lines[0].starts_with("file.created /a\\r\\nBcc: x@y.z\\u{202e}/ü")
+                && lines[0].ends_with("ü/end.csv")
+        );
+        assert!(lines[0].len() < 2 * MAIL_TEXT_MAX_BYTES && lines[0] == digest.title);
+        let rest = "  time: T|  bytes: 3|  by: account an\\nna||quota.reached|  time: U|  percent: 80|";
+        assert_eq!(lines[1..].join("|"), rest);
+    }
+}

@@ -1,0 +1,192 @@
+//! Sends mails through the operator's server.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use filegrid_base::clock;
+use filegrid_common::key_file;
+use filegrid_common::registry::mail_recipients;
+use filegrid_jobs::{Limit, Turns};
+use filegrid_tree::AssociationId;
+use lettre::message::Mailbox;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::Error as SmtpError;
+use lettre::transport::smtp::authentication::DEFAULT_MECHANISMS;
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::hourly_limit::HourlyLimit;
+use super::settings::{Encryption, MailSettings};
+use crate::delivery::DeliveryAttempt;
+use crate::limits::{MAIL_CONNECT_TIMEOUT, MAIL_CONNECTIONS_MAX_COUNT, MAIL_TIMEOUT};
+use crate::sender::{ERROR_MAX_BYTES, Message, SendResult, shorten};
+
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Sender of all mails. It shares no limit with requests, so a dead mail server delays only mail.
+pub(crate) struct Mailer {
+    /// `None` if the operator has named no mail server.
+    server: Option<(MailSettings, TlsParameters)>,
+    connections: Arc<Turns>,
+    pub limit: Mutex<HourlyLimit>,
+}
+
+impl Mailer {
+    /// Prepares the connections. `ca` is a file with further certificate authorities.
+    pub(crate) fn new(settings: Option<MailSettings>, ca: Option<&Path>) -> Result<Self, String> {
+        let server = |settings: MailSettings| prepare_tls(&settings.host, ca).map(|tls| (settings, tls));
+        Ok(Self {
+            server: settings.map(server).transpose()?,
+            connections: Turns::new(Limit::Fixed {
+                all: MAIL_CONNECTIONS_MAX_COUNT,
+                association: 1,
+            }),
+            limit: Mutex::default(),
+        })
+    }
+
+    /// Checks that the operator allows mails to the addresses in a URL, if it has any.
+    pub(crate) fn check(&self, url: &str) -> Result<(), String> {
+        match mail_recipients(url) {
+            Some(recipients) => self.server_for(recipients).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    fn server_for<'a>(
+        &self,
+        mut recipients: impl Iterator<Item = &'a str>,
+    ) -> Result<&(MailSettings, TlsParameters), String> {
+        let missing = "the operator has named no mail server in smtp_url";
+        let server = self.server.as_ref().ok_or(missing)?;
+        match recipients.find(|address| !server.0.allows(address)) {
+            Some(address) => Err(format!(
+                "the operator's mail_domains do not allow mail to {address:?}"
+            )),
+            None => Ok(server),
+        }
+    }
+
+    /// Sends the message of a digest once. [`Mailer::limit`] has counted it.
+    pub(crate) async fn send(&self, association: AssociationId, message: &Message) -> SendResult {
+        let _turn = self.connections.take(association, 0).await;
+        let (sent_at, begun) = (clock::now_ms(), clock::monotonic());
+        let sent = self.submit(message).await;
+        if let Err(Failure::NotSent(_)) = sent {
+            self.limit.lock().give_back(association);
+        }
+        let (reply, error) = match sent {
+            Ok(reply) => (reply, None),
+            Err(Failure::NotSent(error)) => (String::new(), Some(error)),
+            Err(Failure::Unknown) => (
+                String::new(),
+                Some("the mail server has not confirmed the mail".to_owned()),
+            ),
+        };
+        SendResult {
+            url: message.url.clone(),
+            attempt: DeliveryAttempt {
+                sent_at,
+                duration_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
+                status: None,
+                reply: shorten(&reply, ERROR_MAX_BYTES),
+                error: error.map(|error| shorten(&error, ERROR_MAX_BYTES)),
+            },
+            wait_ms: None,
+        }
+    }
+
+    /// Returns the reply with which the server has accepted the mail.
+    async fn submit(&self, message: &Message) -> Result<String, Failure> {
+        let (settings, tls) = self.server_for(recipients(message)).map_err(Failure::NotSent)?;
+        let mail = compose(&settings.from, message).map_err(Failure::NotSent)?;
+        let connected = timeout(MAIL_CONNECT_TIMEOUT, connect(settings, tls)).await;
+        let connected =
+            connected.map_err(|_| Failure::NotSent("the mail server does not answer".to_owned()))?;
+        let mut connection = connected.map_err(refusal)?;
+        let sent = timeout(MAIL_TIMEOUT, connection.send(mail.envelope(), &mail.formatted())).await;
+        let reply = match sent {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(error)) if error.status().is_some() => return Err(refusal(error)),
+            Ok(Err(_)) | Err(_) => return Err(Failure::Unknown),
+        };
+        // The mail is accepted, whatever happens to QUIT.
+        let _ = timeout(QUIT_TIMEOUT, connection.abort()).await;
+        Ok(format!(
+            "{} {}",
+            reply.code(),
+            reply.first_line().unwrap_or_default()
+        ))
+    }
+}
+
+/// Reason why a mail has to be repeated.
+enum Failure {
+    NotSent(String),
+    /// The recipients may have it, so it counts for the limit.
+    Unknown,
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn refusal(error: SmtpError) -> Failure {
+    Failure::NotSent(format!("the mail server has not accepted the mail: {error}"))
+}
+
+fn recipients(message: &Message) -> impl Iterator<Item = &str> {
+    mail_recipients(&message.url).into_iter().flatten()
+}
+
+fn compose(from: &Mailbox, message: &Message) -> Result<lettre::Message, String> {
+    let (subject, text) = message.body.split_once('\n').unwrap_or_default();
+    // RFC 3834: no out-of-office replies.
+    let automatic = HeaderValue::new(
+        HeaderName::new_from_ascii_str("Auto-Submitted"),
+        "auto-generated".to_owned(),
+    );
+    let mut mail = lettre::Message::builder()
+        .from(from.clone())
+        .subject(subject)
+        .message_id(Some(format!("<{}@{}>", message.id, from.email.domain())))
+        .raw_header(automatic)
+        .header(ContentType::TEXT_PLAIN);
+    for address in recipients(message) {
+        mail = mail.to(address
+            .parse()
+            .map_err(|_| format!("{address:?} is not an address"))?);
+    }
+    mail.body(text.to_owned())
+        .map_err(|error| format!("cannot create the mail: {error}"))
+}
+
+async fn connect(settings: &MailSettings, tls: &TlsParameters) -> Result<AsyncSmtpConnection, SmtpError> {
+    let (address, name) = (
+        (settings.host.as_str(), settings.port),
+        settings.from.email.domain(),
+    );
+    let (name, implicit) = (
+        ClientId::Domain(name.to_owned()),
+        settings.encryption == Encryption::Implicit,
+    );
+    let implicit = implicit.then(|| tls.clone());
+    let mut connection = AsyncSmtpConnection::connect_tokio1(address, None, &name, implicit, None).await?;
+    if settings.encryption == Encryption::StartTls {
+        connection.starttls(tls.clone(), &name).await?;
+    }
+    if let Some(credentials) = &settings.credentials {
+        connection.auth(DEFAULT_MECHANISMS, credentials).await?;
+    }
+    Ok(connection)
+}
+
+fn prepare_tls(host: &str, ca: Option<&Path>) -> Result<TlsParameters, String> {
+    let unusable = |error| format!("smtp_url: cannot prepare TLS: {error}");
+    let mut parameters = TlsParameters::builder(host.to_owned());
+    for certificate in ca.map(key_file::certificates).transpose()?.into_iter().flatten() {
+        parameters =
+            parameters.add_root_certificate(Certificate::from_der(certificate.to_vec()).map_err(unusable)?);
+    }
+    parameters.build().map_err(unusable)
+}

@@ -1,0 +1,20 @@
+//! Webhooks that send mails.
+//!
+//! Such a webhook collects its events in a digest, which is stored with its position. A digest that is due becomes one
+//! delivery, and is then retried and listed like any other.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `settings` | the operator's mail server and domains |
+//! | `digest` | text of a mail |
+//! | `hourly_limit` | mails that an association may still send |
+//! | `mailer` | SMTP |
+
+mod digest;
+mod hourly_limit;
+mod mailer;
+mod settings;
+
+pub(crate) use self::digest::Digest;
+pub(crate) use self::mailer::Mailer;
+pub use self::settings::MailSettings;
