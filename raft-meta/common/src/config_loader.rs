@@ -67,8 +67,16 @@ pub fn read<T: Default + Serialize + DeserializeOwned>(
         Some(path) => {
             let text = crate::text_file::read(path)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            text.parse::<toml::Table>()
-                .map_err(|error| format!("cannot parse {}: {error}", path.display()))?
+            // The whole error would quote the line, which may contain a password.
+            text.parse::<toml::Table>().map_err(|error| {
+                let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+                let line = 1 + before.filter(|byte| *byte == b'\n').count();
+                format!(
+                    "cannot parse {}: line {line}: {}",
+                    path.display(),
+                    error.message()
+                )
+            })?
         }
         None => toml::Table::new(),
     };
@@ -112,5 +120,21 @@ fn typed(name: &str, value: &str, default: &toml::Value) -> Result<toml::Value, 
             Ok(toml::Value::Array(items.collect()))
         }
         _ => Ok(toml::Value::String(value.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_names_its_line_and_quotes_no_password() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a = 1\nsmtp_url = \"smtp://a:hunter2@host\n").unwrap();
+        let error = read::<toml::Table>(Some(file.path()), std::iter::empty(), "").unwrap_err();
+        assert!(
+            error.contains(": line 2: ") && !error.contains("hunter2"),
+            "{error}"
+        );
     }
 }
