@@ -56,6 +56,20 @@ fn starts(mut command: Command, data: &Path) {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "the port must stay taken for a while")]
+fn a_start_waits_for_a_port_that_is_being_released() {
+    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_millis(500));
+        drop(socket);
+    });
+    starts(program(&data, &address), &data);
+}
+
+#[test]
 fn a_port_belongs_to_one_node() {
     let mut server = Server::start();
     let directory = tempfile::tempdir().unwrap();

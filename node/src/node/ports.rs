@@ -5,18 +5,37 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use filegrid_base::uring;
 use filegrid_common::atomic_file::replace;
 use parking_lot::Mutex;
 
 use crate::config::Addresses;
+use crate::limits::{PORT_RELEASE_POLL_MS, PORT_RELEASE_TIMEOUT_MS};
+
+/// Waits until nothing listens on an address.
+///
+/// The kernel closes the rings of a process after its end, and with them the sockets that they poll. So the ports of a
+/// node are still taken when its service manager starts the next one.
+#[allow(clippy::disallowed_methods, reason = "no shard runs yet")]
+fn wait_until_free(address: SocketAddr) -> io::Result<()> {
+    for _ in 0..PORT_RELEASE_TIMEOUT_MS / PORT_RELEASE_POLL_MS {
+        match uring::check_free(address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                std::thread::sleep(Duration::from_millis(PORT_RELEASE_POLL_MS));
+            }
+            result => return result,
+        }
+    }
+    uring::check_free(address)
+}
 
 /// Checks that no other program listens on the addresses.
 pub(crate) fn check(mut addresses: Addresses) -> Result<(), String> {
     let all = addresses.each().map(|(_, address)| *address);
     for address in all.into_iter().flatten() {
-        uring::check_free(address).map_err(|error| cannot_listen(address, &error))?;
+        wait_until_free(address).map_err(|error| cannot_listen(address, &error))?;
         if address.port() != 0 && all.iter().filter(|other| **other == Some(address)).count() > 1 {
             return Err(format!(
                 "cannot listen on {address}: two services have this address; change one of them"
