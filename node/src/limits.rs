@@ -21,7 +21,9 @@ pub(crate) const ASSOCIATION_SYNC_INTERVAL_MS: u64 = 250;
 ///
 /// The cluster confirms that the start number is new and sends the current registry.
 pub(crate) const START_CLUSTER_TIMEOUT_MS: u64 = 2000;
-/// Time that a start waits for a port that is taken. It covers the kernel's cleanup after the previous process.
+/// Time that a start waits for a port that is taken.
+///
+/// It covers the kernel's cleanup after the previous process.
 pub(crate) const PORT_RELEASE_TIMEOUT_MS: u64 = 3000;
 /// Interval at which a start tries such a port.
 pub(crate) const PORT_RELEASE_POLL_MS: u64 = 10;
