@@ -73,3 +73,18 @@ pub(crate) const MOVE_QUIET: Duration = Duration::from_millis(250);
 
 /// Time for the last round of a move, after which the source serves its clients again.
 pub(crate) const MOVE_FROZEN_MAX: Duration = Duration::from_secs(5);
+
+/// An association's activities that wait for its log or home node. More become a `history.gap`.
+pub(crate) const ACTIVITIES_QUEUE_MAX_BYTES: usize = 32 << 20;
+/// The same for all associations together.
+pub(crate) const ACTIVITIES_QUEUES_MAX_BYTES: usize = 128 << 20;
+/// Interval at which an idle node notes that it has lost no activity. A gap begins at the last note.
+pub(crate) const ACTIVITIES_MARK_IDLE_MS: i64 = 60_000;
+/// Time that a stop waits for the last activities.
+pub(crate) const ACTIVITIES_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time that a login waits until the home node has its event.
+pub(crate) const LOGIN_HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Age at which the registry forgets the changes that a history has. One command then covers many.
+pub(crate) const AUDIT_FORGET_AFTER_MS: u64 = 10_000;
+/// Number of changes at which it forgets them earlier.
+pub(crate) const AUDIT_FORGET_COUNT: usize = 100;

@@ -28,7 +28,7 @@ use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store
 use futures::FutureExt as _;
 use futures::channel::{mpsc, oneshot};
 
-use crate::background::{Background, Committers};
+use crate::background::{ActivityWriter, Background, Committers};
 use crate::config::Addresses;
 use crate::context::NodeContext;
 use crate::node::Role;
@@ -133,11 +133,17 @@ async fn live(
     }
     let services = Services::start(context, number, &store, ssh_sessions);
     let moves = background.start_moves(Rc::clone(&services.ftp.links));
+    let activities =
+        (number == 0).then(|| ActivityWriter::start(&background, Rc::clone(&services.ftp.links)));
     services.listen(context, sockets, relayed, moves)?;
     let _ = ready.send(Ok(ShardReady(Vec::new())));
     services.http.take_over(Rc::clone(&services.clients), handoffs);
     background.run().await.map_err(|error| error.to_string())?;
     services.drain(context).await;
+    if let Some(activities) = activities {
+        drained.wait_for_others(context.shared.shards).await;
+        activities.close().await;
+    }
     drained.wait_for_all(context.shared.shards).await;
     let mut ends = Vec::new();
     for (log, committer) in committers.iter() {
@@ -431,6 +437,13 @@ impl Drop for Drained<'_> {
 }
 
 impl Drained<'_> {
+    /// Waits until all other shards are drained. Their committers still run.
+    async fn wait_for_others(&self, shards: usize) {
+        while self.0.load(Ordering::Acquire) + 1 < shards {
+            uring::sleep(DRAINED_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Waits until all shards are drained. Until then they may need the committers of this one.
     async fn wait_for_all(self, shards: usize) {
         let count = self.0;

@@ -130,6 +130,15 @@ groups:
           description: Check the disk. Find the files in the log, and restore them from a backup.
           runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/back-up-and-restore.md#restore-single-files
 
+      - alert: FilegridHistoryDropped
+        expr: increase(filegrid_history_dropped_events_total[1d]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has dropped events of a history before their time'
+          description: Find the association in the log, and raise its historyMaxBytes or lower its historyDays.
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/history.md#limits
+
       - alert: FilegridObjectsDamaged
         expr: increase(filegrid_objects_damaged_total[1d]) > 0
         labels:

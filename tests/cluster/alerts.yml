@@ -58,6 +58,7 @@ tests:
       - {series: 'filegrid_entries_lost_total{instance="a"}', values: 0x190 3x10}
       - {series: 'filegrid_blobs_damaged_total{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_objects_damaged_total{instance="a"}', values: 0x190 1x10}
+      - {series: 'filegrid_history_dropped_events_total{instance="a"}', values: 0x190 1024x10}
       - {series: 'filegrid_log_write_seconds_bucket{instance="a",le="0.524288"}', values: 0+50x200}
       - {series: 'filegrid_log_write_seconds_bucket{instance="a",le="1.048576"}', values: 0+60x200}
       - {series: 'filegrid_log_write_seconds_bucket{instance="a",le="+Inf"}', values: 0+60x200}
@@ -82,6 +83,7 @@ tests:
           - {labels: '{alertname="FilegridDown"}', value: 1}
           - {labels: '{alertname="FilegridEntriesLost"}', value: 1}
           - {labels: '{alertname="FilegridFilesDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridHistoryDropped"}', value: 1}
           - {labels: '{alertname="FilegridLoginsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridMirrorBacklog"}', value: 1}
           - {labels: '{alertname="FilegridMirrorConflicts"}', value: 1}

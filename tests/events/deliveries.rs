@@ -106,8 +106,7 @@ fn a_new_user_gets_no_events_of_an_earlier_directory_at_its_root() {
 fn a_webhook_is_told_which_events_it_has_missed() {
     let server = server();
     let receiver = Receiver::start();
-    // Events are stored from the first webhook on.
-    ["/a", "/b"].iter().for_each(|path| server.put(path, b""));
+    super::feed::expire_events(&server);
     let hook = Hook::create(&server, &receiver, json!({"ordered": true}));
     server.put("/c", b"");
     receiver.accepted(1);
@@ -115,7 +114,7 @@ fn a_webhook_is_told_which_events_it_has_missed() {
     hook.call(&server, "POST", "/replay", &json!({"cursor": begin}));
     let missed = receiver.accepted(2).remove(1);
     assert_eq!(missed["type"], "events.missed");
-    assert_eq!(missed["data"], json!({"first": 1, "last": 2}));
+    assert_eq!(missed["data"], json!({"first": 1, "last": 1024}));
 }
 
 #[test]

@@ -79,7 +79,8 @@ fn pages_have_every_change_once_and_in_order() {
     let crc32 = format!("{:08x}", crc32fast::hash(b"two"));
     assert_eq!(events[2]["data"]["crc32"], json!(crc32));
     // Without a cursor the feed begins with the oldest event.
-    assert_eq!(page(&server, "exclude=").0, events);
+    let all = page(&server, "exclude=").0;
+    assert_eq!((&all[0]["subject"], &all[1..]), (&json!("/before"), &events[..]));
     // The default hides the temporary name, so the file seems to be deleted.
     let visible = read_all(&server, &begin, "types=file.moved&types=file.deleted");
     assert_eq!(summary(&visible), [("file.deleted", "/in/a")]);
@@ -220,9 +221,7 @@ fn a_user_sees_only_its_root() {
 #[test]
 fn a_cursor_before_the_stored_events_has_expired() {
     let server = Server::start();
-    ["/a", "/b", "/c"].iter().for_each(|path| server.put(path, b""));
-    // Events are stored from the first request on.
-    page(&server, "cursor=now");
+    expire_events(&server);
     let target = format!("/events?cursor={}", EventCursor::after(1));
     for fields in [&[][..], &[NDJSON], &[EVENT_STREAM]] {
         let expired = server.request(&server.token, "GET", &target, fields, b"");
@@ -304,4 +303,24 @@ fn the_feed_continues_a_list_of_the_tree_without_a_gap() {
         }
         assert_eq!(files, expected, "the feed after {cursor}");
     }
+}
+
+/// Causes 1,024 events, and waits until they are dropped.
+pub(super) fn expire_events(server: &Server) {
+    // Until the association has a consumer, only the limits of its history count.
+    filegrid_harness::limits::set_limits(server, None, &json!({"historyMaxBytes": 0}));
+    let names: Vec<_> = (0..1024).map(|number| number.to_string()).collect();
+    let files: Vec<_> = names
+        .iter()
+        .map(|name| (name.as_str(), name.as_str(), &b""[..]))
+        .collect();
+    files
+        .chunks(512)
+        .for_each(|files| assert_eq!(server.upload(files, None).status, 200));
+    filegrid_harness::poll(|| {
+        server
+            .probe("/metrics")
+            .text()
+            .contains("filegrid_history_dropped_events_total 1024")
+    });
 }

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use filegrid_harness::process::{Running, assert_success, run, spawn};
 use filegrid_harness::receiver::Receiver;
+use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{Server, poll};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -147,8 +148,9 @@ fn a_refused_mail_is_repeated_with_its_message_id_after_a_kill() {
             .as_str()
             .is_some_and(|error| error.contains("451"))
     });
-    server.kill_and_restart();
+    signal::send(server.pid(), Signal::KILL);
     std::fs::remove_file(refuse).unwrap();
+    server.restart();
     poll(|| mails.mails().iter().any(|mail| mail["isRefused"] == false));
     let all = mails.mails();
     assert!(

@@ -4,6 +4,7 @@ mod clients;
 mod crash;
 mod deliveries;
 mod feed;
+mod history;
 mod hook;
 mod links;
 mod mail;

@@ -54,6 +54,8 @@ const WITHOUT_FILES: &str = "
     GET /admin/sessions
     DELETE /admin/sessions/{id}
     GET /admin/failures
+    GET /history
+    GET /admin/history
     GET POST /admin/operators
     GET DELETE /admin/operators/{name}
     WebDAV OPTIONS
@@ -93,6 +95,10 @@ const OF_JOBS: &str = "
     GET /admin/webhooks/{id}
     GET /admin/webhooks/{id}/deliveries
     POST /admin/webhooks/{id}/deliveries/{delivery}/retry
+    GET POST /expectations
+    GET PATCH DELETE /expectations/{id}
+    GET /admin/expectations
+    GET /admin/expectations/{id}
     GET /admin/mirrors
     GET /admin/mirrors/{id}
 ";

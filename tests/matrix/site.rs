@@ -41,11 +41,9 @@ impl Site {
         let created = operator.call("POST", "/admin/associations", &json!({"name": "matrix"}));
         let key = string(&created["id"]);
         let operator = operator.below(&format!("/admin/associations/{key}"));
-        let scopes = [SCOPES, &["retention.manage", "target.manage"]].concat();
+        let scopes = [SCOPES, &["retention.manage", "target.manage", "history.read"]].concat();
         let owner = User::create(&operator, &key, "/", &Rights::Scopes(scopes)).with_token();
         let site = Self { key, operator, owner };
-        // The association stores events from the first request for them on.
-        site.cursor();
         site.make_dir(&format!("{ROOT}/dir"));
         site
     }

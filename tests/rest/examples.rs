@@ -67,7 +67,9 @@ pages! {
     download_single: "download-single.md",
     errors: "errors.md",
     events: "events.md",
+    expectations: "expectations.md",
     ftpaccounts: "ftpaccounts.md",
+    history: "history.md",
     jwks: "jwks.md",
     links: "links.md",
     list_dirs: "list-dirs.md",
@@ -145,6 +147,20 @@ fn the_guide_to_free_disks_creates_rules() {
         &examples("../guides/keep-disks-free.md"),
         &[],
     );
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn the_guide_to_late_files_creates_an_expectation() {
+    // The guide sends no mail, so nobody needs to accept the connection.
+    let mail_server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("smtp://{}", mail_server.local_addr().unwrap());
+    let server = Server::start_with(&[
+        ("smtp_url", &url),
+        ("smtp_from", "files@example.com"),
+        ("mail_domains", "example.com"),
+    ]);
+    run_on(&server, &examples("../guides/expect-a-file.md"), &[]);
 }
 
 #[test]

@@ -47,12 +47,12 @@ struct NodeApi {
 }
 
 /// Page of a list.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(crate) struct Page {
     /// Items; nodes of version 0.1 call lost entries `entries`.
     #[serde(alias = "entries")]
     pub(crate) items: Vec<Value>,
-    cursor: Option<String>,
+    pub(crate) cursor: Option<String>,
     /// Nodes whose items are missing in a list of the whole cluster.
     #[serde(default, rename = "unavailableNodes")]
     pub(crate) unavailable_nodes: Vec<String>,
@@ -159,6 +159,23 @@ impl AdminClient {
         all.unavailable_nodes.sort_unstable();
         all.unavailable_nodes.dedup();
         Ok(all)
+    }
+
+    /// Returns a body of any length in a media type.
+    pub(crate) fn download(
+        &self,
+        path: &str,
+        media_type: &str,
+    ) -> Result<impl std::io::Read + use<>, String> {
+        let node = self.node()?;
+        let request = node
+            .authorize(node.agent.get(node.url(path)))
+            .header("Accept", media_type);
+        match request.config().timeout_global(None).build().call() {
+            Ok(response) if response.status() == StatusCode::OK => Ok(response.into_body().into_reader()),
+            other => result_of(node.receive(other, "try again")?)
+                .and(Err("the node has sent no export".to_owned())),
+        }
     }
 
     /// Sends a request without a body, and returns the JSON of the response; null if there is none.

@@ -179,6 +179,8 @@ impl AdminClient {
             ("bareNames", change.bare_names.map(Value::from)),
             ("corsOrigins", change.cors_origins.map(Value::from)),
             ("binDays", edited(&change.bin_days)),
+            ("historyDays", edited(&change.history_days)),
+            ("historyMaxBytes", edited(&change.history_max_bytes)),
             ("keepReplaced", change.keep_replaced.map(Value::from)),
             (
                 "sharing",

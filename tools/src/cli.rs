@@ -1,8 +1,10 @@
 //! Commands and options of `filegridctl`.
 
 mod account;
+mod association;
 mod bin;
 mod group;
+mod history;
 mod import;
 mod limits;
 mod named_operator;
@@ -16,16 +18,16 @@ use clap::{Args, Parser, Subcommand};
 use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::config_loader::variables;
 use filegrid_common::credentials;
-use filegrid_common::registry::{AssociationChange, Edit, Scopes, UserChange};
+use filegrid_common::registry::{Scopes, UserChange};
 use filegrid_common::threads::new_runtime;
-use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use self::account::Account;
+use self::association::Association;
 use self::bin::Bin;
-use self::group::{ClusterSetting, Group, MoveOptions};
+use self::group::{ClusterSetting, Group};
+use self::history::History;
 use self::import::Import;
-use self::limits::{LimitArgs, number};
 use self::named_operator::NamedOperator;
 use self::node::Node;
 use crate::admin_client::AdminClient;
@@ -122,86 +124,16 @@ enum Topic {
     /// Show the clients that are connected to any node, and end their sessions.
     #[command(subcommand)]
     Session(Session),
+    /// Search the history: changes, downloads, logins and refusals, the newest first.
+    History(History),
+    /// Show the expectations of all associations: files that are due by a deadline.
+    #[command(subcommand)]
+    Expectation(Expectation),
     /// List recent failed logins and operations on all nodes.
     Failures,
     /// Manage the people and programs that may use the operator's API and the console.
     #[command(subcommand)]
     Operator(NamedOperator),
-}
-
-#[derive(Debug, Subcommand)]
-enum Association {
-    /// Create an association.
-    Create {
-        /// Name of the association.
-        name: String,
-        /// AssociationKey, which makes the command repeatable [default: random].
-        /// An existing association of this name is kept.
-        #[arg(long)]
-        key: Option<AssociationId>,
-        /// Home node, 16 hexadecimal digits [default: the running node with the fewest associations].
-        #[arg(long, value_name = "NODE", value_parser = node_id)]
-        home: Option<String>,
-        /// Maximum time to wait for the home node.
-        #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-        wait: u64,
-    },
-    /// List all associations.
-    List,
-    /// Show an association with its usage and limits.
-    Show {
-        /// Key, handle or name of the association.
-        association: String,
-    },
-    /// Change the names, limits or bin of an association. The value "none" removes a limit.
-    Update {
-        /// Key, handle or name of the association.
-        association: String,
-        /// New name.
-        #[arg(long)]
-        name: Option<String>,
-        /// Short name for logins such as anna@acme: 2 to 16 of a-z, 0-9 and -.
-        /// It is never assigned to another association.
-        #[arg(long)]
-        handle: Option<String>,
-        /// Let accounts log in by Username alone; only one association can have this. "false" revokes it.
-        #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-        bare_names: Option<bool>,
-        #[command(flatten)]
-        limits: LimitArgs,
-        /// Days for which deleted files can be restored, 0 for no bin, "none" for the default of 7.
-        #[arg(long, value_name = "DAYS", value_parser = number::<u32>)]
-        bin_days: Option<Edit<u32>>,
-        /// Let users restore replaced files too. "false" ends that.
-        #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-        keep_replaced: Option<bool>,
-        /// Let accounts create share links. "false" forbids it, and ends those that they have.
-        #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-        sharing: Option<bool>,
-    },
-    /// Enable an association: its users and accounts can log in again.
-    Enable {
-        /// Key, handle or name of the association.
-        association: String,
-    },
-    /// Disable an association: tokens and sessions of its users and accounts end within a second.
-    Disable {
-        /// Key, handle or name of the association.
-        association: String,
-    },
-    /// Move an association with its files to another node, while clients use it. Needs the members.
-    Move(MoveOptions),
-    /// Delete a disabled association with its users, accounts and files.
-    Delete {
-        /// Key, handle or name of the association.
-        association: String,
-        /// Do not wait for a lost home node. If it returns later, it keeps files that nobody can reach.
-        #[arg(long)]
-        force: bool,
-        /// Maximum time to wait for the home node.
-        #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-        wait: u64,
-    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -317,6 +249,12 @@ enum Mirror {
 }
 
 #[derive(Debug, Subcommand)]
+enum Expectation {
+    /// List the expectations of all associations, with their last results.
+    List,
+}
+
+#[derive(Debug, Subcommand)]
 enum Session {
     /// List the sessions of accounts, and the requests that run for long.
     List,
@@ -345,7 +283,7 @@ enum Cluster {
     Certificate(Certificate),
     /// Show the leader, the state of each member, and the positions of the nodes' logs.
     Status,
-    /// Keep copies of all files on several nodes from now on. Versions before 0.3.0 cannot run afterwards.
+    /// Keep copies of all files on several nodes from now on.
     EnableGroups,
     /// Change a setting of the groups.
     #[command(subcommand)]
@@ -415,7 +353,7 @@ impl Cli {
             Topic::Node(command) => command.run(self),
             Topic::Group(command) => self.with_client(async |operator| command.run(operator).await),
             Topic::Lost => node_or_members()?.list_lost(),
-            Topic::Association(command) => association(self, &node_or_members()?, command),
+            Topic::Association(command) => association::run(self, &node_or_members()?, command),
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
@@ -425,6 +363,8 @@ impl Cli {
             Topic::Mirror(Mirror::Show { id }) => self.admin_client()?.show_mirror(*id),
             Topic::Session(Session::List) => self.admin_client()?.list_sessions(),
             Topic::Session(Session::End { id }) => self.admin_client()?.end_session(id),
+            Topic::History(command) => command.run(&self.admin_client()?, self.json),
+            Topic::Expectation(Expectation::List) => self.admin_client()?.list_expectations(),
             Topic::Failures => self.admin_client()?.list_failures(),
             Topic::Operator(command) => command.run(&self.admin_client()?),
         }
@@ -482,54 +422,6 @@ impl Cli {
     ) -> Result<CommandOutput, String> {
         let settings = settings::load(self.config.as_deref(), variables())?;
         new_runtime()?.block_on(async { request(&OperatorClient::new(settings)).await })
-    }
-}
-
-fn association(cli: &Cli, client: &AdminClient, command: &Association) -> Result<CommandOutput, String> {
-    let key = |association: &str| client.association_key(Some(association));
-    let enabled = |enabled| AssociationChange {
-        enabled: Some(enabled),
-        ..AssociationChange::default()
-    };
-    match command {
-        Association::Create {
-            name,
-            key,
-            home,
-            wait,
-        } => client.create_association(name, *key, home.as_deref(), *wait),
-        Association::Move(options) => options.run(cli, client),
-        Association::List => client.list_associations(),
-        Association::Show { association } => client.show_association(key(association)?),
-        Association::Update {
-            association,
-            name,
-            handle,
-            bare_names,
-            limits,
-            bin_days,
-            keep_replaced,
-            sharing,
-        } => {
-            let change = AssociationChange {
-                name: name.clone(),
-                handle: handle.clone(),
-                bare_names: *bare_names,
-                limits: limits.change(),
-                bin_days: bin_days.clone().unwrap_or_default(),
-                keep_replaced: *keep_replaced,
-                forbids_sharing: sharing.map(|allowed| !allowed),
-                ..AssociationChange::default()
-            };
-            client.update_association(key(association)?, change)
-        }
-        Association::Enable { association } => client.update_association(key(association)?, enabled(true)),
-        Association::Disable { association } => client.update_association(key(association)?, enabled(false)),
-        Association::Delete {
-            association,
-            force,
-            wait,
-        } => client.delete_association(key(association)?, *force, *wait),
     }
 }
 

@@ -10,6 +10,7 @@ pub mod client;
 pub mod cluster;
 pub mod fsck;
 mod groups;
+mod history;
 pub mod import;
 pub mod init;
 mod limits;

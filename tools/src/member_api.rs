@@ -5,13 +5,15 @@
 
 use std::time::Duration;
 
+use filegrid_common::clock;
 use filegrid_common::limits::BIN_DAYS_DEFAULT;
 use filegrid_common::registry::{
-    Account, ApiUser, AssociationState, FIRST_OPERATOR, Registry, RegistryCommand,
+    Account, ApiUser, AssociationState, Author, FIRST_OPERATOR, Registry, RegistryCommand,
 };
 use filegrid_common::rpc::{CallError, RpcError};
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::cluster_state::LostPage;
+use filegrid_meta::node_api::has_old_process;
 use filegrid_meta::node_api::{
     LIST, LOST, ListRequest, NODE_LIST, NodeStatus, REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate,
     TreePage, write_position,
@@ -61,7 +63,16 @@ impl MemberApi {
         let refused = self.registry()?.resolve(command).err();
         refused.map_or(Ok(()), |refusal| Err(refusal.to_string()))?;
         // The command was valid a moment ago, so a refusal may concern a repetition after a lost reply.
-        let done = self.runtime.block_on(self.operator.propose(command))?;
+        let done = self.runtime.block_on(async {
+            let author = Author::of_kind("operator", clock::now_ms());
+            let is_old = has_old_process(&self.operator.client).await == Some(true);
+            let command = if is_old {
+                command.clone()
+            } else {
+                command.clone().by(author)
+            };
+            self.operator.propose(&command).await
+        })?;
         done.map(drop)
             .map_err(|refusal| format!("{refusal}; an earlier attempt may have succeeded, check the state"))
     }
@@ -242,6 +253,8 @@ fn association_json(registry: &Registry, state: &AssociationState) -> Value {
         "home": row.home.map(|home| format!("{:016x}", home.node)),
         "apiUsers": state.users().len(), "ftpAccounts": state.accounts().len(),
         "binDays": row.bin_days.unwrap_or(BIN_DAYS_DEFAULT), "keepReplaced": row.keep_replaced,
+        "historyDays": registry.history_limits(row.key).days,
+        "historyMaxBytes": registry.history_limits(row.key).max_bytes,
     });
     joined(fields, &json!(row.limits))
 }

@@ -58,6 +58,7 @@ use self::routes::ROUTES;
 use self::upload::tus;
 
 pub use self::admin::Admin;
+pub use self::events::send_activities;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
@@ -119,6 +120,9 @@ impl Service for Api {
         if exchange.is_relayed() && exchange.head().path().starts_with("/admin/") {
             return Box::pin(self.admin.call(exchange)).await;
         }
+        if exchange.is_relayed() && exchange.head().path().starts_with(events::ACTIVITIES_PATH) {
+            return Box::pin(self.receive_activities(exchange)).await;
+        }
         let principal = self.authenticate(exchange);
         let party = match &principal {
             Ok(principal) => Party::Association(principal.association),
@@ -161,6 +165,7 @@ impl Api {
         exchange.log().operation = rules.operation;
         if rules.logs_url {
             exchange.log().path = exchange.head().path().to_owned();
+            exchange.log().has_url_path = true;
         }
         route.check(exchange.head())?;
         let handler = match &route.handler {

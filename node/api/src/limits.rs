@@ -72,3 +72,8 @@ pub(crate) const ACCOUNT_RESOURCES_MAX_COUNT: usize = 1000;
 pub(crate) const SHARED_PATHS_MAX_COUNT: usize = 100_000;
 /// Paths of all share links of one account: a tenth of all, so that others have room.
 pub(crate) const ACCOUNT_SHARED_PATHS_MAX_COUNT: usize = SHARED_PATHS_MAX_COUNT / 10;
+
+/// Events on a page of the history, unless the client requests another number.
+pub(crate) const HISTORY_PAGE_COUNT: usize = 100;
+/// Memory that a search of the history counts: its longest page, and that page as text.
+pub(crate) const HISTORY_REQUEST_BYTES: usize = 2 * filegrid_files::events::HISTORY_PAGE_MAX_BYTES;

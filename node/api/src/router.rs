@@ -362,8 +362,9 @@ mod tests {
             "/retention",
             "/shares",
             "/uploads",
+            "/expectations",
         ];
-        let jobs = ["/webhooks", "/mirrors", "/retention"];
+        let jobs = ["/webhooks", "/mirrors", "/retention", "/expectations"];
         for route in ROUTES.iter() {
             let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| route.path.starts_with(prefix));
             assert_eq!(route.rules.logs_url, is_in(&managed), "{}", route.path);

@@ -6,6 +6,7 @@ use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::Exchange;
 
+use crate::events::HISTORY_QUERY;
 use crate::router::{GET, Query, Relay, Route, RouteRules};
 use crate::{Api, resources, webhooks};
 
@@ -63,6 +64,8 @@ fn tree() -> Vec<Route<Api>> {
         query: Query::Only(&["cursor", "limit", "wait", "types", "paths", "exclude"]),
         ..RouteRules::relayed("events", &[Scope::EventRead])
     };
+    // Accounts need no scope for their own events.
+    let history = RouteRules::relayed("history", &[]).only(HISTORY_QUERY);
     vec![
         list.files("POST", "/api/list/files", Api::list_files),
         list.files("POST", "/api/list/dirs", Api::list_dirs),
@@ -78,6 +81,7 @@ fn tree() -> Vec<Route<Api>> {
         bin.files("DELETE", "/bin/{id}", Api::delete_from_bin),
         bin.files("POST", "/bin/{id}/restore", Api::restore_from_bin),
         events.user(GET, "/events", Api::read_events),
+        history.files(GET, "/history", Api::read_history),
     ]
 }
 

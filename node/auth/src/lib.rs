@@ -30,6 +30,7 @@ mod jwt;
 mod key_agreement;
 pub mod limits;
 mod login;
+mod login_history;
 mod login_throttle;
 mod logout;
 mod operator_token;
@@ -61,6 +62,7 @@ pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason}
 pub use self::jwt::{Authenticator, Principal, missing_scope, rights_of_creator};
 pub use self::key_agreement::{check_secrets_key, publish_check_value};
 pub use self::login::{AccessToken, Credentials, Login};
+pub use self::login_history::{LoginAttempt, LoginMethod, LoginName};
 pub use self::login_throttle::LoginThrottle;
 pub use self::operator_token::{new_named_operator, new_operator_token, save_operator_token};
 pub use self::own_uploads::OwnUploads;

@@ -48,3 +48,12 @@ pub(crate) const MOVE_WAIT_MAX: std::time::Duration = std::time::Duration::from_
 
 /// Interval at which such a request checks the registry.
 pub(crate) const MOVE_POLL: std::time::Duration = std::time::Duration::from_millis(20);
+
+/// Time in which the failed logins of one network become one event.
+pub(crate) const FAILED_LOGINS_INTERVAL_MS: i64 = 60_000;
+/// Time in which the requests of an account and an address with Basic authentication become one event.
+pub(crate) const BASIC_LOGINS_INTERVAL_MS: i64 = 3_600_000;
+/// Networks or accounts whose last events each of these rules remembers: some 10 MiB.
+pub(crate) const REPEATED_LOGINS_MAX_COUNT: usize = 10_000;
+/// Bytes of a login name that the history keeps.
+pub(crate) const LOGIN_NAME_SHOWN_BYTES: usize = 256;

@@ -7,6 +7,7 @@ use filegrid_base::client_network::network;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
+use filegrid_base::history::ActivityBuffer;
 use filegrid_common::credentials;
 use filegrid_common::registry::Registry;
 use filegrid_tree::AssociationId;
@@ -18,6 +19,7 @@ use super::account::log_forbidden;
 use super::hash_pool::HashPool;
 use super::imported_passwords::NewHashes;
 use super::jwt::{self, Principal, TokenOwner};
+use super::login_history::RepeatedLogins;
 use super::login_throttle::LoginThrottle;
 use super::password_cache::Confirmed;
 use super::registry_cache::RegistryCache;
@@ -72,6 +74,9 @@ pub struct Login {
     confirmed: Arc<Confirmed>,
     pub(super) new_hashes: NewHashes,
     pub(super) throttle: Arc<LoginThrottle>,
+    /// Activities of the node that wait for the history.
+    pub activities: Arc<ActivityBuffer>,
+    pub(super) repeated: RepeatedLogins,
     lifetime_s: u64,
     /// Hash of a random password, checked for unknown names so that they take as long as wrong passwords.
     pub(super) decoy: String,
@@ -99,6 +104,8 @@ impl Login {
             confirmed: Arc::new(Confirmed::new()?),
             new_hashes: NewHashes::default(),
             throttle: Arc::default(),
+            activities: Arc::default(),
+            repeated: RepeatedLogins::default(),
             lifetime_s,
             decoy,
         }))

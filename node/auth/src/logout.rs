@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Registry, RegistryCommand, Resource, ResourceKind};
+use filegrid_common::registry::{Author, Registry, RegistryCommand, Resource, ResourceKind};
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
@@ -64,7 +64,7 @@ impl RegistryWriter {
             created_at: clock::now_ms(),
             revision: 1,
         };
-        let created = self.create_resource(row, |rows| {
+        let created = self.create_resource(Author::of_kind("system", row.created_at), row, |rows| {
             let of_association = rows.filter(|row| row.created_by.starts_with(&association));
             let live: Vec<_> = of_association.filter(|row| !is_expired(row, now_s)).collect();
             if live.iter().filter(|row| row.created_by == user).count() >= LOGOUTS_USER_MAX_COUNT {

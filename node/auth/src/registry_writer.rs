@@ -3,10 +3,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_common::credentials::{self, UserKeys, new_user};
-use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Resource, Scopes, stored_creator};
+use filegrid_common::registry::{
+    Author, Outcome, Registry, RegistryCommand, Resource, Scopes, stored_creator,
+};
 use filegrid_tree::AssociationId;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -93,13 +96,23 @@ impl RegistryWriter {
         &self.secrets
     }
 
-    /// Submits a change. When this returns, the change is durable and in force on this node.
+    /// Submits a change of the server itself, and waits until it is durable and in force on this node.
     ///
     /// # Errors
     ///
     /// See [`RegistryBackend::register`].
     pub async fn submit(&self, command: RegistryCommand) -> Result<Outcome, Error> {
-        self.backend.register(command).await
+        self.submit_by(Author::of_kind("system", clock::now_ms()), command)
+            .await
+    }
+
+    /// Works like [`RegistryWriter::submit`] for a client, which the history names.
+    ///
+    /// # Errors
+    ///
+    /// See [`RegistryBackend::register`].
+    pub async fn submit_by(&self, author: Author, command: RegistryCommand) -> Result<Outcome, Error> {
+        self.backend.register(command.by(author)).await
     }
 
     /// Creates a resource if `check_room` agrees, which gets the others of its kind and association.
@@ -112,13 +125,14 @@ impl RegistryWriter {
     /// Those of `check_room` and of [`RegistryWriter::submit`].
     pub async fn create_resource(
         &self,
+        author: Author,
         resource: Resource,
         check_room: impl FnOnce(&mut dyn Iterator<Item = &Arc<Resource>>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let command = RegistryCommand::CreateResource {
             resource: resource.clone(),
         };
-        self.submit_resource(command, resource, check_room).await
+        self.submit_resource(author, command, resource, check_room).await
     }
 
     /// Works like [`Self::create_resource`] for any command that results in `resource` and its revision.
@@ -130,6 +144,7 @@ impl RegistryWriter {
     /// Those of `check_room` and of [`RegistryWriter::submit`].
     pub async fn submit_resource(
         &self,
+        author: Author,
         command: RegistryCommand,
         resource: Resource,
         check_room: impl FnOnce(&mut dyn Iterator<Item = &Arc<Resource>>) -> Result<(), Error>,
@@ -149,7 +164,7 @@ impl RegistryWriter {
             check_room(&mut all.filter(|other| other.id != id))?;
             pending.push(Arc::clone(&entry.1));
         }
-        self.submit(command).await.map(drop)
+        self.submit_by(author, command).await.map(drop)
     }
 
     /// Returns the part of a limit that a resource takes. Calls `weigh` only once for each version of it.
@@ -179,7 +194,7 @@ impl RegistryWriter {
 
     /// Creates an API user with new keys.
     ///
-    /// `expires_at` is the Unix time in milliseconds at which it loses all rights. `creator` is an operator.
+    /// `expires_at` is the Unix time in milliseconds at which it loses all rights. `author` is an operator.
     ///
     /// # Errors
     ///
@@ -191,14 +206,14 @@ impl RegistryWriter {
         root: &str,
         description: &str,
         expires_at: Option<i64>,
-        creator: &str,
+        author: Author,
     ) -> Result<UserKeys, Error> {
         let created = new_user(association, scopes, root, description, expires_at);
         let (mut command, keys) = created.map_err(Error::Internal)?;
         if let RegistryCommand::CreateUser { user, .. } = &mut command {
-            user.created_by = stored_creator(creator);
+            user.created_by = stored_creator(&author.name);
         }
-        self.submit(command).await.map(|_| keys)
+        self.submit_by(author, command).await.map(|_| keys)
     }
 
     /// Replaces the SecretKey of an API user and returns the new one.
@@ -206,9 +221,14 @@ impl RegistryWriter {
     /// # Errors
     ///
     /// See [`RegistryWriter::submit`].
-    pub async fn rotate_secret(&self, association: AssociationId, access_key: &str) -> Result<String, Error> {
+    pub async fn rotate_secret(
+        &self,
+        association: AssociationId,
+        access_key: &str,
+        author: Author,
+    ) -> Result<String, Error> {
         let (command, keys) = credentials::rotate(association, access_key).map_err(Error::Internal)?;
-        self.submit(command).await.map(|_| keys.secret_key)
+        self.submit_by(author, command).await.map(|_| keys.secret_key)
     }
 
     /// Returns the name of the operator whose token an `Authorization` field contains.

@@ -7,10 +7,10 @@ use std::time::Instant;
 use filegrid_base::access_log::{Entry, RequestId, Transfer};
 use filegrid_base::clock;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_base::open_sessions::{Activity, OpenSession, SessionClient};
-use filegrid_tree::{Actor, AssociationId, Origin, TreePath};
+use filegrid_base::open_sessions::{OpenSession, SessionClient, SessionWork};
+use filegrid_tree::{Actor, AssociationId, Origin, Protocol, TreePath};
 
-use crate::AccountPrincipal;
+use crate::{AccountPrincipal, LoginAttempt, LoginMethod, LoginName};
 
 /// Operation of a session, which is logged when its outcome is known.
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ impl Operation {
     }
 }
 
-impl From<&Operation> for Activity {
+impl From<&Operation> for SessionWork {
     fn from(operation: &Operation) -> Self {
         Self {
             operation: operation.name,
@@ -76,6 +76,19 @@ impl SessionLog {
             request_id: self.id.number(),
             reference: String::new(),
         })
+    }
+
+    /// Returns a login of an SSH connection to an account. Events call it SFTP, although SCP may follow.
+    #[must_use]
+    pub fn ssh_attempt<'a>(&self, name: &'a str, method: LoginMethod<'a>) -> LoginAttempt<'a> {
+        LoginAttempt {
+            name: LoginName::Account(name),
+            method,
+            protocol: Protocol::Sftp,
+            via: ClientProtocol::Sftp,
+            address: self.client,
+            request_id: self.id,
+        }
     }
 
     /// Lists the session of an account for the operator, until the returned value is dropped.

@@ -10,6 +10,7 @@
 //! | `primary` | the right to serve a group that has other replicas |
 //! | `error` | the error of a request |
 //! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
+//! | `history` | stored form of events; the buffer of those that change no file |
 //! | `fair_queue`, `budget`, `rate_limit` | fair shares of time, memory and bandwidth |
 //! | `client_network` | the network by which a client is counted |
 //! | `ssh_packets` | packets of SFTP, for the server and for storage targets |
@@ -20,6 +21,7 @@ pub mod client_network;
 pub mod clock;
 pub mod error;
 pub mod fair_queue;
+pub mod history;
 pub mod limits;
 pub mod mailbox;
 pub mod metrics;

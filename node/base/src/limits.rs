@@ -37,3 +37,8 @@ pub const SFTP_PACKET_MAX_BYTES: usize = 256 << 10;
 pub(crate) const ACCESS_LOG_PENDING_MAX_BYTES: usize = 4 << 20;
 /// Longest client-supplied text in a line of the access log: a path fits.
 pub(crate) const ACCESS_LOG_TEXT_MAX_BYTES: usize = PATH_MAX_BYTES;
+
+/// Activities that a thread collects for an association between writes: 400,000 downloads a second.
+pub(crate) const ACTIVITIES_BUFFER_MAX_BYTES: usize = 8 << 20;
+/// Activities after which a write to the log, or a request to another node, ends.
+pub const ACTIVITIES_BATCH_MAX_BYTES: usize = 1 << 20;

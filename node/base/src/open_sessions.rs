@@ -44,7 +44,7 @@ pub struct SessionClient {
 
 /// Operation of a session on a file or directory.
 #[derive(Debug, Clone)]
-pub struct Activity {
+pub struct SessionWork {
     /// Name as in the access log.
     pub operation: &'static str,
     /// Path in the tree of the association; empty if the operation has none.
@@ -58,7 +58,7 @@ pub struct OpenSession {
     pub client: SessionClient,
     /// Start of the session in Unix milliseconds.
     pub started_ms: i64,
-    activity: Mutex<Option<Activity>>,
+    activity: Mutex<Option<SessionWork>>,
     bytes: AtomicU64,
     must_end: AtomicBool,
 }
@@ -80,13 +80,13 @@ impl OpenSession {
     }
 
     /// Sets the running operation; `None` after it.
-    pub fn show(&self, activity: Option<Activity>) {
+    pub fn show(&self, activity: Option<SessionWork>) {
         *lock(&self.activity) = activity;
     }
 
     /// Returns the running operation.
     #[must_use]
-    pub fn activity(&self) -> Option<Activity> {
+    pub fn activity(&self) -> Option<SessionWork> {
         lock(&self.activity).clone()
     }
 

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use filegrid_auth::{Login, Principal};
+use filegrid_auth::{Login, LoginMethod, LoginName, Principal};
 use filegrid_base::error::Error;
-use filegrid_base::metrics;
 use filegrid_http::exchange::{Caller, Exchange};
+use filegrid_tree::Protocol;
 
 /// User of a request.
 #[derive(Debug)]
@@ -63,8 +63,10 @@ async fn log_in(
         return Err(Error::Forbidden(detail.to_owned()));
     }
     let account = login.account(&name, password, exchange.client().ip()).await;
-    if account.is_err() {
-        metrics::logged_in(exchange.via(), &account);
+    // The node that relays a request has reported its login.
+    if !exchange.is_relayed() {
+        let attempt = exchange.login_attempt(LoginName::Account(&name), LoginMethod::Basic, Protocol::WebDav);
+        login.note_attempt(&attempt, account.as_ref().err()).await;
     }
     login.account_rights(&account?)
 }

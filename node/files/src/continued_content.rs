@@ -66,7 +66,7 @@ async fn prefix_of(opened: &OpenFile, size: u64) -> Result<FileContent, Error> {
             extent.crc32
         } else {
             let mut summing = Summing(crc32fast::Hasher::new());
-            send(None, &mut summing, &opened.content, start..start + length).await?;
+            send(None, &mut summing, &opened.content, start..start + length, drop).await?;
             opened.content.verify_rest().await?;
             summing.0.finalize()
         };

@@ -20,6 +20,7 @@ mod bin;
 mod continued_content;
 mod current_dir;
 mod dir_walk;
+mod download;
 mod equivalent_names;
 mod error_paths;
 pub mod events;
@@ -51,11 +52,12 @@ pub use self::bin::{BinItem, UserBin};
 pub use self::continued_content::append_to;
 pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
+pub use self::download::Download;
 pub use self::error_paths::{hide_root, hide_root_in_text};
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
 pub use self::found_upload::{FoundUpload, UploadStatus};
 pub use self::gate::{
-    BufferMemory, Client, ClientUse, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles,
+    BufferMemory, Client, ClientUse, Failure, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles,
 };
 pub use self::kept_paths::KeptPath;
 pub use self::links::{

@@ -136,3 +136,10 @@ pub(crate) const SESSION_IDLE_MS: i64 = 2000;
 
 /// Age of a request or session from which a move does not expect it to end soon.
 pub(crate) const LONG_USE_MS: i64 = 3000;
+
+/// Bytes of the reason of a failure that the history keeps.
+pub(crate) const FAILURE_REASON_MAX_BYTES: usize = 512;
+/// Time after which a page of the history ends, even if it is empty: part of the wire contract.
+pub(crate) const HISTORY_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Files that an expectation may require, and whose partial downloads it adds up.
+pub const TALLY_FILES_MAX_COUNT: usize = 100_000;

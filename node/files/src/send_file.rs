@@ -36,23 +36,7 @@ pub trait Sink {
     ) -> impl Future<Output = Result<(), Error>>;
 }
 
-impl UserFiles {
-    /// Sends a range of a file to the client, within its bandwidth, while it has the right to it.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`UserFiles::admit`]. Otherwise if the peer is gone or slow, the disk fails, or the file is damaged.
-    pub async fn send(
-        &self,
-        sink: &mut impl Sink,
-        content: &FileReader,
-        range: Range<u64>,
-    ) -> Result<(), Error> {
-        send(Some(self), sink, content, range).await
-    }
-}
-
-/// Sends a range of a file to `user`, or to the node itself.
+/// Sends a range of a file to `user`, or to the node itself. `note_sent` gets each part afterwards.
 ///
 /// `sendfile` is used only for bytes in the page cache, since it would block the shard while it reads from the
 /// disk. Other bytes are read through io_uring, and only those are verified.
@@ -65,6 +49,7 @@ pub(crate) async fn send(
     sink: &mut impl Sink,
     content: &FileReader,
     range: Range<u64>,
+    note_sent: impl Fn(Range<u64>),
 ) -> Result<(), Error> {
     let mut at = range.start;
     let (mut buffer, mut memory) = (None, None);
@@ -78,12 +63,12 @@ pub(crate) async fn send(
         {
             count(user, sink, slice_bytes);
             sink.send_file(fd, offset, slice_bytes).await?;
+            note_sent(at..at + slice_bytes);
             at += slice_bytes;
             continue;
         }
         let chunk = content.read_chunk(at, slice_bytes).await?;
         let chunk = chunk.ok_or_else(|| Error::Damaged("a file is shorter than its row says".to_owned()))?;
-        at += chunk.length();
         count(user, sink, chunk.length());
         match &chunk {
             FileChunk::Bytes(bytes) => {
@@ -103,6 +88,8 @@ pub(crate) async fn send(
                 }
             },
         }
+        note_sent(at..at + chunk.length());
+        at += chunk.length();
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use futures::future::{Either, select};
 
 use crate::limits::{CHECKSUM_POLL_MS, CHECKSUM_TIMEOUT_MS};
 use crate::quota::with_limits;
-use crate::{Grant, UserFiles};
+use crate::{Download, Grant, UserFiles};
 
 /// Reason why a change was not committed.
 #[derive(Debug, thiserror::Error)]
@@ -107,14 +107,15 @@ impl UserFiles {
         Ok(self.store().open(self.association(), path)?)
     }
 
-    /// Opens a file only to read it, see [`Store::open_to_read`](filegrid_store::Store::open_to_read).
+    /// Opens a file to send it to the client, see [`filegrid_store::Store::open_to_read`].
     ///
     /// # Errors
     ///
     /// As for [`UserFiles::open`].
-    pub fn open_to_read(&self, path: &TreePath) -> Result<OpenFile, Error> {
+    pub fn open_to_read(&self, path: &TreePath) -> Result<Download, Error> {
         self.check_readable(path)?;
-        Ok(self.store().open_to_read(self.association(), path)?)
+        let file = self.store().open_to_read(self.association(), path)?;
+        Ok(Download::new(self, path.as_str().to_owned(), file))
     }
 
     fn check_readable(&self, path: &TreePath) -> Result<(), Error> {

@@ -3,8 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use filegrid_auth::{LoginAttempt, LoginMethod, LoginName};
 use filegrid_base::error::Error;
-use filegrid_base::{metrics, uring};
+use filegrid_base::uring;
 use filegrid_files::limits::{LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
 use filegrid_net::Connection;
 
@@ -21,7 +22,15 @@ impl Session {
         let name = self.state.pending_username().unwrap_or_default().to_owned();
         self.attempted_user = Some(name.clone());
         let answer = self.ftp.login.account(&name, password, self.ends.peer).await;
-        metrics::logged_in(self.protocol().into(), &answer);
+        let attempt = LoginAttempt {
+            name: LoginName::Account(&name),
+            method: LoginMethod::Password,
+            protocol: self.protocol(),
+            via: self.protocol().into(),
+            address: self.log.client,
+            request_id: self.log.id,
+        };
+        self.ftp.login.note_attempt(&attempt, answer.as_ref().err()).await;
         match answer {
             Ok(account) => {
                 if let Err(refusal) = self.begin_session(&account).await {

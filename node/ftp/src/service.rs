@@ -11,7 +11,7 @@ use std::time::Duration;
 use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_auth::{AccountPrincipal, Login};
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_base::open_sessions::{Activity, OpenSession};
+use filegrid_base::open_sessions::{OpenSession, SessionWork};
 use filegrid_base::uring::{self, Listener};
 use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
@@ -108,7 +108,7 @@ impl SessionHandle {
     /// Shows the operator the running transfer; `None` after it.
     pub(super) fn show(&self, operation: Option<&Operation>) {
         if let Some(listed) = self.listed.borrow().as_ref() {
-            listed.show(operation.map(Activity::from));
+            listed.show(operation.map(SessionWork::from));
         }
     }
 

@@ -12,7 +12,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::uring::{self, Socket};
-use filegrid_files::{Client, Grant, UserFiles, hide_root};
+use filegrid_files::{Client, Failure, Grant, UserFiles, hide_root};
 use filegrid_net::tls::{self, FtpTlsConfigs};
 use filegrid_net::{Connection, ConnectionPermit, ConnectionTimer, HandshakeError, Phase, accept_tls};
 use filegrid_tree::{Protocol, TreePath};
@@ -205,7 +205,13 @@ impl Session {
     /// Writes the running command to the access log, unless it neither transfers nor changes anything.
     fn log_operation(&mut self, status: Option<u16>, failure: Option<&str>) {
         let (protocol, operation) = (self.protocol().into(), self.operation.take());
-        let Some(operation) = operation else { return };
+        // After RNFR the move has only begun.
+        let Some(operation) = operation.filter(|_| status != Some(350)) else {
+            return;
+        };
+        if let (Some(reason), Ok(files)) = (failure, self.files()) {
+            files.note_failure(&Failure::of(&operation, reason));
+        }
         match &self.account {
             Some(account) => self.log.write(protocol, account, &operation, status, failure),
             None => {
@@ -228,7 +234,7 @@ impl Session {
             }
             FtpCommand::Mkd(path) => ("mkdir", path.as_str()),
             FtpCommand::Rmd(path) | FtpCommand::Dele(path) => ("delete", path.as_str()),
-            FtpCommand::Rnto(path) => ("move", path.as_str()),
+            FtpCommand::Rnfr(path) | FtpCommand::Rnto(path) => ("move", path.as_str()),
             FtpCommand::Mfmt(_, path) => ("attributes", path.as_str()),
             _ => return None,
         };
@@ -238,7 +244,9 @@ impl Session {
             .path(text)
             .map_or_else(|_| text.to_owned(), |path| path.to_string());
         match self.state.rename_source() {
-            Some(from) if name == "move" => (operation.path, operation.to) = (from.to_string(), path),
+            Some(from) if matches!(command, FtpCommand::Rnto(_)) => {
+                (operation.path, operation.to) = (from.to_string(), path)
+            }
             _ => operation.path = path,
         }
         Some(operation)

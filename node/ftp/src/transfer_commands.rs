@@ -21,8 +21,8 @@ impl Session {
     pub(super) async fn retrieve(&mut self, text: &str, offset: u64) -> CommandResult {
         let opened = self
             .files()
-            .and_then(|files| Ok((files.open_to_read(&self.file_path(text)?)?, files)));
-        let (opened, files) = match opened {
+            .and_then(|files| files.open_to_read(&self.file_path(text)?));
+        let opened = match opened {
             Ok(opened) => opened,
             Err(error) => return self.refuse_transfer(error.into()),
         };
@@ -31,13 +31,12 @@ impl Session {
             return self.refuse_transfer(FtpReply::new(554, format!("The file has {size} bytes")).into());
         }
         let intro = format!("Sending {} bytes", size - offset);
-        let content = opened.content;
-        if let Err(error) = content.open_at(offset).await {
+        if let Err(error) = opened.content.open_at(offset).await {
             return self.refuse_transfer(Error::from(error).into());
         }
         let end = self
             .transfer(&intro, TransferDirection::Out, async |data, _| {
-                files.send(data, &content, offset..size).await
+                opened.send(data, offset..size).await
             })
             .await;
         transfer_reply(end, "Sent")

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_common::calendar::http_date;
-use filegrid_files::{FileReader, OpenFile, first_bytes};
+use filegrid_files::{Download, FileReader, first_bytes};
 use uuid::Uuid;
 
 use super::conditional::{Validators, Verdict, file_etag};
@@ -40,13 +40,13 @@ pub trait RangeContent {
     ) -> impl Future<Output = Result<(), Error>>;
 }
 
-impl RangeContent for FileReader {
+impl RangeContent for Download {
     async fn prepare(&self, offset: u64) -> Result<(), Error> {
-        Ok(self.open_at(offset).await?)
+        Ok(self.content.open_at(offset).await?)
     }
 
     async fn send_range(&self, exchange: &mut Exchange, range: Range<u64>) -> Result<(), Error> {
-        exchange.files()?.send(exchange, self, range).await
+        self.send(exchange, range).await
     }
 }
 
@@ -59,7 +59,7 @@ impl RangeContent for FileReader {
 /// [`Error::PreconditionFailed`], or those of [`reply_with_ranges`].
 pub async fn reply_with_file(
     exchange: &mut Exchange,
-    file: OpenFile,
+    file: Download,
     name: &str,
     new_head: impl Fn(&Exchange, u16) -> ResponseHead,
 ) -> Result<(), Error> {
@@ -72,7 +72,7 @@ pub async fn reply_with_file(
             fields
         }
     };
-    let OpenFile { row, content } = file;
+    let row = &file.row;
     let validators = fields.validators();
     match validators.evaluate(exchange.head()) {
         Verdict::Failed => return Err(Error::PreconditionFailed),
@@ -91,7 +91,7 @@ pub async fn reply_with_file(
     if let Some(sha256) = row.sha256.filter(|_| wants_digest) {
         head = head.field("Repr-Digest", &format!("sha-256=:{}:", STANDARD.encode(sha256)));
     }
-    reply_with_ranges(exchange, head, &content, ranges, row.size, &fields.kind).await
+    reply_with_ranges(exchange, head, &file, ranges, row.size, &fields.kind).await
 }
 
 /// Fields of the responses with a file, which are the same until it changes.
@@ -110,8 +110,8 @@ struct FileFields {
 
 impl FileFields {
     /// Returns the fields of a file. Reads its first bytes if the media type depends on them.
-    async fn of(file: &OpenFile, name: &str, request: &RequestHead) -> Result<Self, Error> {
-        let OpenFile { row, content } = file;
+    async fn of(file: &Download, name: &str, request: &RequestHead) -> Result<Self, Error> {
+        let (row, content) = (&file.row, &file.content);
         let etag = file_etag(row.version, row.size);
         let modified_s = u64::try_from(row.mtime / 1000).unwrap_or(0);
         let validators = Validators {

@@ -1,4 +1,4 @@
-//! Moves files between the node and storage targets: mirrors, retention, recalls and recovery.
+//! Jobs on the files of associations: mirrors, retention, recalls, recovery and expectations.
 //!
 //! Each is a kind of job, and all run on one thread. It must not know the protocols of clients.
 //!
@@ -8,6 +8,7 @@
 //! | `retention` | deletes, moves or archives old files |
 //! | `recalls` | brings back the content of files that is only at a target |
 //! | `recovery` | finds lost files at targets; backups of a single node's cluster |
+//! | `expectations` | reports files that do not arrive by their deadline |
 //! | `context` | state that all jobs share |
 //! | `upload`, `part_upload` | uploads of files to targets |
 //! | `object_key`, `object_info` | names and metadata of objects |
@@ -16,6 +17,7 @@
 //! | `simulation` | a node with failing targets, in virtual time |
 
 mod context;
+pub mod expectations;
 mod history;
 mod holders;
 pub mod mirrors;
@@ -47,6 +49,7 @@ use filegrid_tree::AssociationId;
 use tokio::sync::mpsc;
 
 use crate::context::LifecycleContext;
+use crate::expectations::Expectations;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
@@ -63,6 +66,8 @@ pub struct Lifecycle {
     pub mirrors: Mirrors,
     /// Retention rules.
     pub retention: RetentionEngine,
+    /// Expectations.
+    pub expectations: Expectations,
     /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
     pub thread: JobThread,
 }
@@ -108,6 +113,7 @@ impl Lifecycle {
             context: jobs.context,
             mirrors: jobs.mirrors,
             retention: jobs.retention,
+            expectations: jobs.expectations,
             thread,
         }))
     }
@@ -118,6 +124,7 @@ struct LifecycleJobs {
     context: LifecycleContext,
     mirrors: Mirrors,
     retention: RetentionEngine,
+    expectations: Expectations,
 }
 
 impl LifecycleJobs {
@@ -146,10 +153,12 @@ impl LifecycleJobs {
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
         let recalls = Recalls::supervisor(&context);
         let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
+        let expectations = Expectations::new(&context);
         let jobs = Self {
             context,
             mirrors: mirrors.clone(),
             retention: retention.clone(),
+            expectations: expectations.clone(),
         };
         let run = async move |stop: StopSignal| {
             let mut stopped = stop.clone();
@@ -169,6 +178,7 @@ impl LifecycleJobs {
             tokio::join!(
                 mirrors.run(stop.clone()),
                 retention.run(stop.clone()),
+                expectations.run(stop.clone()),
                 recalls.run(stop.clone()),
                 recovery.run(stop),
                 sources,

@@ -40,7 +40,7 @@ impl ReplicaFile {
     /// Creates or replaces the file durably. Blocks.
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
         create_directories(directory)?;
-        fs::require_groups(directory)?;
+        fs::require_version(directory)?;
         fs::replace(&Self::path(directory), &serde_json::to_vec(self)?)
     }
 

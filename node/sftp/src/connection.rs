@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use filegrid_auth::AccountPrincipal;
 use filegrid_auth::client_limits::TOO_MANY_SESSIONS;
 use filegrid_auth::session_log::{Operation, SessionLog};
+use filegrid_auth::{AccountPrincipal, LoginMethod};
 use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
-use filegrid_base::metrics::{self, ClientProtocol};
+use filegrid_base::metrics::ClientProtocol;
 use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
 use russh::keys::{Algorithm, HashAlg, PublicKey};
 use russh::server::{
@@ -36,10 +36,10 @@ const SESSION_ENDED: &str = "the server has ended the session: connect again";
 pub(super) struct Connection {
     shared: Arc<Shared>,
     log: SessionLog,
-    /// Account name whose public key was refused last.
+    /// Account name whose public key was refused last, with the fingerprint of that key.
     ///
     /// Clients offer all keys that they have, which counts as one failed login if none is accepted.
-    refused_key: Option<String>,
+    refused_key: Option<(String, String)>,
     flow: Arc<Flow>,
     live: Arc<OpenConnection>,
     channels: HashMap<ChannelId, Option<Serving>>,
@@ -107,7 +107,8 @@ impl Connection {
         let operation = Operation::new("login", &[]);
         let result = login.account(user, password.to_owned(), self.log.client).await;
         self.refused_key = None;
-        metrics::logged_in(ClientProtocol::Sftp, &result);
+        let attempt = self.log.ssh_attempt(user, LoginMethod::Password);
+        login.note_attempt(&attempt, result.as_ref().err()).await;
         match result {
             Ok(account) => Ok(self.accept(account, &operation)),
             Err(error) => {
@@ -248,10 +249,19 @@ async fn close(handle: &Handle, channel: ChannelId, exit_status: u32) {
     let _ = handle.close(channel).await;
 }
 
+fn fingerprint_of(key: &PublicKey) -> String {
+    key.fingerprint(HashAlg::Sha256).to_string()
+}
+
 impl Drop for Connection {
     fn drop(&mut self) {
-        if let Some(name) = self.refused_key.take() {
-            let failure = Some("the name or the public key is not valid");
+        if let Some((name, fingerprint)) = self.refused_key.take() {
+            let reason = "the name or the public key is not valid";
+            let attempt = self.log.ssh_attempt(&name, LoginMethod::PublicKey(&fingerprint));
+            self.shared
+                .login
+                .note_failure(&attempt, &Error::Unauthorized(reason.to_owned()));
+            let failure = Some(reason);
             let operation = Operation::new("login", &[]);
             self.log
                 .write_login(ClientProtocol::Sftp, &name, &operation, None, failure);
@@ -304,7 +314,7 @@ impl Handler for Connection {
         Ok(match self.key(user, offer.public_key, offer.algorithm) {
             Some(_) => Auth::Accept,
             None => {
-                self.refused_key = Some(user.to_owned());
+                self.refused_key = Some((user.to_owned(), fingerprint_of(offer.public_key)));
                 self.reject()
             }
         })
@@ -317,7 +327,9 @@ impl Handler for Connection {
     ) -> Result<Auth, ConnectionError> {
         Ok(match self.key(user, key.public_key, key.algorithm) {
             Some(account) => {
-                metrics::logged_in(ClientProtocol::Sftp, &Ok(()));
+                let fingerprint = fingerprint_of(key.public_key);
+                let attempt = self.log.ssh_attempt(user, LoginMethod::PublicKey(&fingerprint));
+                self.shared.login.note_attempt(&attempt, None).await;
                 self.refused_key = None;
                 self.accept(account, &Operation::new("login", &[]))
             }

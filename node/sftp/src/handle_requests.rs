@@ -21,6 +21,14 @@ use crate::limits::SFTP_DATA_MAX_BYTES;
 impl Session {
     pub(super) async fn open(&mut self, id: u32, text: &str, flags: Flags) -> RequestResult {
         let path = self.file_path(text)?;
+        let opened = self.open_path(id, path.clone(), flags).await;
+        if let Err(RequestError::Error(error)) = &opened {
+            self.note_refusal(if flags.changes() { "upload" } else { "download" }, &path, error);
+        }
+        opened
+    }
+
+    async fn open_path(&mut self, id: u32, path: TreePath, flags: Flags) -> RequestResult {
         self.later.wait_for(&path).await;
         let joined = self.handles.join(&path)?;
         let open = if joined.is_some() && flags.is_exclusive() {

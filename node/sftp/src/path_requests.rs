@@ -247,6 +247,7 @@ impl Session {
         let path = self.path(text)?;
         // Modes and owners are refused as well, although they change nothing.
         if !self.files.may_write() {
+            self.note_refusal("attributes", &path, &StatusError::read_only().text);
             return Err(StatusError::read_only().into());
         }
         if let Some(upload) = self.handles.upload_at(&path) {

@@ -7,13 +7,13 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_files::list_format::Attrs;
-use filegrid_files::{Ahead, BufferMemory, OpenFile, UserFiles};
+use filegrid_files::{Ahead, BufferMemory, Download, UserFiles};
 use filegrid_tree::TreePath;
 
 /// An open file, with the content that it had when it was opened.
 pub(super) struct ReadHandle {
     pub(super) path: TreePath,
-    opened: OpenFile,
+    opened: Download,
     ahead: Ahead,
     /// Memory of `ahead`.
     memory: BufferMemory,
@@ -24,7 +24,8 @@ pub(super) struct ReadHandle {
 }
 
 impl ReadHandle {
-    pub(super) fn new(path: TreePath, opened: OpenFile, files: &UserFiles) -> Self {
+    pub(super) fn new(path: TreePath, opened: Download, files: &UserFiles) -> Self {
+        opened.note_if_empty();
         Self {
             path,
             opened,
@@ -57,7 +58,7 @@ impl ReadHandle {
 
     /// Fills `out` from offset `at` and returns the number of bytes, which is lower only at the end.
     pub(super) async fn fill(&mut self, at: u64, out: &mut [u8]) -> Result<usize, Error> {
-        let filled = self.ahead.fill(&self.opened.content, at, out).await?;
+        let filled = self.opened.fill(&mut self.ahead, at, out).await?;
         self.ahead.limit_to(&mut self.memory);
         self.read += filled as u64;
         metrics::mine().via(self.via).sent.add(filled as u64);

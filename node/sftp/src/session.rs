@@ -11,9 +11,9 @@ use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
 use filegrid_base::limits::BLOCK_BYTES;
-use filegrid_base::open_sessions::Activity;
+use filegrid_base::open_sessions::SessionWork;
 use filegrid_base::uring;
-use filegrid_files::{Client, Grant, UserFiles, hide_root};
+use filegrid_files::{Client, Failure, Grant, UserFiles, hide_root};
 use filegrid_net::limits::RUN_MAX_BYTES;
 use filegrid_tree::{Protocol, TreePath};
 use futures::StreamExt as _;
@@ -271,13 +271,20 @@ impl Session {
     /// Shows the operator the running transfer; `None` after it.
     pub(super) fn show(&self, operation: Option<&Operation>) {
         if let Some(listed) = self.flow.listed() {
-            listed.show(operation.map(Activity::from));
+            listed.show(operation.map(SessionWork::from));
         }
     }
 
     /// Writes a finished operation to the access log.
     pub(super) fn note(&self, operation: &Operation, failure: Option<&str>) {
         self.files.log(operation, None, failure);
+    }
+
+    /// Reports an operation that has failed before it began to the history, but not to the access log.
+    pub(super) fn note_refusal(&self, name: &'static str, path: &TreePath, reason: &impl ToString) {
+        let operation = Operation::new(name, std::slice::from_ref(path));
+        self.files
+            .note_failure(&Failure::of(&operation, &reason.to_string()));
     }
 
     /// Runs a change as a task, so that the session continues with requests for other paths.
@@ -292,6 +299,8 @@ impl Session {
     ) -> RequestResult {
         // `UserFiles` refuses the change as well, but the access log would then list it.
         if !self.files.may_write() {
+            self.files
+                .note_denial(&Failure::of(&operation, &StatusError::read_only().text));
             return Err(StatusError::read_only().into());
         }
         for path in &paths {

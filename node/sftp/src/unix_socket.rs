@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_auth::LoginMethod;
 use filegrid_auth::session_log::SessionLog;
 use filegrid_base::access_log::RequestId;
 use filegrid_base::metrics::ClientProtocol;
@@ -145,6 +146,8 @@ async fn serve(shared: Arc<Shared>, stream: std::os::unix::net::UnixStream) {
             },
             is_relayed: false,
         };
+        let attempt = client.log.ssh_attempt(&hello.account, LoginMethod::External);
+        shared.login.note_attempt(&attempt, None).await;
         raw_session::serve(&shared, client, SessionProtocol::Sftp, stream).await;
     }
 }

@@ -1,5 +1,6 @@
-//! Removes events, uploads and prepared downloads that have expired.
+//! Removes events, uploads and prepared downloads that have expired, and packs events.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
@@ -8,8 +9,8 @@ use filegrid_base::{clock, uring};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
-use filegrid_store::ResourceFacts;
 use filegrid_store::limits::PUBLISHED_UPLOAD_LIFETIME_MS;
+use filegrid_store::{EventLimit, EventRetention, ResourceFacts};
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
@@ -20,28 +21,48 @@ const RESOURCES_PAUSE: Duration = Duration::from_secs(600);
 /// Time that a slow request has if it continues an upload at the last moment.
 const GRACE_MS: i64 = 24 * 3_600_000;
 
-/// Removes stored events that are too old, or beyond the limit of their association.
-pub(super) async fn remove_events(shard: &Background) -> Result<(), Error> {
-    let config = &shard.context.config.raw;
-    let keep_ms = i64::from(config.events_keep_days) * DAY_MS;
-    let max_bytes = u64::from(config.events_max_mib) << 20;
+/// Packs the new events of the shard's logs each second, and removes expired ones each minute.
+pub(super) async fn tidy_events(shard: &Background) -> Result<(), Error> {
+    let (config, mut swept) = (&shard.context.config.raw, clock::monotonic());
     let step = async || {
-        let until_ms = clock::now_ms().saturating_sub(keep_ms);
+        let (registry, now_ms) = (shard.context.registry.current(), clock::now_ms());
+        let limit = |days: u32, max_bytes| EventLimit {
+            until_ms: now_ms - i64::from(days) * DAY_MS,
+            max_bytes,
+        };
+        let (is_sweep, mut result) = (clock::monotonic() >= swept + MINUTE, Ok(()));
         for (_, committer) in shard.committers.iter() {
-            // Events that arrive meanwhile are left to the next run, so that a busy association cannot hold this one.
-            for expired in committer.find_expired_events(until_ms, max_bytes) {
-                let party = Party::Association(expired.association);
-                loop {
-                    let _slice = Slice::begin(party).await;
-                    if !committer.remove_events(&expired)? {
-                        break;
+            let mut associations = BTreeSet::from_iter(committer.associations_with_events(!is_sweep));
+            if is_sweep {
+                swept = clock::monotonic();
+                let known = registry.associations().map(|state| state.association().key);
+                associations.extend(
+                    known
+                        .chain([AssociationId::NIL])
+                        .filter(|key| committer.owns(*key)),
+                );
+            }
+            // One block in turn, so that a busy association cannot hold the others.
+            while !associations.is_empty() {
+                for association in associations.clone() {
+                    let _slice = Slice::begin(Party::Association(association)).await;
+                    let history = registry.history_limits(association);
+                    let retention = EventRetention {
+                        now_ms,
+                        history: limit(history.days, history.max_bytes),
+                        consumers: limit(config.events_keep_days, u64::from(config.events_max_mib) << 20),
+                    };
+                    let has_more = committer.tidy_events(association, &retention);
+                    if !matches!(has_more, Ok(true)) {
+                        associations.remove(&association);
                     }
+                    result = result.and(has_more.map(drop));
                 }
             }
         }
-        Ok(())
+        Ok(result?)
     };
-    shard.repeat("expiry of events", MINUTE, step).await
+    shard.repeat("packing and expiry of events", SECOND, step).await
 }
 
 /// Removes the expired prepared downloads of all shards, which unpins their files.

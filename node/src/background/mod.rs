@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `space` | checks the free space and the health of the logs |
 //! | `maintenance` | garbage collection, claim of further IDs, scrub, and recheck of damaged content |
-//! | `expiry` | removes events, uploads and prepared downloads that have expired |
+//! | `expiry` | packs events; removes them, uploads and prepared downloads when they have expired |
+//! | `activities` | stores downloads and logins in the histories |
+//! | `audit`, `object_facts` | stores changes of the registry there |
 //! | `bin_expiry` | removes old entries of bins |
 //! | `placeholders` | makes placeholders that get no content ordinary files |
 //! | `checksums` | computes missing checksums |
@@ -14,19 +16,23 @@
 //! | `credentials` | replaces the signing keys of tokens, and the password hashes of other servers |
 //! | `quota_events` | reports quotas that are nearly used up, and measures the usage |
 
+mod activities;
 mod association_sync;
+mod audit;
 mod bin_expiry;
 mod checksums;
 mod credentials;
 mod expiry;
 mod maintenance;
 mod moves;
+mod object_facts;
 mod orphan_gc;
 mod placeholders;
 mod quota_events;
 mod space;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,6 +45,8 @@ use filegrid_store::{Committer, Store};
 use futures::future::{AbortHandle, abortable};
 
 use crate::context::NodeContext;
+
+pub(crate) use self::activities::ActivityWriter;
 
 /// Pause of frequent tasks, and the longest time until a task notices that the node stops.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
@@ -56,8 +64,8 @@ pub(crate) struct Background {
     pub committers: Committers,
     pub store: Store,
     pub disk: Rc<dyn Disk>,
-    /// Tasks that may be aborted at any time.
-    pub tasks: RefCell<Vec<AbortHandle>>,
+    /// Running tasks that may be aborted at any time, by a number of their own.
+    pub tasks: RefCell<BTreeMap<u64, AbortHandle>>,
 }
 
 impl Background {
@@ -73,13 +81,14 @@ impl Background {
         // These remove what is old, damaged or unused, which the user of a backup may need.
         if !config.is_passive {
             self.spawn(orphan_gc::collect);
-            self.spawn(expiry::remove_events);
+            self.spawn(expiry::tidy_events);
             self.spawn(expiry::end_shares);
             self.spawn(bin_expiry::remove_entries);
             self.spawn(association_sync::follow_registry);
             self.spawn(placeholders::settle);
             if self.number == 0 {
                 self.spawn(placeholders::index_old);
+                self.spawn(audit::copy_changes);
             }
             if config.raw.scrub_mib_s > 0 {
                 self.spawn(maintenance::scrub);
@@ -107,15 +116,23 @@ impl Background {
     /// Starts a task that may be aborted at any time.
     fn spawn(self: &Rc<Self>, task: impl AsyncFnOnce(&Self) -> Result<(), Error> + 'static) {
         let shard = Rc::clone(self);
+        let number = self
+            .tasks
+            .borrow()
+            .last_key_value()
+            .map_or(0, |(last, _)| last + 1);
         // The space check reports a fenced log to the shard.
-        let (task, handle) = abortable(async move { drop(task(&shard).await) });
-        self.tasks.borrow_mut().push(handle);
+        let (task, handle) = abortable(async move {
+            drop(task(&shard).await);
+            shard.tasks.borrow_mut().remove(&number);
+        });
+        self.tasks.borrow_mut().insert(number, handle);
         uring::spawn(async move { task.await.unwrap_or_default() });
     }
 
     /// Ends the remaining tasks. The runtime would leak them, and with them the state of the whole node.
     pub(crate) async fn abort(&self) {
-        self.tasks.take().iter().for_each(AbortHandle::abort);
+        self.tasks.take().values().for_each(AbortHandle::abort);
         uring::yield_now().await;
     }
 

@@ -120,7 +120,7 @@ pub(super) fn create_context(
         role: role.clone(),
         router: seat.router.clone(),
         disk: seat.disk.clone(),
-        gate: SharedGate::new(Arc::clone(&registry)),
+        gate: SharedGate::new(Arc::clone(&registry), Arc::clone(&login.activities)),
         shared,
         closed,
         first_sequences,

@@ -25,6 +25,8 @@ pub enum CommitterRequest {
     Upload(Box<Submission<UploadCommand>>, Reply<UploadReply>),
     /// See [`Committer::write_consumer_rows`].
     ConsumerRows(Vec<(Vec<u8>, Option<Vec<u8>>)>, Reply<()>),
+    /// See [`EventLog::write_activities`](super::EventLog::write_activities).
+    Activities(AssociationId, Vec<u8>, Vec<(Vec<u8>, Option<Vec<u8>>)>, Reply<()>),
     /// See [`Store::count_download`].
     ShareDownload(AssociationId, String, DownloadCount, Reply<()>),
     /// See [`Committer::stage`].
@@ -82,6 +84,9 @@ impl CommitterRequest {
             }
             Self::Upload(submission, reply) => drop(reply.send(committer.commit_upload(*submission).await)),
             Self::ConsumerRows(rows, reply) => drop(reply.send(committer.write_consumer_rows(rows).await)),
+            Self::Activities(association, records, rows, reply) => {
+                drop(reply.send(committer.write_activities(association, &records, &rows).await))
+            }
             Self::ShareDownload(association, id, count, reply) => {
                 drop(reply.send(committer.count_download(association, id, count).await))
             }

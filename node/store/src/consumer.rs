@@ -50,10 +50,16 @@ consumers! {
     Delivery = letter(b'd'),
     /// Index of the placeholders.
     Placeholder = letter(b'e'),
+    /// Last change of the registry that a history has.
+    LastAudit = letter(b'f'),
     /// Reserved: earlier versions have left such rows.
     ProtectedTarget = letter(b'g'),
     /// Uses of share links.
     ShareUses = letter(b'h'),
+    /// Number of the last activity.
+    LastActivity = letter(b'j'),
+    /// Time up to which the node has stored its activities.
+    StoredActivities = letter(b'k'),
     /// Locks of WebDAV clients.
     DavLock = letter(b'l'),
     /// State of mirrors.
@@ -72,6 +78,8 @@ consumers! {
     TargetUpload = letter(b'u'),
     /// Counted downloads by share links that can continue.
     ShareVisit = letter(b'v'),
+    /// State of expectations.
+    Expectation = letter(b'x'),
     /// Reserved: earlier versions have left such rows.
     RecoveredContent = loss(b'c'),
     /// Associations whose links may have been used unnoticed.

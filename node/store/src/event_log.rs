@@ -1,13 +1,11 @@
-//! Events of associations, stored with the tree for webhooks, the change feed and mirrors.
+//! Events of associations, stored with the tree for webhooks, the change feed, mirrors and the history.
 //!
 //! An event becomes visible in the same step as its change. Consumers read the events of an association in order and
 //! keep their state in rows of their own.
 //!
 //! # Layout
 //!
-//! - Event: `h`, association (16), sequence (8, big endian): `end_bytes` and `time_ms` of the [`StoredEvent`] (8 each,
-//!   little endian), then its other fields as JSON.
-//! - Oldest event: `h`, association (16): its sequence (8, little endian), or that of the next one if none is stored.
+//! - Events: see [`history`](super::history).
 //! - Checksum that was computed after the events of its file: `k`, association (16), version of the file (8, big
 //!   endian): sequence of the association's last event at that time (8, little endian), SHA-256 (32). It expires with
 //!   that event.
@@ -19,55 +17,43 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
+use filegrid_base::history::{Record, split_records};
 use filegrid_tree::{AssociationId, Command, EventKind, Protocol, View, keys};
 use futures::Stream;
 use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::consumer::CONSUMER;
+use super::history::chunk::{Chunk, invalid_row};
+use super::history::search::position_before;
+use super::history::stream::StreamId;
 use super::notices::NoticeLog;
-use super::{CommitterRequest, StoreClient, StoreError};
-use crate::kv::continue_if;
+use super::{CommitterRequest, EventStream, StoreClient, StoreError};
 use crate::limits::EVENTS_READ_MAX_BYTES;
 
-/// Bytes in front of the JSON of an event.
-const HEADER_BYTES: usize = 16;
-/// Bytes of most events with their header.
-const ROW_BYTES: usize = 512;
-
 /// An event as it is stored. Paths are those of the association's tree.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEvent {
     /// Number of the event in its association.
-    #[serde(skip)]
     pub sequence: u64,
     /// Effect that clients see.
-    #[serde(serialize_with = "kind_to_number", deserialize_with = "kind_from_number")]
     pub kind: EventKind,
     /// Path, after a move the new one.
     pub path: String,
     /// Path before a move.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
     /// ID of a moved or copied directory, by which a consumer finds its files even if it has moved again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<[u8; 16]>,
     /// Version of a file, or [`Change::version`](filegrid_tree::Change::version) for a directory.
-    #[serde(default)]
     pub version: u64,
     /// Size of a file in bytes.
-    #[serde(default)]
     pub size: u64,
     /// CRC32 of a file, if it is known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crc32: Option<u32>,
     /// SHA-256 of a file in hexadecimal, if it was known at the change.
     ///
     /// Otherwise see [`StoredEvent::late_checksum`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
     /// Time of the change in Unix milliseconds.
-    #[serde(skip)]
     pub time_ms: i64,
     /// ID of the change.
     pub change: String,
@@ -80,20 +66,13 @@ pub struct StoredEvent {
     /// Kind of the actor.
     pub actor: String,
     /// Name of the actor; empty for a kind without names.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Address of the client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
     /// ID of the request or session; 0 if there is none.
-    #[serde(default)]
     pub request_id: u64,
     /// Reference of the signed link that was used; empty without one.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reference: String,
-    /// Bytes of all events of the association up to this one, for the limit of their size.
-    #[serde(skip)]
-    pub end_bytes: u64,
 }
 
 impl StoredEvent {
@@ -122,69 +101,6 @@ impl StoredEvent {
         })?;
         Ok(checksum)
     }
-
-    /// Returns the row of the event, and adds its length to [`StoredEvent::end_bytes`].
-    ///
-    /// That must have the value of the event before.
-    pub(super) fn encode(&mut self, association: AssociationId) -> Result<(Vec<u8>, Vec<u8>), StoreError> {
-        let key = event_key(association, self.sequence);
-        let mut value = Vec::with_capacity(ROW_BYTES);
-        value.extend_from_slice(&[0; 8]);
-        value.extend_from_slice(&self.time_ms.to_le_bytes());
-        serde_json::to_writer(&mut value, self).map_err(|error| StoreError::Bug(error.to_string()))?;
-        self.end_bytes += (key.len() + value.len()) as u64;
-        if let Some(end_bytes) = value.first_chunk_mut() {
-            *end_bytes = self.end_bytes.to_le_bytes();
-        }
-        Ok((key, value))
-    }
-
-    /// Decodes such a row; `None` if it is invalid.
-    fn decode(key: &[u8], value: &[u8]) -> Option<Self> {
-        let header = EventHeader::read(key, value);
-        let event: Self = serde_json::from_slice(value.get(HEADER_BYTES..)?).ok()?;
-        Some(Self {
-            sequence: header.sequence,
-            time_ms: header.time_ms,
-            end_bytes: header.end_bytes,
-            ..event
-        })
-    }
-}
-
-/// Fields of a [`StoredEvent`] that decide when it expires. Reading them does not parse the event.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct EventHeader {
-    pub sequence: u64,
-    pub end_bytes: u64,
-    pub time_ms: i64,
-}
-
-impl EventHeader {
-    /// Reads the fields from the row of an event. If it is invalid, the event counts as very old.
-    pub(super) fn read(key: &[u8], value: &[u8]) -> Self {
-        let time_ms = value.get(8..).and_then(|rest| rest.first_chunk());
-        Self {
-            sequence: key.last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)),
-            end_bytes: value.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes)),
-            time_ms: time_ms.map_or(0, |bytes| i64::from_le_bytes(*bytes)),
-        }
-    }
-}
-
-fn kind_to_number<S: Serializer>(kind: &EventKind, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u8(*kind as u8)
-}
-
-fn kind_from_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EventKind, D::Error> {
-    let number = u8::deserialize(deserializer)?;
-    EventKind::from_number(number).ok_or_else(|| serde::de::Error::custom("unknown kind of event"))
-}
-
-/// Returns the key of an event.
-#[must_use]
-pub(super) fn event_key(association: AssociationId, sequence: u64) -> Vec<u8> {
-    [b"h".as_slice(), association.as_bytes(), &sequence.to_be_bytes()].concat()
 }
 
 /// Returns the key of a checksum that was computed after the events of its file.
@@ -193,17 +109,11 @@ pub(super) fn checksum_key(association: AssociationId, version: u64) -> Vec<u8> 
     [b"k".as_slice(), association.as_bytes(), &version.to_be_bytes()].concat()
 }
 
-/// Returns the key of the sequence of an association's oldest event.
-#[must_use]
-pub(super) fn oldest_event_key(association: AssociationId) -> Vec<u8> {
-    [b"h".as_slice(), association.as_bytes()].concat()
-}
-
 /// Events of an association, in order.
-#[derive(Debug, Default)]
-pub struct EventPage {
+#[derive(Debug)]
+pub struct EventPage<E = StoredEvent> {
     /// Events after the requested position.
-    pub events: Vec<StoredEvent>,
+    pub events: Vec<E>,
     /// Number of events after the position that are no longer stored. They come before `events`.
     pub expired: u64,
     /// Sequence of the association's last event.
@@ -320,7 +230,26 @@ impl EventLog {
         last_event(self.client.view().as_ref(), association)
     }
 
-    /// Stores the events of an association from now on.
+    /// Returns the number of an association's last activity; 0 if there is none.
+    ///
+    /// # Errors
+    ///
+    /// The tree cannot be read.
+    pub fn last_activity(&self, association: AssociationId) -> Result<u64, StoreError> {
+        StreamId(association, EventStream::Activities).last(self.client.view().as_ref())
+    }
+
+    /// Returns a position shortly before the first activity of a time, or the last one if there is none.
+    ///
+    /// # Errors
+    ///
+    /// The tree cannot be read.
+    pub fn activity_before(&self, association: AssociationId, time_ms: i64) -> Result<u64, StoreError> {
+        let (view, stream) = (self.client.view(), StreamId(association, EventStream::Activities));
+        position_before(view.as_ref(), stream, time_ms)
+    }
+
+    /// Notes that an association has consumers, whose events stay beyond the limits of its history.
     ///
     /// Returns the sequence of its last event at that time.
     ///
@@ -348,44 +277,65 @@ impl EventLog {
         position: u64,
         max: usize,
     ) -> Result<EventPage, StoreError> {
-        let view = self.client.view();
-        let last = last_event(view.as_ref(), association)?;
+        self.read(association, EventStream::Changes, position, max, StoredEvent::of)
+    }
+
+    /// Works like [`EventLog::after`] for either stream. `convert` gets each record with its number.
+    ///
+    /// # Errors
+    ///
+    /// The tree cannot be read, or `convert` returns `None`.
+    pub fn read<E>(
+        &self,
+        association: AssociationId,
+        stream: EventStream,
+        position: u64,
+        max: usize,
+        mut convert: impl FnMut(u64, &Record<'_>) -> Option<E>,
+    ) -> Result<EventPage<E>, StoreError> {
+        let (view, stream) = (self.client.view(), StreamId(association, stream));
         let mut page = EventPage {
-            last,
-            ..EventPage::default()
+            events: Vec::new(),
+            expired: 0,
+            last: stream.last(view.as_ref())?,
         };
-        if position >= last {
+        if position >= page.last {
             return Ok(page);
         }
-        // A scan over removed rows is slow until the tree is compacted, so it begins after them.
-        let first = oldest_event(view.as_ref(), association)?.max(position + 1);
-        let (from, to) = (event_key(association, first), event_key(association, u64::MAX));
-        let (mut damaged, mut bytes) = (false, 0);
-        view.scan(&from, &to, &mut |key, value| {
-            match StoredEvent::decode(key, value) {
+        let (extent, mut first, mut bytes) = (stream.extent(view.as_ref())?, None, 0);
+        Chunk::read_from(view.as_ref(), (stream, &extent), position + 1, |chunk| {
+            let records = (chunk.span.first..).zip(split_records(&chunk.records));
+            for (number, record) in records.filter(|(number, _)| *number > position) {
                 // Lost events leave a gap, which the next page reports.
-                Some(event)
-                    if page
-                        .events
-                        .last()
-                        .is_some_and(|last| last.sequence + 1 < event.sequence) =>
-                {
-                    return continue_if(false);
+                if *first.get_or_insert(number) + page.events.len() as u64 != number {
+                    return Ok(false);
                 }
-                Some(event) => page.events.push(event),
-                None => damaged = true,
+                let event = Record::decode(record).and_then(|record| convert(number, &record));
+                page.events.push(event.ok_or_else(invalid_row)?);
+                bytes += record.len();
+                if page.events.len() >= max || bytes >= EVENTS_READ_MAX_BYTES {
+                    return Ok(false);
+                }
             }
-            bytes += value.len();
-            continue_if(page.events.len() < max && bytes < EVENTS_READ_MAX_BYTES && !damaged)
+            Ok(true)
         })?;
-        if damaged {
-            return Err(StoreError::Damaged(
-                "cannot read a stored event: its row is invalid".to_owned(),
-            ));
-        }
-        let first = page.events.first().map_or(last + 1, |event| event.sequence);
-        page.expired = first - position - 1;
+        page.expired = first.unwrap_or(page.last + 1) - position - 1;
         Ok(page)
+    }
+
+    /// Stores the records of activities, in one step with rows of consumers.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced, or the association moves.
+    pub async fn write_activities(
+        &self,
+        association: AssociationId,
+        records: Vec<u8>,
+        rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    ) -> Result<(), StoreError> {
+        let request = |reply| CommitterRequest::Activities(association, records, rows, reply);
+        self.client.request(association, request).await
     }
 
     /// Returns a stream of the associations with new events, among those added to the first value.
@@ -449,18 +399,5 @@ impl EventLog {
 
 /// Returns the sequence of an association's last event; 0 if there is none.
 pub(super) fn last_event(view: &dyn View, association: AssociationId) -> Result<u64, StoreError> {
-    read_sequence(view, &keys::last_event(association))
-}
-
-/// Returns the sequence of an association's oldest event, or of the next one if none is stored.
-pub(super) fn oldest_event(view: &dyn View, association: AssociationId) -> Result<u64, StoreError> {
-    read_sequence(view, &oldest_event_key(association))
-}
-
-fn read_sequence(view: &dyn View, key: &[u8]) -> Result<u64, StoreError> {
-    let mut sequence = 0;
-    view.get(key, &mut |bytes| {
-        sequence = bytes.try_into().map_or(0, u64::from_le_bytes);
-    })?;
-    Ok(sequence)
+    StreamId(association, EventStream::Changes).last(view)
 }

@@ -18,7 +18,8 @@
 //! | `verifier`, `read_check`, `damaged_content` | checksums during reads; known damage |
 //! | `remote_content`, `references` | content at storage targets; the index of such files |
 //! | `client`, `staged_content`, `file_stream`, `chunk_buffers` | access from threads that are no shards |
-//! | `event_log`, `notices`, `consumer` | stored events; events without a sequence; keys of the rows of consumers |
+//! | `event_log`, `notices`, `consumer` | stored events; events that are not stored; rows of consumers |
+//! | `history` | the rows of events, and the search in them |
 //! | `resumable`, `usage` | unfinished uploads; stored bytes and quotas |
 //! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
@@ -42,6 +43,7 @@ mod event_log;
 mod file_reader;
 mod file_stream;
 mod fingerprint;
+mod history;
 mod hot_files;
 pub mod kv;
 pub mod limits;
@@ -95,10 +97,10 @@ pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{
     Anchor, AnchorState, BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry,
-    ExpiredEvents, InlineBlob, Placeholder, PlaceholderSearch, Residence, ResidenceState, ResumableCommand,
-    ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead, UploadCommand,
-    UploadLink, UploadOp, UploadReply, check_link, collect_garbage, ended_link_row, forgotten_share_row,
-    forgotten_uses_row, share_usage, uses_forgotten_at,
+    EventLimit, EventRetention, InlineBlob, Placeholder, PlaceholderSearch, Residence, ResidenceState,
+    ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead,
+    UploadCommand, UploadLink, UploadOp, UploadReply, check_link, collect_garbage, ended_link_row,
+    forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
@@ -109,6 +111,7 @@ pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, Even
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
 pub use self::fingerprint::{Fingerprint, Fingerprints, StoredFiles};
+pub use self::history::{EventStream, FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe};
 pub use self::moves::{MoveLink, MoveSender, failure_reply};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;

@@ -118,7 +118,15 @@ pub(crate) const COPY_STEP_ENTRIES: usize = 250;
 /// Maximum number of extents of a file. Resuming or appending beyond it copies them into one.
 pub const FILE_EXTENTS_MAX_COUNT: usize = 256;
 
-/// Events that the expiry removes in one step: half a millisecond.
+/// Events after which a block or a row of a tail ends. A search decompresses one in 0.5 ms.
+pub(crate) const CHUNK_MAX_COUNT: u64 = 1024;
+/// Bytes of events after which it ends.
+pub(crate) const CHUNK_MAX_BYTES: usize = 192 << 10;
+/// Summaries, or events of a tail, that a search reads in one step: about a millisecond.
+pub(crate) const SEARCH_STEP_COUNT: u64 = 256;
+/// Bytes of events after which a page of the history ends.
+pub const HISTORY_PAGE_MAX_BYTES: usize = 1 << 20;
+/// Late checksums that the expiry removes in one step: half a millisecond.
 pub(crate) const EVENTS_REMOVED_MAX_COUNT: usize = 500;
 
 /// Unfinished uploads of a share link.

@@ -2,14 +2,15 @@
 
 use filegrid_auth::{self as auth, CreatedObject, Scope};
 use filegrid_common::registry::{Registry, Webhook};
+use filegrid_files::events::needs_history;
 
 /// Returns the scopes that the creator of a webhook needs.
-fn scopes(webhook: &Webhook) -> &'static [Scope] {
-    if webhook.link_url.is_empty() {
-        &[Scope::WebhookManage, Scope::FileList]
-    } else {
-        &[Scope::WebhookManage, Scope::FileList, Scope::FileRead]
-    }
+#[must_use]
+pub fn needed_scopes(webhook: &Webhook) -> Vec<Scope> {
+    let mut scopes = vec![Scope::WebhookManage, Scope::FileList];
+    scopes.extend((!webhook.link_url.is_empty()).then_some(Scope::FileRead));
+    scopes.extend(needs_history(&webhook.types).then_some(Scope::HistoryRead));
+    scopes
 }
 
 /// Returns the reason why a webhook must not send anything; `None` if it may.
@@ -22,14 +23,21 @@ pub(super) fn stopped_reason(registry: &Registry, webhook: &Webhook) -> Option<S
         is_enabled: webhook.enabled,
         disabled_reason: &webhook.disabled_reason,
     };
-    auth::stopped_reason(registry, &object, scopes(webhook))
+    auth::stopped_reason(registry, &object, &needed_scopes(webhook))
 }
 
 /// Returns true if a webhook is stopped until another user takes it over.
 #[must_use]
 pub fn needs_new_creator(registry: &Registry, webhook: &Webhook) -> bool {
     let (association, created_by) = (webhook.association, &webhook.created_by);
-    auth::missing_right(registry, association, created_by, &webhook.root, scopes(webhook)).is_some()
+    auth::missing_right(
+        registry,
+        association,
+        created_by,
+        &webhook.root,
+        &needed_scopes(webhook),
+    )
+    .is_some()
 }
 
 #[cfg(test)]

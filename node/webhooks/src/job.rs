@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::clock_watch::ClockWatch;
 use super::kind::{WebhookSettings, Webhooks};
 use super::queue::{ReceiverSettings, WebhookQueue};
-use super::rows::{StoredDelivery, delivery_key, progress_key};
+use super::rows::{StoredDelivery, delivery_key, progress_key, read_progress};
 use super::sender::SendResult;
 
 /// Interval at which changed rows are written.
@@ -100,7 +100,8 @@ impl<'a> WebhookJob<'a> {
         let settings = ReceiverSettings::new(&wanted.webhook, shared)?;
         let mut queue = WebhookQueue::load(shared.events.view().as_ref(), key, settings, clock::now_ms())?;
         queue.stopped_reason = wanted.stopped_reason;
-        Ok(Self {
+        let is_new = read_progress(shared.events.view().as_ref(), key)?.is_none();
+        let mut loaded = Self {
             supervisor,
             shared,
             job,
@@ -109,7 +110,29 @@ impl<'a> WebhookJob<'a> {
             rows: RowBuffer::new(&shared.events, key.association),
             tasks: FuturesUnordered::new(),
             store_at: None,
-        })
+        };
+        loaded.follow_types(is_new)?;
+        Ok(loaded)
+    }
+
+    /// Begins or ends to read activities: a new webhook from its creation, another one from now on.
+    fn follow_types(&mut self, is_new: bool) -> Result<(), Error> {
+        let (queue, events) = (&mut self.queue, &self.shared.events);
+        if queue.settings.filter.has_activities() == queue.progress.activity.is_some() {
+            return Ok(());
+        }
+        let since_ms = if is_new {
+            queue.settings.webhook.created_at
+        } else {
+            i64::MAX
+        };
+        queue.progress.activity = match queue.progress.activity {
+            None => Some(events.activity_before(self.key.association, since_ms)?),
+            Some(_) => None,
+        };
+        queue.schedule.set_unread(true);
+        self.store_within(STORE_INTERVAL_MS);
+        Ok(())
     }
 
     /// Delivers events until the job must stop. An idle webhook has no timer.
@@ -189,7 +212,7 @@ impl<'a> WebhookJob<'a> {
         if was_stopped && !queue.is_stopped() || has_new_url {
             queue.resume(clock::now_ms());
         }
-        Ok(())
+        self.follow_types(false)
     }
 
     fn note_finished(&mut self, finished: Finished) {

@@ -59,7 +59,7 @@ use self::progress::Progress;
 use self::requests::UserRequest;
 use self::rows::{DeliveryReader, read_progress};
 
-pub use self::access::needs_new_creator;
+pub use self::access::{needed_scopes, needs_new_creator};
 pub use self::delivery::{Delivery, DeliveryAttempt, DeliveryState, TestResult, WebhookStatus};
 pub use self::mail::MailSettings;
 

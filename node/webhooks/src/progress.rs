@@ -23,6 +23,9 @@ const DOWNTIME_MS: i64 = DAY_MS;
 pub(super) struct Progress {
     /// Position up to which all events are delivered, have a stored delivery, or are in the digest.
     pub cursor: String,
+    /// The same for activities; `None` while its types name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub activity: Option<u64>,
     /// Number of the next delivery.
     pub next: u64,
     /// Number of unfinished deliveries.
@@ -55,6 +58,7 @@ impl Progress {
     pub(super) fn new(webhook: &Webhook) -> Self {
         Self {
             cursor: EventCursor::after(webhook.begin).to_string(),
+            activity: None,
             next: 0,
             unfinished: 0,
             delayed_by: None,
@@ -106,6 +110,7 @@ mod tests {
     fn progress() -> Progress {
         Progress {
             cursor: String::new(),
+            activity: None,
             next: 0,
             unfinished: 0,
             delayed_by: None,

@@ -155,6 +155,13 @@ impl WebhookJob<'_> {
                 "the webhook has not reached this position yet; it continues without a replay".to_owned(),
             ));
         }
+        if let (ReplayFrom::Since(time_ms), Some(position)) = (from, &mut self.queue.progress.activity) {
+            *position = self
+                .shared
+                .events
+                .activity_before(self.key.association, *time_ms)?
+                .min(*position);
+        }
         self.queue.progress.replay_end = self.queue.cursor.sequence;
         self.queue.cursor = cursor;
         self.queue.schedule.set_unread(true);

@@ -268,6 +268,7 @@ mod tests {
         }
         let progress = Progress {
             cursor: "5".to_owned(),
+            activity: None,
             next: 1000,
             unfinished: 490,
             delayed_by: None,

@@ -6,9 +6,13 @@ use std::time::Duration;
 use aws_lc_rs::rand;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::history::ActivityKind;
 use filegrid_base::metrics::{self, DeliveryOutcome};
+use filegrid_common::calendar;
 use filegrid_common::registry::{RegistryCommand, WebhookChange};
-use filegrid_files::events::{ChecksumState, ClientEvent, EventCursor, checksum_of, next_events};
+use filegrid_files::events::{
+    ChecksumState, ClientEvent, EventCursor, checksum_of, next_activities, next_events,
+};
 use filegrid_jobs::JobKey;
 use filegrid_store::Notice;
 
@@ -130,9 +134,47 @@ impl WebhookJob<'_> {
             self.add_event(event, now_ms)?;
         }
         self.queue.cursor = batch.cursor;
-        self.queue.schedule.set_unread(!batch.is_at_end);
+        let has_activities = self.read_activities(max, now_ms)?;
+        self.queue.schedule.set_unread(!batch.is_at_end || has_activities);
         self.store_within(SKIP_INTERVAL_MS);
         Ok(())
+    }
+
+    /// Does the same for activities. Returns true if more of them follow.
+    fn read_activities(&mut self, max: usize, now_ms: i64) -> Result<bool, Error> {
+        let (association, settings) = (self.key.association, &self.queue.settings);
+        let Some(position) = self.queue.progress.activity else {
+            return Ok(false);
+        };
+        let filter = (&settings.filter, settings.webhook.created_at);
+        let batch = next_activities(&self.shared.events, association, filter, position, max)?;
+        if batch.has_expired {
+            let (id, kind) = (format!("missed-a{position}"), ActivityKind::HistoryGap.name());
+            let data =
+                serde_json::json!({"from": null, "to": calendar::rfc3339(now_ms), "reason": "expired"});
+            self.add_message(
+                id.clone(),
+                kind,
+                now_ms,
+                message::encode(association, &id, kind, now_ms, data)?,
+            )?;
+        }
+        for event in batch.events {
+            self.queue.progress.activity = Some(event.number);
+            if self.is_mail() {
+                self.queue.progress.digest.add(&event.json);
+            } else {
+                self.add(new_delivery(
+                    event.id,
+                    event.kind.name(),
+                    event.path,
+                    now_ms,
+                    event.json,
+                ))?;
+            }
+        }
+        self.queue.progress.activity = Some(batch.position);
+        Ok(!batch.is_at_end)
     }
 
     /// Creates the delivery of an event.

@@ -16,12 +16,8 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 ///
 /// A change of the disk format that earlier versions would misread raises it to the version with that change.
 ///
-/// Version 0.1.0 cannot read storage targets, mirrors and retention rules in the registry, imported passwords and
-/// archived files. It ignores `DATA/version`, but refuses a registry with a target, and each archived file needs one.
-const READABLE_SINCE: &str = "0.2.0";
-
-/// First version with groups.
-const GROUPS_SINCE: &str = "0.3.0";
+/// Version 0.2.0 cannot read the stored events, the replicas of groups, and the changes that wait for the history.
+const READABLE_SINCE: &str = "0.3.0";
 
 /// Refuses a data directory that needs a later version. Marks it if it needs this one from now on.
 ///
@@ -32,15 +28,6 @@ const GROUPS_SINCE: &str = "0.3.0";
 /// A message that names the needed version, or the cause if `DATA/version` cannot be read or written.
 pub fn check_version(data: &Path) -> Result<(), String> {
     check(data, VERSION, READABLE_SINCE)
-}
-
-/// Marks a data directory that has a replica, which earlier versions would take for current.
-///
-/// # Errors
-///
-/// As for [`check_version`].
-pub fn require_groups(data: &Path) -> Result<(), String> {
-    check(data, VERSION, GROUPS_SINCE)
 }
 
 fn check(data: &Path, own: &str, readable_since: &str) -> Result<(), String> {

@@ -50,6 +50,16 @@ pub(crate) const ALLOWED_NETWORKS_MAX_COUNT: usize = 64;
 pub const BIN_DAYS_DEFAULT: u32 = 7;
 /// Maximum number of these days: ten years.
 pub(crate) const BIN_DAYS_MAX: u32 = 3650;
+/// Days for which a history keeps events, unless the operator sets another number.
+pub(crate) const HISTORY_DAYS_DEFAULT: u32 = 90;
+/// Maximum number of these days: ten years.
+pub(crate) const HISTORY_DAYS_MAX: u32 = 3650;
+/// Bytes of a history, unless the operator sets another number.
+pub(crate) const HISTORY_DEFAULT_BYTES: u64 = 10 << 30;
+/// Changes of an association's objects that wait for its home node, in the memory of each process.
+pub(crate) const AUDIT_ENTRIES_MAX_COUNT: usize = 5000;
+/// Expectations of an association: part of the wire contract.
+pub(crate) const EXPECTATIONS_MAX_COUNT: usize = 100;
 /// API users of an association, which are in memory too.
 pub(crate) const USERS_MAX_COUNT: usize = 10_000;
 /// Webhooks of an association: part of the wire contract.

@@ -325,6 +325,10 @@ impl State {
             Ok(applied) => applied,
             Err(refusal) => return Ok(Reply::Registry(Err(refusal))),
         };
+        let command = match command {
+            registry::RegistryCommand::Audited { command, .. } => command,
+            other => other,
+        };
         if let registry::RegistryCommand::CreateAssociation { node: Some(node), .. } = command
             && self.has_rejected(*node)
         {

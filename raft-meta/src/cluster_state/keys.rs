@@ -88,6 +88,9 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Resource(association, id) => (b'd', &association.as_bytes()[..], &id.as_bytes()[..]),
         RowKey::NamedOperator(name) => (b'e', name.as_bytes(), &[][..]),
         RowKey::Replication => (b'f', &[][..], &[][..]),
+        RowKey::Audit(association, revision) => {
+            (b'h', &association.as_bytes()[..], &revision.to_be_bytes()[..])
+        }
         RowKey::Group(id) => (GROUP, &id.to_be_bytes()[..], &[][..]),
     };
     [&[REGISTRY, kind][..], first, second].concat()

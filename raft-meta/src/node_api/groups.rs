@@ -6,11 +6,12 @@ use std::time::Duration;
 use filegrid_common::registry::{AssociationMove, Group, Node, Registry, Replication};
 use filegrid_common::rpc::{CallError, Destination, Identity, RpcError};
 use filegrid_tree::AssociationId;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{GROUPS, NodeService};
+use super::{GROUPS, NODE_LIST, NodeService, NodeStatus, read_node_list};
 use crate::raft::Client;
 
 /// Time without a request after which a node does not count as running.
@@ -18,6 +19,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Time for a member to show that it knows groups.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for a member to show its version before a change, for which a client waits.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Groups and nodes, at least as new as any member had them before the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +86,42 @@ pub async fn member_without_groups(client: &Client, members: &[Destination]) -> 
     None
 }
 
+/// Returns true if a process runs 0.2.0, which stops at a command with an author.
+///
+/// Returns `None` if none is known to, but a member does not reply. That one is being upgraded, or is gone.
+pub async fn has_old_process(client: &Client) -> Option<bool> {
+    let members = client.members();
+    let replies = members.iter().map(|member| {
+        timeout(
+            VERSION_TIMEOUT,
+            client.call_member(member, GROUPS, Vec::new().into()),
+        )
+    });
+    let (mut overview, mut is_certain) = (None, true);
+    for reply in join_all(replies).await {
+        match reply {
+            Ok(Err(CallError::Refused(RpcError::BadRequest(_)))) => return Some(true),
+            Ok(Ok(body)) => overview = serde_json::from_slice::<Overview>(&body).ok(),
+            Ok(Err(CallError::Refused(_))) => {}
+            Ok(Err(_)) | Err(_) => is_certain = false,
+        }
+    }
+    let overview = overview?;
+    if overview.replication.is_some() {
+        return Some(false);
+    }
+    let nodes = timeout(VERSION_TIMEOUT, client.call(NODE_LIST, Vec::new().into()))
+        .await
+        .ok()?
+        .ok()?;
+    // Only nodes with a relay request overviews.
+    let is_old = |status: &NodeStatus| {
+        !status.is_down && !status.node.relay.is_empty() && !overview.running.contains(&status.node.id)
+    };
+    let has_old_node = read_node_list(&nodes)?.iter().any(is_old);
+    (has_old_node || is_certain).then_some(has_old_node)
+}
+
 /// Time of the last request of each node.
 #[derive(Default)]
 pub(super) struct Requests(Mutex<BTreeMap<u64, Instant>>);
@@ -98,7 +137,10 @@ impl NodeService {
         requests.extend(from.node_id().map(|node| (node, Instant::now())));
         let has_groups = registry.replication().is_some() || registry.groups().next().is_some();
         if from.node_id().is_some() && !has_groups {
-            return Ok(Overview::default());
+            return Ok(Overview {
+                running: requests.keys().copied().collect(),
+                ..Overview::default()
+            });
         }
         let mut overview = Overview::of(&registry, requests.keys().copied().collect());
         if from.node_id().is_none() {

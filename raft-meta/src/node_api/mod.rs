@@ -18,7 +18,7 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
-pub use self::groups::{Overview, member_without_groups};
+pub use self::groups::{Overview, has_old_process, member_without_groups};
 pub use self::login_throttle::LoginReports;
 pub use self::node_list::{NodeStatus, read_node_list};
 use self::registry::read_position;

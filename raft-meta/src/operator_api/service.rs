@@ -90,6 +90,9 @@ impl OperatorService {
 
 /// Returns true for the commands that need neither the secrets key nor checks of a node.
 fn is_operator_command(command: &RegistryCommand) -> bool {
+    if let RegistryCommand::Audited { command, .. } = command {
+        return is_operator_command(command);
+    }
     command.is_for_operators_only()
         || matches!(
             command,

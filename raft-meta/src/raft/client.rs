@@ -62,6 +62,11 @@ impl<C: Transport> Client<C> {
         Self { carrier, known }
     }
 
+    /// Returns the configured members, and those that the cluster has named.
+    pub fn members(&self) -> Vec<Destination> {
+        self.known.all()
+    }
+
     /// Keeps learning the members that are not configured, and the return of silent ones. Never returns.
     pub async fn learn_members(&self) {
         loop {

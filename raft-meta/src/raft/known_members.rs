@@ -70,6 +70,10 @@ impl KnownMembers {
         self.0.lock().members.len()
     }
 
+    pub(super) fn all(&self) -> Vec<Destination> {
+        self.0.lock().members.clone()
+    }
+
     /// Returns the member for requests that any member can serve. It stays the same while it replies.
     pub(super) fn any(&self) -> Option<Destination> {
         self.0.lock().choose()

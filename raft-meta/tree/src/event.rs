@@ -33,7 +33,8 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    const ALL: [Self; 12] = [
+    /// All kinds.
+    pub const ALL: [Self; 12] = [
         Self::FileCreated,
         Self::FileReplaced,
         Self::FileMoved,
@@ -54,6 +55,15 @@ impl EventKind {
         matches!(
             self,
             Self::PlaceholderCreated | Self::PlaceholderMoved | Self::PlaceholderDeleted
+        )
+    }
+
+    /// Returns true for the events of a directory that concern everything below it.
+    #[must_use]
+    pub fn has_contents(self) -> bool {
+        matches!(
+            self,
+            Self::DirectoryMoved | Self::DirectoryDeleted | Self::DirectoryCopied
         )
     }
 

@@ -2,6 +2,7 @@
 
 mod damage;
 mod failover;
+mod history;
 mod moves;
 mod operations;
 mod survival;

@@ -20,7 +20,7 @@ use crate::cluster::member::{event_of, store_events, tree_with};
 
 impl Cluster {
     /// Starts two nodes, and waits until both groups have two replicas.
-    fn for_moves(settings: &[(&str, &str)]) -> Self {
+    pub(super) fn for_moves(settings: &[(&str, &str)]) -> Self {
         let cluster = Self::replicated(2, settings);
         cluster.wait_for_groups();
         cluster
@@ -51,7 +51,7 @@ impl Cluster {
             .wait(operator.move_association(self.key(), self.ids[node], interrupts, patience));
     }
 
-    fn move_to(&self, node: usize) {
+    pub(super) fn move_to(&self, node: usize) {
         self.request_move(node, false, 120);
     }
 

@@ -148,7 +148,12 @@ pub fn check_response(method: &str, path: &str, response: &Response) {
 pub fn check_message(message: &Value) {
     let webhooks = &CONTRACT.document["webhooks"];
     let kind = message["type"].as_str().unwrap();
-    let webhook = webhooks.get(kind).unwrap_or(&webhooks["event"]);
+    let other = if message.get("sequence").is_some() {
+        "event"
+    } else {
+        "activity"
+    };
+    let webhook = webhooks.get(kind).unwrap_or(&webhooks[other]);
     let content = &webhook["post"]["requestBody"]["content"];
     CONTRACT.check(&content["application/json"]["schema"], message, kind);
 }

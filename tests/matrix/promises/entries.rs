@@ -22,17 +22,22 @@ fn a_change_has_exactly_one_event_and_a_read_has_none() {
     Run::of(Column::Event).test_cases(contents, event);
 }
 
-fn event(cell: &Cell, content: Content) {
-    let mut trial = cell.trial();
-    let job = trial.job_with(NAME, if content == Content::Empty { 0 } else { 100 });
-    let kind = match (cell.way.verb, cell.way.fixture) {
+/// Returns the type of the change that a way makes.
+pub(super) fn event_type(way: &Way) -> Option<&'static str> {
+    match (way.verb, way.fixture) {
         (Verb::Upload | Verb::Touch | Verb::Copy | Verb::Restore, _) => Some("file.created"),
         (Verb::MakeDir, _) => Some("directory.created"),
         (Verb::Move, _) => Some("file.moved"),
         (Verb::Delete, Fixture::File) => Some("file.deleted"),
         (Verb::Delete, Fixture::Directory) => Some("directory.deleted"),
         (Verb::Delete | Verb::Download | Verb::Zip | Verb::List | Verb::Stat | Verb::SetTime, _) => None,
-    };
+    }
+}
+
+fn event(cell: &Cell, content: Content) {
+    let mut trial = cell.trial();
+    let job = trial.job_with(NAME, if content == Content::Empty { 0 } else { 100 });
+    let kind = event_type(cell.way);
     // Without the default of `exclude`, the feed also has the placeholder that a WebDAV lock creates.
     let feed = format!("/events?cursor={}&exclude=", trial.site.cursor());
     trial.succeed(&job);

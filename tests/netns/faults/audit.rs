@@ -112,6 +112,7 @@ impl Consumers {
                 logins,
                 done: Default::default(),
                 history: Mutex::default(),
+                activities: Mutex::default(),
                 answers: Mutex::new((now(), Duration::ZERO)),
             };
             let cursor = text(&get(site, &customer, "/events?cursor=now")["cursor"]);
@@ -234,6 +235,7 @@ fn check_events(site: &Site, customer: &Customer, subscription: &Subscription) {
         sequences.windows(2).all(|pair| pair[1] == pair[0] + 1),
         "the feed has a gap"
     );
+    check_history(site, customer, &events);
     events.retain(|event| event["subject"] != PROBED);
     for (path, access) in customer.history.lock().unwrap().accesses() {
         if let Access::Write(value) = access
@@ -264,4 +266,61 @@ fn check_events(site: &Site, customer: &Customer, subscription: &Subscription) {
         received == expected
     });
     println!("{}: the webhook has all {} events", customer.name, expected.len());
+}
+
+/// Asserts that the history has each change once, and each download and login outside of its gaps.
+fn check_history(site: &Site, customer: &Customer, feed: &[Value]) {
+    let export = site.request(
+        1,
+        &customer.token,
+        "/history",
+        &["-H", "Accept: application/x-ndjson"],
+    );
+    let mut events: Vec<Value> = serde_json::Deserializer::from_slice(&export)
+        .into_iter()
+        .map(Result::unwrap)
+        .collect();
+    events.reverse();
+    let changes: Vec<_> = events
+        .iter()
+        .filter(|event| event["sequence"].is_string())
+        .map(|event| &event["id"])
+        .collect();
+    assert!(
+        changes.ends_with(&Vec::from_iter(feed.iter().map(|event| &event["id"]))),
+        "the history differs from the feed"
+    );
+    assert_eq!(
+        changes.len(),
+        text(&feed.last().unwrap()["sequence"]).parse::<usize>().unwrap()
+    );
+    let time_ms = |time: &Value| text(time).parse::<jiff::Timestamp>().unwrap().as_millisecond();
+    let gaps = events.iter().filter(|event| event["type"] == "history.gap");
+    let gaps: Vec<_> = gaps
+        .map(|gap| (time_ms(&gap["data"]["from"]), time_ms(&gap["data"]["to"])))
+        .collect();
+    let (activities, mut lost) = (customer.activities.lock().unwrap(), 0);
+    for done in &*activities {
+        let (from, to) = done.period_ms;
+        // The server notes a download after its client has ended.
+        let is_it = |event: &Value| {
+            done.fields
+                .iter()
+                .all(|(pointer, value)| event.pointer(pointer) == Some(value))
+                && (from..to + 2000).contains(&time_ms(&event["time"]))
+        };
+        if !events.iter().any(is_it) {
+            lost += 1;
+            assert!(
+                gaps.iter().any(|gap| gap.0 <= to + 2000 && from <= gap.1),
+                "the history lacks {done:?}: {gaps:?}"
+            );
+        }
+    }
+    println!(
+        "{}: the history lacks {lost} of {} downloads and logins, in {} gaps",
+        customer.name,
+        activities.len(),
+        gaps.len()
+    );
 }

@@ -9,6 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use filegrid_common::clock::now_ms;
 use filegrid_harness::ftp::PASSWORD;
 use filegrid_harness::process::run;
 use filegrid_harness::{random_bytes, request};
@@ -48,8 +49,19 @@ pub(super) struct Customer {
     pub done: [AtomicU64; PROTOCOLS.len()],
     pub token: String,
     pub history: Mutex<History>,
+    /// Downloads and logins that have succeeded.
+    pub activities: Mutex<Vec<Done>>,
     /// Time of the last answer to a probe, and the longest time without one since it was reset.
     pub answers: Mutex<(Instant, Duration)>,
+}
+
+/// Download or login that the history of the server must have, unless a gap overlaps its period.
+#[derive(Debug)]
+pub(super) struct Done {
+    /// Values that its event has, by their JSON pointers.
+    pub fields: Vec<(&'static str, serde_json::Value)>,
+    /// Time from the request to its end, in Unix milliseconds.
+    pub period_ms: (i64, i64),
 }
 
 /// State that all clients share.
@@ -119,6 +131,7 @@ impl Load {
             if is_upload {
                 std::fs::write(&local, content(value)).unwrap();
             }
+            let begun_ms = now_ms();
             let outcome = self.transfer(
                 customer,
                 (protocol, host),
@@ -139,6 +152,33 @@ impl Load {
                 (false, Some(false)) => Some(Access::Read(MISSING)),
                 (false, None) => None,
             };
+            let period_ms = (begun_ms, now_ms());
+            let note = |fields| {
+                customer
+                    .activities
+                    .lock()
+                    .unwrap()
+                    .push(Done { fields, period_ms })
+            };
+            if let (Some(Access::Read(value)), Some(true)) = (access, outcome) {
+                let file = [
+                    ("/subject", path.as_str().into()),
+                    ("/data/bytes", size_of(value % DAMAGED).into()),
+                ];
+                note(
+                    [("/type", "file.downloaded".into())]
+                        .into_iter()
+                        .chain(file)
+                        .collect(),
+                );
+            }
+            if outcome == Some(true) && !matches!(protocol, Rest | Dav) {
+                let name = customer.logins[usize::from(is_upload)].as_str();
+                note(vec![
+                    ("/type", "login.succeeded".into()),
+                    ("/data/name", name.into()),
+                ]);
+            }
             if let Some(access) = access {
                 customer.history.lock().unwrap().end(&path, begun, access);
             }

@@ -51,7 +51,7 @@ pub(super) fn number<T: FromStr>(text: &str) -> Result<Edit<T>, String> {
     edit(text, |text| text.parse().ok(), "a number")
 }
 
-fn size(text: &str) -> Result<Edit<u64>, String> {
+pub(super) fn size(text: &str) -> Result<Edit<u64>, String> {
     let parse = |text: &str| {
         let unit = UNITS.iter().find(|(unit, _)| text.ends_with(unit));
         let (unit, bits) = unit.copied().unwrap_or(("", 0));

@@ -65,7 +65,7 @@ impl Api {
         request.chroot = parse_chroot(&principal, request.chroot)?;
         let password_hash = request.hash_password(&self.registrar, association).await?;
         let id = request
-            .create(&self.registrar, association, password_hash, &principal.access_key)
+            .create(&self.registrar, association, password_hash, exchange.author())
             .await?;
         let (account, prefix) = (self.visible_account(&principal, id)?, root_prefix(&principal));
         let created = AccountJson {
@@ -140,7 +140,7 @@ impl Api {
             id,
             change: request.into_change(password_hash)?,
         };
-        self.registrar.submit(command).await?;
+        self.registrar.submit_by(exchange.author(), command).await?;
         self.json(exchange, 200, OK.to_vec()).await
     }
 
@@ -152,7 +152,7 @@ impl Api {
         let id = account_id(exchange.parameter(0))?;
         let association = self.visible_account(&principal, id)?.association;
         let command = RegistryCommand::DeleteAccount { association, id };
-        self.registrar.submit(command).await?;
+        self.registrar.submit_by(exchange.author(), command).await?;
         self.json(exchange, 200, OK.to_vec()).await
     }
 

@@ -6,7 +6,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::public_keys;
 use filegrid_common::registry::{
-    Access, AccountChange, Edit, Limits, LimitsChange, NewAccount, Outcome, RegistryCommand,
+    Access, AccountChange, Author, Edit, Limits, LimitsChange, NewAccount, Outcome, RegistryCommand,
 };
 use filegrid_tree::AssociationId;
 use serde::Deserialize;
@@ -83,7 +83,7 @@ impl AccountRequest {
         registrar: &RegistryWriter,
         association: AssociationId,
         password_hash: Edit,
-        created_by: &str,
+        author: Author,
     ) -> Result<u64, Error> {
         let change = self.into_change(password_hash)?;
         let account = NewAccount {
@@ -96,11 +96,11 @@ impl AccountRequest {
             enabled: change.enabled.unwrap_or(true),
             publish_unconfirmed: change.publish_unconfirmed.unwrap_or(false),
             created_at: Some(clock::now_ms()),
-            created_by: Some(created_by.to_owned()),
+            created_by: Some(author.name.clone()),
             limits: Limits::default().with(&change.limits),
         };
         let command = RegistryCommand::CreateAccount { association, account };
-        match registrar.submit(command).await? {
+        match registrar.submit_by(author, command).await? {
             Outcome::Account { id } => Ok(id),
             _ => Err(Error::Internal("a new account has no id".to_owned())),
         }

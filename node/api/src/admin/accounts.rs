@@ -11,7 +11,7 @@ use filegrid_tree::AssociationId;
 use serde::Serialize;
 
 use super::usage::{LimitsJson, UsageJson};
-use super::{Admin, association_key, find_association, operator_of};
+use super::{Admin, association_key, find_association};
 use crate::accounts::request::AccountRequest;
 use crate::request::pages::PageRequest;
 use crate::request::{body, query};
@@ -103,12 +103,7 @@ impl Admin {
             }
         };
         let id = request
-            .create(
-                &self.registrar,
-                association,
-                password_hash,
-                &operator_of(exchange),
-            )
+            .create(&self.registrar, association, password_hash, exchange.author())
             .await?;
         self.reply_account(exchange, 201, association, id).await
     }
@@ -122,14 +117,17 @@ impl Admin {
             id,
             change: request.into_change(password_hash)?,
         };
-        self.registrar.submit(update).await?;
+        self.registrar.submit_by(exchange.author(), update).await?;
         self.reply_account(exchange, 200, association, id).await
     }
 
     pub(super) async fn delete_account(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let (association, id) = account_key(exchange)?;
         self.registrar
-            .submit(RegistryCommand::DeleteAccount { association, id })
+            .submit_by(
+                exchange.author(),
+                RegistryCommand::DeleteAccount { association, id },
+            )
             .await?;
         self.no_content(exchange).await
     }

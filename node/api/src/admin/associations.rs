@@ -42,7 +42,7 @@ struct CreateRequest {
 
 /// New values of an association. Absent fields do not change.
 ///
-/// Null removes a limit, sets the default of `binDays`, and does not change any other field.
+/// Null removes a limit, sets the default of `binDays` or of the history, and does not change any other field.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 #[allow(dead_code, reason = "the read-only fields are accepted and ignored")]
@@ -74,6 +74,10 @@ struct UpdateRequest {
     keep_replaced: Option<bool>,
     #[serde(deserialize_with = "body::flag")]
     sharing: Option<bool>,
+    #[serde(deserialize_with = "body::number_edit")]
+    history_days: Edit<u32>,
+    #[serde(deserialize_with = "body::number_edit")]
+    history_max_bytes: Edit<u64>,
     // Read-only fields of responses, so that a client can send a response back.
     id: IgnoredAny,
     association_key: IgnoredAny,
@@ -111,6 +115,8 @@ struct AssociationJson<'a> {
     keep_replaced: bool,
     /// True if its accounts may create share links.
     sharing: bool,
+    history_days: u32,
+    history_max_bytes: u64,
     /// ID of the home node.
     home: Option<String>,
     /// Number of nodes that have every confirmed file.
@@ -152,7 +158,7 @@ impl Admin {
             created_at: Some(clock::now_ms()),
             created_by: stored_creator(&operator_of(exchange)),
         };
-        self.registrar.submit(create).await?;
+        self.registrar.submit_by(exchange.author(), create).await?;
         if node == own {
             // If the node stops here, its next start creates the root.
             self.gate.create_root(key).await?;
@@ -244,9 +250,14 @@ impl Admin {
             bin_days: request.bin_days,
             keep_replaced: request.keep_replaced,
             forbids_sharing: request.sharing.map(|allowed| !allowed),
+            history_days: request.history_days,
+            history_max_bytes: request.history_max_bytes,
         };
         self.registrar
-            .submit(RegistryCommand::ChangeAssociation { key, change })
+            .submit_by(
+                exchange.author(),
+                RegistryCommand::ChangeAssociation { key, change },
+            )
             .await?;
         self.reply_association(exchange, 200, key, None).await
     }
@@ -271,13 +282,13 @@ impl Admin {
         if home.is_none() || (is_forced && !is_here) {
             // There is no home node, or the operator has lost it.
             self.registrar
-                .submit(RegistryCommand::DeleteAssociation { key })
+                .submit_by(exchange.author(), RegistryCommand::DeleteAssociation { key })
                 .await?;
             return self.no_content(exchange).await;
         }
         // A job of the home node deletes the files, the unfinished uploads and the events.
         self.registrar
-            .submit(RegistryCommand::RetireAssociation { key })
+            .submit_by(exchange.author(), RegistryCommand::RetireAssociation { key })
             .await?;
         if is_here && self.wait_for_home_node(key, DELETION_WAIT_MAX).await {
             return self.no_content(exchange).await;
@@ -345,6 +356,8 @@ fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> Association
         bin_days: association.bin_days.unwrap_or(BIN_DAYS_DEFAULT),
         keep_replaced: association.keep_replaced,
         sharing: !association.forbids_sharing,
+        history_days: registry.history_limits(association.key).days,
+        history_max_bytes: registry.history_limits(association.key).max_bytes,
         home: association.home.map(|home| format!("{:016x}", home.node)),
         copies: group.map_or(1, |group| group.in_sync.len()),
         wanted_copies: group.map_or(1, |group| group.wanted(registry.replication())),

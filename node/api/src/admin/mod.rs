@@ -6,6 +6,7 @@ mod accounts;
 mod associations;
 mod bin;
 mod failures;
+mod history;
 mod lost;
 mod nodes;
 mod operators;
@@ -89,6 +90,7 @@ impl Admin {
     async fn route(&self, exchange: &mut Exchange) -> Result<(), Error> {
         exchange.log().operation = "admin";
         exchange.log().path = exchange.head().path().to_owned();
+        exchange.log().has_url_path = true;
         transport::check(exchange)?;
         if !routes::is_public(exchange.head().path()) {
             let authorization = exchange.head().header("authorization");

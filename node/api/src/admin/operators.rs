@@ -49,7 +49,7 @@ impl Admin {
         let request: CreateRequest = body::read(exchange).await?;
         let caller = operator_of(exchange);
         let (command, token) = new_named_operator(&request.name, &caller).map_err(Error::Internal)?;
-        self.registrar.submit(command).await?;
+        self.registrar.submit_by(exchange.author(), command).await?;
         let registry = self.registrar.current();
         let created = OperatorJson {
             token: Some(&token),
@@ -63,7 +63,7 @@ impl Admin {
     pub(super) async fn delete_operator(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let name = name_in(exchange);
         self.registrar
-            .submit(RegistryCommand::DeleteOperator { name })
+            .submit_by(exchange.author(), RegistryCommand::DeleteOperator { name })
             .await?;
         self.no_content(exchange).await
     }

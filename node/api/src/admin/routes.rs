@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::Admin;
+use crate::events::OPERATOR_HISTORY_QUERY;
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Relay, Route, RouteRules};
 use crate::routes::send_web_file;
@@ -84,6 +85,9 @@ fn cluster() -> Vec<Route<Admin>> {
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
         RULES.open("DELETE", "/admin/sessions/{id}", Admin::end_session),
+        RULES
+            .only(OPERATOR_HISTORY_QUERY)
+            .open(GET, "/admin/history", Admin::read_history),
         RULES.open(GET, "/admin/failures", Admin::list_failures),
         RULES.open(GET, "/admin/operators", Admin::list_operators),
         RULES.open("POST", "/admin/operators", Admin::create_operator),

@@ -10,7 +10,7 @@ use filegrid_tree::AssociationId;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::{Admin, ChangedJson, association_key, find_association, operator_of};
+use super::{Admin, ChangedJson, association_key, find_association};
 use crate::request::body;
 use crate::request::pages::PageRequest;
 
@@ -105,7 +105,7 @@ impl Admin {
                 root,
                 description,
                 expires_at,
-                &operator_of(exchange),
+                exchange.author(),
             )
             .await?;
         let registry = self.registrar.current();
@@ -153,7 +153,7 @@ impl Admin {
                 expires_at: request.expires_at,
             },
         };
-        self.registrar.submit(update).await?;
+        self.registrar.submit_by(exchange.author(), update).await?;
         let registry = self.registrar.current();
         let user = find_user(&registry, association, exchange.parameter(1))?;
         self.json_of(exchange, &ChangedJson::from(describe(user))).await
@@ -161,7 +161,10 @@ impl Admin {
 
     pub(super) async fn rotate_secret(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let (association, access_key) = (association_key(exchange)?, &exchange.parameter(1).to_owned());
-        let secret = self.registrar.rotate_secret(association, access_key).await?;
+        let secret = self
+            .registrar
+            .rotate_secret(association, access_key, exchange.author())
+            .await?;
         let keys = KeysJson {
             association_key: association,
             access_key,
@@ -175,7 +178,7 @@ impl Admin {
             association: association_key(exchange)?,
             access_key: exchange.parameter(1).to_owned(),
         };
-        self.registrar.submit(delete).await?;
+        self.registrar.submit_by(exchange.author(), delete).await?;
         self.no_content(exchange).await
     }
 }

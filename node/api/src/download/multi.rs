@@ -44,7 +44,7 @@ impl RangeContent for Archive {
                     let size = layout.entries().get(entry).map_or(0, |entry| entry.size);
                     self.smallest_sent_bytes
                         .set(size.min(self.smallest_sent_bytes.get()));
-                    files.send(exchange, &self.download.open(entry)?, range).await?;
+                    self.download.open(entry)?.send(exchange, range).await?;
                 }
             }
         }

@@ -4,11 +4,13 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use filegrid_auth::Principal;
+use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::{clock, uring};
-use filegrid_files::events::{ClientEvent, EventCursor, EventFilter, OpenStream, ServerEvent, UserEvents};
+use filegrid_files::events::{
+    ActivityBatch, ClientEvent, EventCursor, EventFilter, OpenStream, ServerEvent, UserEvents, needs_history,
+};
 use filegrid_http::exchange::{BodyLength, Exchange, RequestHead};
 use filegrid_http::urlencoded::pairs;
 use filegrid_tree::TreePath;
@@ -72,6 +74,10 @@ enum FeedStart {
 struct FeedRequest {
     format: FeedFormat,
     start: FeedStart,
+    /// Position in the activities, if the cursor has one.
+    activity: Option<u64>,
+    /// True if the types need `history.read`.
+    needs_history: bool,
     /// Maximum number of events.
     limit: usize,
     /// Time without events after which the response ends; `None` for a stream that does not end by itself.
@@ -120,8 +126,14 @@ impl FeedRequest {
         if let Some(last) = head.header("last-event-id").filter(|last| !last.is_empty()) {
             cursor = String::from_utf8_lossy(last).into_owned();
         }
+        let activity = cursor
+            .rsplit_once('~')
+            .and_then(|(front, number)| Some((front.len(), number.parse().ok()?)));
+        cursor.truncate(activity.map_or(usize::MAX, |(length, _)| length));
         Ok(Self {
             format,
+            activity: activity.map(|(_, number)| number),
+            needs_history: needs_history(&types),
             start: match cursor.as_str() {
                 "" => FeedStart::Oldest,
                 "now" => FeedStart::Now,
@@ -150,6 +162,9 @@ impl Api {
     ) -> Result<(), Error> {
         let request = FeedRequest::parse(exchange.head(), &principal.root)?;
         let files = exchange.files()?;
+        if request.needs_history {
+            files.require(Scope::HistoryRead)?;
+        }
         let mut memory = files.memory();
         let pattern_bytes = request.filter.memory_bytes();
         if memory
@@ -162,6 +177,12 @@ impl Api {
         }
         let (last, events) = (files.store_events().await?, files.events()?);
         let skips_expired = request.start == FeedStart::Oldest;
+        let activity = match request.activity {
+            _ if !request.filter.has_activities() => None,
+            None if skips_expired => Some(0),
+            None => Some(events.last_activity()?),
+            position => position,
+        };
         let cursor = match request.start {
             FeedStart::Oldest => events.oldest()?,
             FeedStart::Now => EventCursor::after(last),
@@ -178,6 +199,7 @@ impl Api {
             left: request.limit,
             wait: request.wait,
             cursor,
+            activity,
             skips_expired,
             events,
             is_at_end: false,
@@ -217,6 +239,8 @@ struct FeedResponse<'a> {
     wait: Option<Duration>,
     /// Position up to which events were read.
     cursor: EventCursor,
+    /// The same for activities, if the client wants some.
+    activity: Option<u64>,
     /// True before the first read from the oldest event on, which may expire until then.
     skips_expired: bool,
     events: UserEvents,
@@ -235,10 +259,10 @@ impl FeedResponse<'_> {
             && !self.api.drain.is_draining()
             && self.principal.expires_s() > clock::now_s()
         {
-            let Some(events) = self.read().await? else {
+            let Some((events, activities)) = self.read().await? else {
                 break;
             };
-            self.send(&events).await?;
+            self.send(&events, activities).await?;
             drop(events);
             self.send_notices().await?;
             if self.left == 0 {
@@ -260,11 +284,20 @@ impl FeedResponse<'_> {
     }
 
     /// Reads the next events. Returns `None` if the client was so slow that they are no longer stored.
-    async fn read(&mut self) -> Result<Option<Vec<ClientEvent>>, Error> {
+    async fn read(&mut self) -> Result<Option<(Vec<ClientEvent>, Option<ActivityBatch>)>, Error> {
         let max = self.left.min(BATCH_MAX_COUNT);
         let batch = self.events.next(&self.filter, &self.cursor, max).await?;
-        let skips_expired = std::mem::take(&mut self.skips_expired);
-        if batch.expired.is_some() && !skips_expired {
+        let (skips_expired, room) = (
+            std::mem::take(&mut self.skips_expired),
+            self.left - batch.events.len(),
+        );
+        let activities = self.activity.filter(|_| room > 0);
+        let activities =
+            activities.map(|position| self.events.next_activities(&self.filter, position, room.min(max)));
+        let activities = activities.transpose()?;
+        // Position 0 is before the oldest activity that is stored.
+        let has_lost = activities.as_ref().is_some_and(|batch| batch.has_expired) && self.activity != Some(0);
+        if (batch.expired.is_some() && !skips_expired) || has_lost {
             return if self.exchange.is_started() {
                 Ok(None)
             } else {
@@ -272,8 +305,14 @@ impl FeedResponse<'_> {
             };
         }
         self.cursor = batch.cursor;
-        self.is_at_end = batch.is_at_end;
-        Ok(Some(batch.events))
+        self.is_at_end = batch.is_at_end && activities.as_ref().is_none_or(|batch| batch.is_at_end);
+        Ok(Some((batch.events, activities)))
+    }
+
+    /// Returns a position as clients get it: with that in the activities after a `~`.
+    fn shown(&self, cursor: &EventCursor) -> String {
+        self.activity
+            .map_or_else(|| cursor.to_string(), |number| format!("{cursor}~{number}"))
     }
 
     /// Waits for a change, or until something else is due. Returns false if the client has disconnected.
@@ -297,11 +336,19 @@ impl FeedResponse<'_> {
     /// Sends events. Without any, a stream sends its position at the start and when it was silent for long.
     ///
     /// So proxies keep the connection, and the position of a client that sees few events does not expire.
-    async fn send(&mut self, events: &[ClientEvent]) -> Result<(), Error> {
+    async fn send(&mut self, events: &[ClientEvent], activities: Option<ActivityBatch>) -> Result<(), Error> {
         let now = clock::monotonic();
         let mut piece = Vec::new();
         for event in events {
             self.add_event(&mut piece, event, &event.cursor);
+        }
+        if let Some(batch) = activities {
+            for event in batch.events {
+                self.activity = Some(event.number);
+                let event: serde_json::Value = serde_json::from_str(&event.json).unwrap_or_default();
+                self.add_event(&mut piece, &event, &self.cursor.clone());
+            }
+            self.activity = Some(batch.position);
         }
         let is_silent = now.duration_since(self.sent_at) >= EVENTS_HEARTBEAT || !self.exchange.is_started();
         if piece.is_empty() && is_silent {
@@ -339,6 +386,7 @@ impl FeedResponse<'_> {
     }
 
     fn write_event(&self, piece: &mut Vec<u8>, event: &impl Serialize, cursor: &EventCursor) {
+        let cursor = self.shown(cursor);
         // Writing to a vector does not fail.
         match self.format {
             FeedFormat::Page => {
@@ -359,9 +407,9 @@ impl FeedResponse<'_> {
     fn write_position(&self, piece: &mut Vec<u8>) {
         match self.format {
             FeedFormat::Page => {}
-            FeedFormat::Ndjson => write_line(piece, None::<&ClientEvent>, &self.cursor),
+            FeedFormat::Ndjson => write_line(piece, None::<&ClientEvent>, self.shown(&self.cursor)),
             FeedFormat::EventStream => {
-                piece.extend_from_slice(format!("id: {}\n\n", self.cursor).as_bytes());
+                piece.extend_from_slice(format!("id: {}\n\n", self.shown(&self.cursor)).as_bytes());
             }
         }
     }
@@ -384,10 +432,10 @@ impl FeedResponse<'_> {
             if self.is_empty {
                 // The rights may have changed while the request was waiting.
                 self.exchange.files()?.check_stream()?;
-                let page = format!("{{\"items\":[],\"cursor\":\"{}\"}}", self.cursor);
+                let page = format!("{{\"items\":[],\"cursor\":\"{}\"}}", self.shown(&self.cursor));
                 return self.api.json(self.exchange, 200, page.into_bytes()).await;
             }
-            let end = format!("],\"cursor\":\"{}\"}}", self.cursor);
+            let end = format!("],\"cursor\":\"{}\"}}", self.shown(&self.cursor));
             self.exchange.write(end.as_bytes()).await?;
         }
         self.start().await?;
@@ -395,8 +443,7 @@ impl FeedResponse<'_> {
     }
 }
 
-fn write_line(piece: &mut Vec<u8>, event: Option<&impl Serialize>, cursor: &EventCursor) {
-    let cursor = cursor.to_string();
+fn write_line(piece: &mut Vec<u8>, event: Option<&impl Serialize>, cursor: String) {
     // Writing to a vector does not fail.
     let _ = serde_json::to_writer(&mut *piece, &Line { event, cursor });
     piece.push(b'\n');

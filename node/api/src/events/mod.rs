@@ -1,3 +1,10 @@
-//! `/events`: the change feed.
+//! Events: the change feed, the history, and activities that other nodes send.
 
-pub(crate) mod feed;
+mod csv;
+mod feed;
+mod history;
+mod relayed;
+
+pub(crate) use self::history::{HISTORY_QUERY, HistoryRequest, HistorySource, OPERATOR_HISTORY_QUERY};
+pub(crate) use self::relayed::ACTIVITIES_PATH;
+pub use self::relayed::send_activities;

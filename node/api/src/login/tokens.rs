@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
-use filegrid_auth::{AccessToken, Credentials, Principal};
+use filegrid_auth::{AccessToken, Credentials, LoginMethod, LoginName, Principal};
 use filegrid_base::error::Error;
-use filegrid_base::metrics;
 use filegrid_common::registry::Scopes;
 use filegrid_http::exchange::{Caller, Exchange};
+use filegrid_tree::Protocol;
 use serde::{Deserialize, Serialize};
 
 use super::{require_tls, session};
@@ -39,9 +39,11 @@ impl Api {
             association: credentials.association(),
             name: credentials.access_key.clone(),
         };
-        let client = exchange.client().ip();
-        let token = self.login.login(credentials, client).await;
-        metrics::logged_in(exchange.via(), &token);
+        let (association, access_key) = (credentials.association(), credentials.access_key.clone());
+        let name = LoginName::User(association, &access_key);
+        let attempt = exchange.login_attempt(name, LoginMethod::SecretKey, Protocol::Api);
+        let token = self.login.login(credentials, attempt.address).await;
+        self.login.note_attempt(&attempt, token.as_ref().err()).await;
         self.json_of(exchange, &token?).await
     }
 
@@ -56,12 +58,17 @@ impl Api {
         if is_session {
             self.refuse_foreign_page(exchange)?;
         }
-        let client = exchange.client().ip();
+        let protocol = if is_session { Protocol::Web } else { Protocol::Api };
+        let attempt = exchange.login_attempt(
+            LoginName::Account(&request.username),
+            LoginMethod::Password,
+            protocol,
+        );
         let account = self
             .login
-            .account(&request.username, request.password, client)
+            .account(&request.username, request.password, attempt.address)
             .await;
-        metrics::logged_in(exchange.via(), &account);
+        self.login.note_attempt(&attempt, account.as_ref().err()).await;
         let account = account?;
         exchange.log().caller = Caller::Named {
             association: Some(account.association),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use filegrid_auth::{Principal, RegistryWriter, Scope, is_inside, missing_right, resource_context};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_common::registry::{FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange};
+use filegrid_common::registry::{
+    Author, FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange,
+};
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, TreePath};
@@ -153,6 +155,7 @@ impl<'a> ResourceAccess<'a> {
     /// If the settings are wrong, the caller lacks a scope, or the registry refuses the resource.
     pub(crate) async fn create<S: ResourceSettings>(
         &self,
+        author: Author,
         request: ResourceRequest,
     ) -> Result<Resource, Error> {
         let root = self.principal.map(|user| user.root.to_string());
@@ -172,9 +175,11 @@ impl<'a> ResourceAccess<'a> {
             revision: 1,
         };
         self.apply::<S>(&mut resource, request)?;
-        let created = self.registrar.create_resource(resource.clone(), |others| {
-            check_room(self.registrar, None, &resource, others)
-        });
+        let created = self
+            .registrar
+            .create_resource(author, resource.clone(), |others| {
+                check_room(self.registrar, None, &resource, others)
+            });
         created.await?;
         Ok(resource)
     }
@@ -244,7 +249,12 @@ impl<'a> ResourceAccess<'a> {
     /// # Errors
     ///
     /// [`Error::Conflict`] if another request has changed the resource meanwhile, or new paths have no room.
-    pub(crate) async fn submit_update(&self, old: &Resource, new: Resource) -> Result<(), Error> {
+    pub(crate) async fn submit_update(
+        &self,
+        author: Author,
+        old: &Resource,
+        new: Resource,
+    ) -> Result<(), Error> {
         let changed = Resource {
             revision: old.revision + 1,
             ..new.clone()
@@ -265,7 +275,7 @@ impl<'a> ResourceAccess<'a> {
         };
         let submitted = self
             .registrar
-            .submit_resource(command, changed.clone(), |others| {
+            .submit_resource(author, command, changed.clone(), |others| {
                 check_room(self.registrar, Some(old), &changed, others)
             });
         submitted.await
@@ -276,13 +286,13 @@ impl<'a> ResourceAccess<'a> {
     /// # Errors
     ///
     /// See [`Self::find_changeable`]; [`Error::Conflict`] if another resource uses it.
-    pub(crate) async fn delete<S: ResourceSettings>(&self, id: &str) -> Result<(), Error> {
+    pub(crate) async fn delete<S: ResourceSettings>(&self, author: Author, id: &str) -> Result<(), Error> {
         let resource = self.find_changeable::<S>(id)?;
         let command = RegistryCommand::DeleteResource {
             association: resource.association,
             id: resource.id,
         };
-        self.registrar.submit(command).await.map(drop)
+        self.registrar.submit_by(author, command).await.map(drop)
     }
 
     /// Returns a resource as the caller sees it, without its status.

@@ -90,7 +90,7 @@ async fn create<S: ResourceSettings>(
     let resources = api.resources(&principal);
     let request = resources.read_request::<S>(exchange).await?;
     let fields: Vec<_> = request.settings.keys().cloned().collect();
-    let resource = resources.create::<S>(request).await?;
+    let resource = resources.create::<S>(exchange.author(), request).await?;
     S::note_saved(&exchange.files()?, &resource, &fields).await?;
     // The engine has no status yet.
     let mut created = resources.describe::<S>(&resource)?;
@@ -120,7 +120,9 @@ async fn update<S: ResourceSettings>(
     let fields: Vec<_> = request.settings.keys().cloned().collect();
     let (old, new) = resources.prepare_update::<S>(exchange.parameter(0), request)?;
     S::check_change(&api.engines, &old, Some(&new)).await?;
-    resources.submit_update(&old, new.clone()).await?;
+    resources
+        .submit_update(exchange.author(), &old, new.clone())
+        .await?;
     S::note_saved(&files, &new, &fields).await?;
     get::<S>(api, exchange, principal).await
 }
@@ -135,7 +137,7 @@ async fn delete<S: ResourceSettings>(
         .find_changeable::<S>(exchange.parameter(0))?;
     S::check_change(&api.engines, &resource, None).await?;
     api.resources(&principal)
-        .delete::<S>(exchange.parameter(0))
+        .delete::<S>(exchange.author(), exchange.parameter(0))
         .await?;
     S::forget(&exchange.files()?, &resource).await;
     api.no_content(exchange).await

@@ -1,4 +1,4 @@
-//! Resources: storage targets, mirrors, retention rules and share links.
+//! Resources: storage targets, mirrors, retention rules, share links and expectations.
 //!
 //! A kind of resource is one implementation of [`ResourceSettings`] and its entry in [`KINDS`]. Its routes follow from
 //! these: `client` has the handlers for API users, and `operator` those for the operator.
@@ -9,6 +9,7 @@
 
 mod access;
 mod client;
+mod expectations;
 mod json;
 mod kind;
 mod mirrors;
@@ -20,6 +21,7 @@ mod targets;
 mod tests;
 
 use filegrid_files::ShareSettings;
+use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
 use filegrid_targets::TargetSettings;
@@ -37,6 +39,7 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<MirrorSettings>(),
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),
+    KindRoutes::of::<ExpectationSettings>(),
 ];
 
 /// Functions that return the routes of a kind.

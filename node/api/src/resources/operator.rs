@@ -67,7 +67,7 @@ async fn create<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> 
     let operator = operator_of(exchange);
     let resources = ResourceAccess::of_operator(&admin.registrar, &operator);
     let request = resources.read_request::<S>(exchange).await?;
-    let created = resources.describe::<S>(&resources.create::<S>(request).await?)?;
+    let created = resources.describe::<S>(&resources.create::<S>(exchange.author(), request).await?)?;
     admin.object(exchange, 201, &created).await
 }
 
@@ -83,7 +83,7 @@ async fn update<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> 
     let request = resources.read_request::<S>(exchange).await?;
     let (old, new) = resources.prepare_update::<S>(exchange.parameter(0), request)?;
     S::check_operator_change(admin, exchange, &old, Some(&new)).await?;
-    resources.submit_update(&old, new).await?;
+    resources.submit_update(exchange.author(), &old, new).await?;
     get::<S>(admin, exchange).await
 }
 
@@ -92,7 +92,10 @@ async fn delete<S: ResourceSettings>(admin: &Admin, exchange: &mut Exchange) -> 
     S::check_operator_change(admin, exchange, &resource, None).await?;
     // The request of another node only asks if this one agrees.
     if !exchange.is_relayed() {
-        admin.resources().delete::<S>(exchange.parameter(0)).await?;
+        admin
+            .resources()
+            .delete::<S>(exchange.author(), exchange.parameter(0))
+            .await?;
     }
     admin.no_content(exchange).await
 }

@@ -8,7 +8,9 @@ use filegrid_auth::{
     SecretBox, open_registry, resource_context,
 };
 use filegrid_base::error::Error;
-use filegrid_common::registry::{FIRST_OPERATOR, Outcome, RegistryCommand, ResourceKind, Scopes, UserChange};
+use filegrid_common::registry::{
+    Author, FIRST_OPERATOR, Outcome, RegistryCommand, ResourceKind, Scopes, UserChange,
+};
 use filegrid_tree::AssociationId;
 use futures::executor::block_on;
 use futures::future::BoxFuture;
@@ -108,6 +110,13 @@ impl RegistryBackend for OwnRegistry {
     }
 }
 
+fn author() -> Author {
+    Author {
+        name: FIRST_OPERATOR.to_owned(),
+        ..Author::of_kind("operator", 0)
+    }
+}
+
 struct World {
     registrar: Arc<RegistryWriter>,
     login: Arc<Login>,
@@ -134,7 +143,7 @@ impl World {
         let scopes = Scopes::parse(scopes).unwrap();
         let created = self
             .registrar
-            .create_user(self.association, scopes, root, "", None, FIRST_OPERATOR);
+            .create_user(self.association, scopes, root, "", None, author());
         let keys = block_on(created).unwrap();
         let credentials = json!({
             "AssociationKey": keys.association, "AccessKey": keys.access_key, "SecretKey": keys.secret_key,
@@ -156,13 +165,13 @@ impl World {
 
 fn create<S: ResourceSettings>(resources: &ResourceAccess<'_>, body: &Value) -> Result<String, Error> {
     let request = ResourceRequest::parse::<S>(body.to_string().into_bytes())?;
-    block_on(resources.create::<S>(request)).map(|created| created.id.to_string())
+    block_on(resources.create::<S>(author(), request)).map(|created| created.id.to_string())
 }
 
 fn update<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str, body: &Value) -> Result<(), Error> {
     let request = ResourceRequest::parse::<S>(body.to_string().into_bytes())?;
     let (old, new) = resources.prepare_update::<S>(id, request)?;
-    block_on(resources.submit_update(&old, new))
+    block_on(resources.submit_update(author(), &old, new))
 }
 
 fn get<S: ResourceSettings>(resources: &ResourceAccess<'_>, id: &str) -> Value {
@@ -211,7 +220,7 @@ fn absent_fields_stay_null_resets_and_a_response_can_be_sent_back() {
     ] {
         refused(update::<Server>(&resources, &id, &body), expected);
     }
-    block_on(resources.delete::<Server>(&id)).unwrap();
+    block_on(resources.delete::<Server>(author(), &id)).unwrap();
     refused(resources.find::<Server>(&id), "does not exist");
 }
 
@@ -272,8 +281,8 @@ fn users_see_and_use_resources_below_their_root() {
     // A target that was chosen by another user stays, even if this one could not choose it.
     update::<Copied>(&above, &copied, &json!({"target": high})).unwrap();
     update::<Copied>(&below, &copied, &json!({"target": high, "enabled": false})).unwrap();
-    refused(block_on(above.delete::<Server>(&high)), &copied);
-    block_on(above.delete::<Server>(&low)).unwrap();
+    refused(block_on(above.delete::<Server>(author(), &high)), &copied);
+    block_on(above.delete::<Server>(author(), &low)).unwrap();
 }
 
 #[test]
@@ -293,10 +302,10 @@ fn the_operators_targets_can_be_used_and_not_changed() {
     assert_eq!(shown.get("maxSize"), None);
     assert_eq!(get::<Server>(&operator, &id)["maxSize"], 7);
     refused(update::<Server>(&resources, &id, &json!({})), "operator");
-    refused(block_on(resources.delete::<Server>(&id)), "operator");
+    refused(block_on(resources.delete::<Server>(author(), &id)), "operator");
     create::<Copied>(&resources, &json!({"target": id})).unwrap();
     update::<Server>(&operator, &id, &json!({"maxSize": 8})).unwrap();
-    refused(block_on(operator.delete::<Server>(&id)), "uses it");
+    refused(block_on(operator.delete::<Server>(author(), &id)), "uses it");
 }
 
 #[test]

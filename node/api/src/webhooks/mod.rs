@@ -21,7 +21,7 @@ use filegrid_common::registry::{RegistryCommand, Webhook, WebhookChange, Webhook
 use filegrid_files::events::{EventCursor, EventFilter};
 use filegrid_http::exchange::{Exchange, RequestHead};
 use filegrid_tree::TreePath;
-use filegrid_webhooks::{Delivery, ReplayFrom, needs_new_creator};
+use filegrid_webhooks::{Delivery, ReplayFrom, needed_scopes, needs_new_creator};
 use uuid::Uuid;
 
 use self::json::{
@@ -32,7 +32,7 @@ use crate::request::pages::PageRequest;
 use crate::request::{body, query};
 use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
-use crate::{Api, Engines, internal, root_prefix, sees_root};
+use crate::{Api, Engines, internal, require_all, root_prefix, sees_root};
 
 /// Length of a signing secret in bytes. Standard Webhooks requires 24 to 64.
 const SECRET_BYTES: usize = 32;
@@ -91,7 +91,7 @@ impl Api {
             secrets: vec![sealed],
         };
         check_patterns(&webhook)?;
-        require_files(&principal, &webhook)?;
+        require_all(&principal, &needed_scopes(&webhook))?;
         let create = |webhook: &Webhook| RegistryCommand::CreateWebhook {
             webhook: webhook.clone(),
         };
@@ -99,7 +99,9 @@ impl Api {
         self.registrar.current().resolve(&create(&webhook))?;
         self.engines.webhooks.check_recipients(&webhook.url)?;
         webhook.begin = exchange.files()?.store_events().await?;
-        self.registrar.submit(create(&webhook)).await?;
+        self.registrar
+            .submit_by(exchange.author(), create(&webhook))
+            .await?;
         let created = NewWebhookJson {
             webhook: WebhookJson::new(&webhook, &root_prefix(&principal)),
             secret: &secret,
@@ -142,9 +144,9 @@ impl Api {
         changed.types = change.types.clone().unwrap_or(changed.types);
         changed.paths = change.paths.clone().unwrap_or(changed.paths);
         changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
-        require_files(&principal, &changed)?;
+        require_all(&principal, &needed_scopes(&changed))?;
         if old.created_by != principal.access_key {
-            require_files(&principal, &old)?;
+            require_all(&principal, &needed_scopes(&old))?;
         }
         // Whoever changes the events or their receiver takes the webhook over, so that its access ends with its
         // rights. So does whoever enables one whose creator has lost them.
@@ -157,7 +159,7 @@ impl Api {
         if changed.url != old.url {
             self.engines.webhooks.check_recipients(&changed.url)?;
         }
-        self.submit_change(&changed, change).await?;
+        self.submit_change(exchange, &changed, change).await?;
         self.get_webhook(exchange, principal).await
     }
 
@@ -167,7 +169,7 @@ impl Api {
             association: webhook.association,
             id: webhook.id,
         };
-        self.registrar.submit(command).await?;
+        self.registrar.submit_by(exchange.author(), command).await?;
         self.no_content(exchange).await
     }
 
@@ -189,7 +191,7 @@ impl Api {
             expected_secret: webhook.secrets.first().map(|secret| secret.sealed.clone()),
             ..WebhookChange::default()
         };
-        self.submit_change(&webhook, change).await?;
+        self.submit_change(exchange, &webhook, change).await?;
         self.json_of(exchange, &SecretJson { secret: &secret }).await
     }
 
@@ -250,13 +252,21 @@ impl Api {
         })
     }
 
-    async fn submit_change(&self, webhook: &Webhook, change: WebhookChange) -> Result<(), Error> {
+    async fn submit_change(
+        &self,
+        exchange: &Exchange,
+        webhook: &Webhook,
+        change: WebhookChange,
+    ) -> Result<(), Error> {
         let command = RegistryCommand::UpdateWebhook {
             association: webhook.association,
             id: webhook.id,
             change,
         };
-        self.registrar.submit(command).await.map(drop)
+        self.registrar
+            .submit_by(exchange.author(), command)
+            .await
+            .map(drop)
     }
 
     /// Creates a signing secret: the text for the receiver, and the encrypted form for the registry.
@@ -302,14 +312,6 @@ fn secret_context(id: Uuid) -> String {
 /// Returns the error for a webhook that does not exist, or that the caller may not see.
 fn missing_webhook(id: &str) -> Error {
     Error::NotFound(format!("the webhook {id} does not exist"))
-}
-
-/// Checks that the API user may read the files that the events of a webhook link to.
-fn require_files(principal: &Principal, webhook: &Webhook) -> Result<(), Error> {
-    if webhook.link_url.is_empty() {
-        return Ok(());
-    }
-    principal.require(Scope::FileRead)
 }
 
 /// Refuses event types and patterns that the delivery could not use.

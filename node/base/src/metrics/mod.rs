@@ -117,13 +117,13 @@ impl LoginOutcome {
         (Self::Blocked, "blocked"),
     ];
 
-    /// Returns the outcome for the result of a login, or `None` if it was not decided.
-    pub(crate) fn of<T>(result: &Result<T, crate::error::Error>) -> Option<Self> {
-        match result {
-            Ok(_) => Some(Self::Accepted),
-            Err(crate::error::Error::Unauthorized(_)) => Some(Self::Failed),
-            Err(crate::error::Error::TooManyRequests { .. }) => Some(Self::Blocked),
-            Err(_) => None,
+    /// Returns the outcome of a login with or without an error, or `None` if it was not decided.
+    pub(crate) fn of(error: Option<&crate::error::Error>) -> Option<Self> {
+        match error {
+            None => Some(Self::Accepted),
+            Some(crate::error::Error::Unauthorized(_)) => Some(Self::Failed),
+            Some(crate::error::Error::TooManyRequests { .. }) => Some(Self::Blocked),
+            Some(_) => None,
         }
     }
 }
@@ -226,6 +226,10 @@ pub struct Counters {
     pub replica_conflicts: Counter,
     /// Number of times that an object at a storage target had a wrong size or checksum.
     pub objects_damaged: Counter,
+    /// Number of events that histories have dropped before their time, to stay within their size.
+    pub history_dropped: Counter,
+    /// Number of deadlines that expectations have missed.
+    pub expectations_missed: Counter,
     /// Number of large blobs without a row that were moved to quarantine.
     pub blobs_quarantined: Counter,
     /// Number of files and directories that this node has lost.
@@ -312,8 +316,8 @@ fn count_at(counters: &[Counter], index: usize) {
 }
 
 /// Counts a login by its result.
-pub fn logged_in<T>(via: ClientProtocol, result: &Result<T, crate::error::Error>) {
-    if let Some(outcome) = LoginOutcome::of(result) {
+pub fn logged_in(via: ClientProtocol, error: Option<&crate::error::Error>) {
+    if let Some(outcome) = LoginOutcome::of(error) {
         count_at(&mine().via(via).logins, outcome as usize);
     }
 }

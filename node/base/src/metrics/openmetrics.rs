@@ -279,6 +279,14 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     )?;
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
+    let help = "Events that histories have dropped before their time, to stay within historyMaxBytes";
+    counter(to, "history_dropped_events", help, None, |all| {
+        &all.history_dropped
+    })?;
+    let help = "Deadlines that expectations have missed";
+    counter(to, "expectations_missed", help, None, |all| {
+        &all.expectations_missed
+    })?;
     let help = "Blob files without a row that were moved to quarantine";
     counter(to, "blobs_quarantined", help, None, |all| &all.blobs_quarantined)?;
     let help = "Files and directories that the metadata cluster has and this node has lost";

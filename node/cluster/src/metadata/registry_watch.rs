@@ -3,14 +3,18 @@
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_auth::{RegistryBackend, waiting_changes};
+use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
+use filegrid_common::registry::Author;
 use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Row, RowChange};
 use filegrid_meta::cluster_state::{self, MetadataStore, Registered, RegistryDelta, Reply};
 use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
+use filegrid_meta::node_api::has_old_process;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use filegrid_meta::raft::Client;
 use filegrid_tree::AssociationId;
@@ -187,6 +191,7 @@ impl Session {
         let patience = Duration::from_millis(REGISTRY_CHANGE_TIMEOUT_MS);
         let entered = timeout(patience, self.entered()).await;
         entered.map_err(|_| unavailable("it has not admitted this node yet"))?;
+        let command = self.for_oldest_version(command).await;
         let Registered { outcome, revision } = match self
             .backend()
             .propose(&cluster_state::StoreCommand::Registry(command))
@@ -201,6 +206,26 @@ impl Session {
         Ok(outcome)
     }
 
+    /// Removes the author of a command while the cluster is being upgraded from 0.2.0.
+    async fn for_oldest_version(&self, command: RegistryCommand) -> RegistryCommand {
+        let is_known = self.is_upgraded.load(Ordering::Relaxed);
+        if let (MetadataBackend::External(client), RegistryCommand::Audited { .. }, false) =
+            (self.backend(), &command, is_known)
+        {
+            let has_groups = self.context().registry.current().replication().is_some();
+            match if has_groups {
+                Some(false)
+            } else {
+                has_old_process(client).await
+            } {
+                Some(true) => return command.without_author(),
+                Some(false) => self.is_upgraded.store(true, Ordering::Relaxed),
+                None => {}
+            }
+        }
+        command
+    }
+
     /// Proposes the changes that the command line has requested. Never returns.
     pub(super) async fn run_inbox(self: Arc<Self>) {
         let mut look = interval(Duration::from_millis(REGISTRY_INBOX_INTERVAL_MS));
@@ -209,7 +234,10 @@ impl Session {
             look.tick().await;
             for change in waiting_changes(&self.context().data) {
                 let done = match change.command.clone() {
-                    Ok(command) => self.register(command).await.map(drop),
+                    Ok(command) => {
+                        let author = Author::of_kind("operator", clock::now_ms());
+                        self.register(command.by(author)).await.map(drop)
+                    }
                     Err(error) => Err(Error::BadRequest(error)),
                 };
                 match done {
@@ -277,6 +305,7 @@ fn association_of(row: &Row) -> AssociationId {
         Row::Webhook(webhook) => webhook.association,
         Row::Resource(resource) => resource.association,
         Row::BareName { association, .. } | Row::Handle { association, .. } => *association,
+        Row::Audit(entry) => entry.association,
         Row::Revision(_)
         | Row::Chain(_)
         | Row::Key(_)

@@ -24,6 +24,8 @@ pub(super) struct Session {
     /// Revision of the registry that this node has stored.
     known: watch::Sender<Option<u64>>,
     is_away: AtomicBool,
+    /// True once no member or node was found to run version 0.2.0.
+    pub(super) is_upgraded: AtomicBool,
     /// Logs whose rows are the same in the cluster.
     agreed: Mutex<BTreeSet<u8>>,
 }
@@ -79,6 +81,7 @@ impl Session {
             entered: watch::Sender::new(None),
             known: watch::Sender::new(None),
             is_away: AtomicBool::new(false),
+            is_upgraded: AtomicBool::new(false),
             agreed: Mutex::default(),
         })
     }

@@ -41,6 +41,8 @@ pub struct NodeConnection {
     /// Sending direction.
     pub outbound: StreamWriter,
     idle_since: Instant,
+    /// True if a failover closes it. That needs replication, which may begin later.
+    is_watched: bool,
 }
 
 /// Connections of a shard to other nodes.
@@ -101,7 +103,8 @@ impl NodeConnectionPool {
     /// [`Error::Unavailable`] if the node cannot be reached.
     pub async fn get(&self, node: u64) -> Result<(NodeConnection, bool), Error> {
         while let Some(connection) = self.take_idle(node) {
-            if connection.is_reusable() {
+            let notices_failover = connection.is_watched || self.registry.current().replication().is_none();
+            if connection.is_reusable() && notices_failover {
                 return Ok((connection, true));
             }
         }
@@ -188,7 +191,8 @@ impl NodeConnectionPool {
         let socket = Socket::connect(local, address).await;
         let socket = Rc::new(socket.map_err(|error| error.to_string())?);
         socket.notice_loss();
-        if self.registry.current().replication().is_some() {
+        let is_watched = self.registry.current().replication().is_some();
+        if is_watched {
             let registry = Arc::clone(&self.registry);
             uring::spawn(close_after_failover(
                 registry,
@@ -223,6 +227,7 @@ impl NodeConnectionPool {
             receiving,
             sending,
             idle_since: clock::monotonic(),
+            is_watched,
         })
     }
 }

@@ -110,12 +110,13 @@ pub(super) fn read(
     }
     let first = cursor.sequence + page.expired;
     let expired = (page.expired > 0).then_some((cursor.sequence + 1, first));
+    let earliest_ms = page.events.iter().map(|event| event.time_ms).min();
     let mut batch = BatchBuilder {
         view,
         association,
         filter,
         max: max.max(1),
-        since_ms: filter.visible_since(view, association, &page.events)?,
+        since_ms: filter.visible_since(view, association, earliest_ms.unwrap_or(i64::MAX))?,
         files_left: EVENTS_STEP_MAX_COUNT,
         path_bytes: 0,
         end: clock::monotonic() + EVENTS_STEP_TIMEOUT,
@@ -304,7 +305,7 @@ impl BatchBuilder<'_> {
         self.push(event);
     }
 
-    /// Adds an event that is stored itself, with the checksum of its file if that is known.
+    /// Adds an event that is stored itself.
     fn push_stored(
         &mut self,
         event: &StoredEvent,
@@ -312,22 +313,14 @@ impl BatchBuilder<'_> {
         visible: VisibleEvent,
         cursor: EventCursor,
     ) -> Result<(), Error> {
-        let file = has_content(visible.kind).then(|| FileVersion {
-            path: event.path.clone(),
-            version: event.version,
-            size: event.size,
-            crc32: event.crc32,
-        });
-        let checksum = match (&file, &event.sha256) {
-            (None, _) => ChecksumState::Gone,
-            (Some(_), Some(known)) => ChecksumState::Known(known.clone()),
-            (Some(file), None) => find_checksum(self.view, self.association, file)?,
-        };
-        let mut event = ClientEvent::new(self.association, event, id, visible, file, cursor);
-        if let ChecksumState::Known(checksum) = checksum {
-            event.set_checksum(checksum);
-        }
-        self.push(event);
+        self.push(client_event(
+            self.view,
+            self.association,
+            event,
+            id,
+            visible,
+            cursor,
+        )?);
         Ok(())
     }
 
@@ -336,6 +329,33 @@ impl BatchBuilder<'_> {
         self.path_bytes += event.data.path.len() + from;
         self.events.push(event);
     }
+}
+
+/// Returns a stored event as a client sees it, with the checksum of its file if that is known.
+pub(super) fn client_event(
+    view: &dyn View,
+    association: AssociationId,
+    event: &StoredEvent,
+    id: String,
+    visible: VisibleEvent,
+    cursor: EventCursor,
+) -> Result<ClientEvent, Error> {
+    let file = has_content(visible.kind).then(|| FileVersion {
+        path: event.path.clone(),
+        version: event.version,
+        size: event.size,
+        crc32: event.crc32,
+    });
+    let checksum = match (&file, &event.sha256) {
+        (None, _) => ChecksumState::Gone,
+        (Some(_), Some(known)) => ChecksumState::Known(known.clone()),
+        (Some(file), None) => find_checksum(view, association, file)?,
+    };
+    let mut event = ClientEvent::new(association, event, id, visible, file, cursor);
+    if let ChecksumState::Known(checksum) = checksum {
+        event.set_checksum(checksum);
+    }
+    Ok(event)
 }
 
 /// Returns the present path of a directory by its ID; `None` if it was deleted.

@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::history::ActivityKind;
 use filegrid_store::{Notice, StoredEvent};
 use filegrid_tree::{AssociationId, EventKind, Row, TreePath, View, lookup};
 
@@ -41,6 +42,8 @@ pub(super) enum EventType {
     DirectoryDeleted,
     /// Has no sequence. Only consumers that name it in their types get it.
     QuotaReached,
+    /// Has no sequence either, but is stored.
+    Activity(ActivityKind),
 }
 
 impl EventType {
@@ -66,13 +69,16 @@ impl EventType {
             Self::DirectoryMoved => "directory.moved",
             Self::DirectoryDeleted => "directory.deleted",
             Self::QuotaReached => QUOTA_REACHED,
+            Self::Activity(kind) => kind.name(),
         }
     }
 
     fn parse(name: &str) -> Result<Self, Error> {
-        let found = Self::ALL.into_iter().find(|known| known.name() == name);
-        found.ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
+        let all = Self::ALL
+            .into_iter()
+            .chain(ActivityKind::ALL.iter().copied().map(Self::Activity));
+        all.clone().find(|known| known.name() == name).ok_or_else(|| {
+            let names = all.map(Self::name).collect::<Vec<_>>().join(", ");
             Error::BadRequest(format!("types: {name:?} is unknown; expected one of {names}"))
         })
     }
@@ -130,11 +136,11 @@ enum Visibility {
 #[derive(Debug, Clone)]
 pub struct EventFilter {
     /// Root of the consumer in the association's tree, without a slash at its end.
-    root: String,
+    pub(super) root: String,
     /// Types that the consumer wants; empty for all.
-    types: Vec<EventType>,
+    pub(super) types: Vec<EventType>,
     /// Patterns of visible paths; `None` for all.
-    paths: Option<Arc<PathPatterns>>,
+    pub(super) paths: Option<Arc<PathPatterns>>,
     /// Patterns of invisible paths.
     exclude: Option<Arc<PathPatterns>>,
     /// True if the consumer sees empty files whose clients send the content later.
@@ -200,14 +206,14 @@ impl EventFilter {
         }
     }
 
-    /// Returns the time before which the consumer sees none of some events.
+    /// Returns the time before which the consumer sees nothing, for the events from a time on.
     pub(super) fn visible_since(
         &self,
         view: &dyn View,
         association: AssociationId,
-        events: &[StoredEvent],
+        earliest_ms: i64,
     ) -> Result<i64, Error> {
-        let has_earlier = |created_ms: &i64| events.iter().any(|event| event.time_ms < *created_ms);
+        let has_earlier = |created_ms: &i64| earliest_ms < *created_ms;
         let Some(created_ms) = self.created_ms.filter(has_earlier) else {
             return Ok(i64::MIN);
         };
@@ -370,7 +376,7 @@ impl EventFilter {
         })
     }
 
-    fn wants(&self, kind: EventType) -> bool {
+    pub(super) fn wants(&self, kind: EventType) -> bool {
         self.types.is_empty() || self.types.contains(&kind)
     }
 
@@ -393,7 +399,7 @@ impl EventFilter {
     }
 
     /// Returns true if a directory of the tree contains the directory of the consumer's root.
-    fn is_above_root(&self, path: &str) -> bool {
+    pub(super) fn is_above_root(&self, path: &str) -> bool {
         let path = path.strip_suffix('/').unwrap_or(path);
         let below = self.root.strip_prefix(path);
         below.is_some_and(|below| below.starts_with('/'))

@@ -108,7 +108,6 @@ impl Sink for World {
             address: Some([192, 0, 2, 7].into()),
             request_id: 0xf,
             reference: String::new(),
-            end_bytes: 0,
         });
         self.index += 1;
     }

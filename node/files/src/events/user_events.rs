@@ -7,7 +7,7 @@ use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_store::{EventLog, Notice};
 
-use super::{EventBatch, EventCursor, EventFilter, next_events, oldest};
+use super::{ActivityBatch, EventBatch, EventCursor, EventFilter, next_activities, next_events, oldest};
 use crate::UserFiles;
 
 /// Reader for the events of a user.
@@ -21,7 +21,7 @@ pub struct UserEvents {
 }
 
 impl UserFiles {
-    /// Makes the association store its events, and returns the sequence of the last one.
+    /// Makes the association keep its events for consumers, and returns the sequence of the last one.
     ///
     /// # Errors
     ///
@@ -38,6 +38,16 @@ impl UserFiles {
     pub fn events(&self) -> Result<UserEvents, Error> {
         self.require(Scope::EventRead)?;
         let log = self.store().event_log();
+        Ok(UserEvents {
+            created_ms: self.created_ms(),
+            files: self.clone(),
+            notice_position: log.notice_position(),
+            log,
+        })
+    }
+
+    /// Returns the argument of [`EventFilter::created_at`] for the user.
+    pub(super) fn created_ms(&self) -> Option<i64> {
         let (association, registry) = (self.association(), self.gate().registry().current());
         let created_ms = match self.account() {
             Some(id) => registry
@@ -47,13 +57,8 @@ impl UserFiles {
                 .user(association, self.grant().actor().name())
                 .map(|user| user.created_at),
         };
-        Ok(UserEvents {
-            // The user may have been deleted since the request began.
-            created_ms: created_ms.unwrap_or(Some(i64::MAX)),
-            files: self.clone(),
-            notice_position: log.notice_position(),
-            log,
-        })
+        // The user may have been deleted since the request began.
+        created_ms.unwrap_or(Some(i64::MAX))
     }
 }
 
@@ -82,6 +87,36 @@ impl UserEvents {
         Slice::begin(Party::Association(association)).await;
         let filter = filter.clone().created_at(self.created_ms);
         next_events(&self.log, association, &filter, cursor, max)
+    }
+
+    /// Returns the position after the last activity.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn last_activity(&self) -> Result<u64, Error> {
+        Ok(self.log.last_activity(self.files.association())?)
+    }
+
+    /// Works like [`next_activities`].
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn next_activities(
+        &self,
+        filter: &EventFilter,
+        position: u64,
+        max: usize,
+    ) -> Result<ActivityBatch, Error> {
+        let filter = filter.clone().created_at(self.created_ms);
+        next_activities(
+            &self.log,
+            self.files.association(),
+            (&filter, i64::MIN),
+            position,
+            max,
+        )
     }
 
     /// Returns the new events without a sequence, at most `max`. Nobody gets the others later.

@@ -135,6 +135,27 @@ impl Grant {
         }
     }
 
+    /// Returns kind and name of [`Grant::actor`], without a copy.
+    pub(super) fn actor_name(&self) -> (&'static str, &str) {
+        let principal = match self {
+            Self::Login(principal) => principal,
+            Self::Session(account) => return ("account", &account.username),
+            Self::Delegated(delegation) => match &delegation.link {
+                Some(link) => return ("link", &link.id),
+                None => &delegation.creator,
+            },
+            Self::Operator(_) => return ("operator", ""),
+        };
+        (
+            if principal.account.is_some() {
+                "account"
+            } else {
+                "user"
+            },
+            &principal.access_key,
+        )
+    }
+
     /// Returns the scopes that the grant has at this moment, unless it was revoked.
     ///
     /// A token or link that has only expired is not revoked: a transfer that has begun in time may end.

@@ -10,8 +10,10 @@
 //! | `recent_uploads` | uploads that write-only accounts see over WebDAV |
 //! | `resources`, `buffers` | memory, time of the shard and bandwidth |
 //! | `presence` | requests and sessions for which a move waits |
+//! | `activities` | downloads, failures and refusals for the history |
 //! | `operator` | work on whole associations |
 
+mod activities;
 mod buffers;
 mod grant;
 mod operator;
@@ -34,10 +36,12 @@ use filegrid_base::access_log::RequestId;
 use filegrid_base::budget::Budget;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Slice;
+use filegrid_base::history::{ActivityBuffer, ActivityKind};
 use filegrid_store::Store;
 use filegrid_tree::{AssociationId, Protocol, TreePath};
 use parking_lot::Mutex;
 
+pub use self::activities::Failure;
 pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::Grant;
@@ -60,6 +64,7 @@ use crate::reservations::Reservations;
 #[derive(Clone)]
 pub struct SharedGate {
     pub(crate) registry: Arc<RegistryCache>,
+    activities: Arc<ActivityBuffer>,
     memory: Arc<Budget>,
     buffers: Arc<Budget>,
     usage: Arc<ClientUsage>,
@@ -74,9 +79,10 @@ pub struct SharedGate {
 impl SharedGate {
     /// Creates the state of a node.
     #[must_use]
-    pub fn new(registry: Arc<RegistryCache>) -> Self {
+    pub fn new(registry: Arc<RegistryCache>, activities: Arc<ActivityBuffer>) -> Self {
         Self {
             registry,
+            activities,
             memory: Budget::new(REQUESTS_MAX_BYTES, REQUESTS_ASSOCIATION_MAX_BYTES),
             buffers: Budget::new(BUFFERS_MAX_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES),
             usage: Arc::default(),
@@ -181,11 +187,24 @@ impl Gate {
             self.registry().confirm_primary().await?;
         }
         let (limits, user) = (&self.0.limits, grant.limited_user(client.address));
-        let (permit, throttle) = match &grant {
-            Grant::Operator(_) => (None, None),
-            Grant::Session(_) => (Some(limits.begin_session(&user).await?), None),
-            Grant::Login(_) | Grant::Delegated(_) => limits.begin_request(user, direction).await?,
+        let begun = match &grant {
+            Grant::Operator(_) => Ok((None, None)),
+            Grant::Session(_) => limits
+                .begin_session(&user)
+                .await
+                .map(|permit| (Some(permit), None)),
+            Grant::Login(_) | Grant::Delegated(_) => limits.begin_request(user, direction).await,
         };
+        if let Err(Error::Forbidden(reason)) = &begun {
+            let failure = Failure {
+                operation: "request",
+                path: "",
+                bytes: 0,
+                reason,
+            };
+            self.note_failure(&grant, &client, ActivityKind::AccessDenied, &failure);
+        }
+        let (permit, throttle) = begun?;
         let (uploads, downloads) = match throttle {
             Some(throttle) if direction == Some(Direction::Upload) => (throttle.into(), OnceCell::new()),
             Some(throttle) => (OnceCell::new(), throttle.into()),
@@ -261,7 +280,7 @@ impl UserFiles {
         &self.0.client
     }
 
-    /// Writes an operation of a session to the access log.
+    /// Writes an operation of a session to the access log, and a failure also to the history.
     ///
     /// A request has one line, which its connection writes.
     pub fn log(&self, operation: &Operation, status: Option<u16>, failure: Option<&str>) {
@@ -276,6 +295,9 @@ impl UserFiles {
                 client: address,
             };
             log.write(protocol.into(), account, operation, status, failure);
+            if let Some(reason) = failure {
+                self.note_failure(&Failure::of(operation, reason));
+            }
         }
     }
 

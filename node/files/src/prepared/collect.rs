@@ -55,6 +55,8 @@ impl UserFiles {
         let (alias, prefix_bytes) = self
             .shared_alias(path)
             .map_or(("", prefix_bytes), |alias| (alias, path.text_bytes()));
+        let with_slash = format!("{path}/");
+        builder.begin_source(with_slash.get(..prefix_bytes).unwrap_or_default(), alias)?;
         let name_of = |entry: &str| [alias, entry.get(prefix_bytes..).unwrap_or_default()].concat();
         let mut after = None;
         // The last entry, if it was a directory. It is empty unless the next entry is below it.

@@ -70,12 +70,23 @@ struct Charge {
     shares: Vec<Share>,
 }
 
+/// Place in the tree of the entries that one path has added.
+struct EntrySource {
+    /// Index of the first of them.
+    first: usize,
+    /// Beginning of their paths.
+    prefix: String,
+    /// Bytes at the beginning of their names that stand for it.
+    alias_bytes: usize,
+}
+
 /// Prepared download. Pins the versions of its files.
 pub(super) struct Download {
     owner: Owner,
     /// File of each entry of the archive; `None` for an empty directory.
     pub(super) files: Vec<Option<PinnedFile>>,
     pub(super) layout: Layout,
+    sources: Vec<EntrySource>,
     /// Digest of the layout and of the versions of the files.
     content: Digest,
     /// Number of running requests.
@@ -86,6 +97,23 @@ pub(super) struct Download {
 }
 
 impl Download {
+    /// Returns the path that the file of an entry had when it was added.
+    pub(super) fn path_of(&self, entry: usize) -> String {
+        let sources = self
+            .sources
+            .get(..self.sources.partition_point(|source| source.first <= entry));
+        let found = sources
+            .and_then(<[_]>::last)
+            .zip(self.layout.entries().get(entry));
+        found.map_or_else(String::new, |(source, entry)| {
+            [
+                &source.prefix,
+                entry.name.get(source.alias_bytes..).unwrap_or_default(),
+            ]
+            .concat()
+        })
+    }
+
     pub(super) fn begin_reading(&self) {
         self.readers.fetch_add(1, Ordering::Relaxed);
     }
@@ -116,11 +144,31 @@ pub(super) struct DownloadBuilder {
     owner: Owner,
     files: Vec<Option<PinnedFile>>,
     layout: Layout,
+    sources: Vec<EntrySource>,
     content: Context,
     memory: Charge,
 }
 
 impl DownloadBuilder {
+    /// Notes that the paths of the next entries are their names with `prefix` in place of `alias`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if the memory is used up.
+    pub(super) fn begin_source(&mut self, prefix: &str, alias: &str) -> Result<(), Error> {
+        let is_same = |last: &EntrySource| last.prefix == prefix && last.alias_bytes == alias.len();
+        if !self.sources.last().is_some_and(is_same) {
+            self.kept
+                .reserve(&mut self.memory, 2 * size_of::<EntrySource>() + prefix.len())?;
+            self.sources.push(EntrySource {
+                first: self.files.len(),
+                prefix: prefix.to_owned(),
+                alias_bytes: alias.len(),
+            });
+        }
+        Ok(())
+    }
+
     /// Adds a file. `name` is its path in the archive.
     ///
     /// # Errors
@@ -174,6 +222,7 @@ impl DownloadBuilder {
             owner: self.owner,
             files: self.files,
             layout: self.layout,
+            sources: self.sources,
             content: finish_digest(self.content),
             readers: AtomicUsize::new(0),
             used_ms: AtomicI64::new(clock::now_ms()),
@@ -210,6 +259,7 @@ impl KeptDownloads {
             owner: Owner::of(files),
             files: Vec::new(),
             layout: Layout::default(),
+            sources: Vec::new(),
             content: Context::new(&SHA256),
             memory: self.charge(files.association(), files.grant().link().is_some())?,
         })

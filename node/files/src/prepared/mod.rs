@@ -11,7 +11,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use filegrid_auth::Scope;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
-use filegrid_store::FileReader;
+use filegrid_store::OpenFile;
 use filegrid_tree::TreePath;
 
 pub(crate) use self::kept::KeptDownloads;
@@ -63,11 +63,19 @@ impl PreparedDownload {
     /// # Errors
     ///
     /// Those of [`UserFiles::require`]; [`Error::Internal`] if the entry is no file.
-    pub fn open(&self, entry: usize) -> Result<FileReader, Error> {
+    pub fn open(&self, entry: usize) -> Result<crate::Download, Error> {
         self.files.require(Scope::FileRead)?;
         let file = self.download.files.get(entry).and_then(Option::as_ref);
         let file = file.ok_or_else(|| Error::Internal("cannot read an entry: it is no file".to_owned()))?;
-        Ok(self.files.store().read_pinned(self.files.association(), file))
+        let opened = OpenFile {
+            row: file.row.clone(),
+            content: self.files.store().read_pinned(self.files.association(), file),
+        };
+        Ok(crate::Download::new(
+            &self.files,
+            self.download.path_of(entry),
+            opened,
+        ))
     }
 }
 

@@ -50,7 +50,7 @@ impl User {
             rights_of_creator(&registry, key, (&keys.access_key, None), Scopes::all(), &[]).unwrap();
         let data = tempfile::tempdir().unwrap();
         let registry = RegistryCache::open(data.path(), || Ok(registry)).unwrap();
-        Self(SharedGate::new(registry), principal)
+        Self(SharedGate::new(registry, std::sync::Arc::default()), principal)
     }
 
     fn enter(&self, store: &Store) -> UserFiles {

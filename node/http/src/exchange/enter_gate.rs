@@ -4,13 +4,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use filegrid_auth::client_limits::Direction;
+use filegrid_auth::{LoginAttempt, LoginMethod, LoginName};
 use filegrid_base::error::Error;
-use filegrid_base::uring;
+use filegrid_base::{clock, uring};
+use filegrid_common::registry::Author;
 use filegrid_files::{Client, Gate, Grant, UserFiles};
 use filegrid_tree::Protocol;
 use futures::future::{Either, select};
 
-use super::Exchange;
+use super::{Caller, Exchange};
 
 /// Time after which work counts as long.
 const LONG_WORK: Duration = Duration::from_secs(1);
@@ -70,8 +72,54 @@ impl Exchange {
         self.wait_for(work).await.unwrap_or(Err(Error::Disconnected))
     }
 
-    /// Returns the memory and the session of a request that has ended.
+    /// Returns a login with this request.
+    #[must_use]
+    pub fn login_attempt<'a>(
+        &self,
+        name: LoginName<'a>,
+        method: LoginMethod<'a>,
+        protocol: Protocol,
+    ) -> LoginAttempt<'a> {
+        LoginAttempt {
+            name,
+            method,
+            protocol,
+            via: self.via(),
+            address: self.client.ip(),
+            request_id: self.log.request_id,
+        }
+    }
+
+    /// Returns the sender of the request as the author of a change of the registry.
+    #[must_use]
+    pub fn author(&self) -> Author {
+        let (actor, name) = match &self.log.caller {
+            Caller::User(principal) => (principal.actor().kind(), principal.access_key.as_str()),
+            Caller::Named { name, .. } => ("operator", name.as_str()),
+            Caller::Unknown => ("system", ""),
+        };
+        let protocol = self
+            .files
+            .as_ref()
+            .map_or(Protocol::Api, |files| files.client().protocol);
+        Author {
+            protocol: protocol.name().to_owned(),
+            name: name.to_owned(),
+            address: Some(self.client.ip().to_canonical()),
+            request_id: self.log.request_id.number(),
+            ..Author::of_kind(actor, clock::now_ms())
+        }
+    }
+
+    /// Reports the failure of a request that has ended, and returns its memory and its session.
     pub(super) fn leave(&mut self) {
+        if let (Some(files), Some(failure)) = (&self.files, self.log.failure()) {
+            if self.status == Some(403) {
+                files.note_denial(&failure);
+            } else if self.head.method() != "HEAD" {
+                files.note_failure(&failure);
+            }
+        }
         self.connection.watch.interrupt_with(None);
         (self.files, self.memory) = (None, None);
     }

@@ -34,7 +34,7 @@ use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_base::open_sessions::{Activity, OpenSession};
+use filegrid_base::open_sessions::{OpenSession, SessionWork};
 use filegrid_files::limits::LISTING_PIECE_BYTES;
 use filegrid_files::{Memory, Sink, UserFiles};
 use filegrid_net::{Connection, Phase, StreamWriter};
@@ -467,7 +467,7 @@ impl Exchange {
             return;
         }
         let session = OpenSession::list(self.log.client(self.via(), self.client.ip()));
-        session.show(Some(Activity {
+        session.show(Some(SessionWork {
             operation: self.log.operation,
             path: self.log.path.clone(),
         }));
@@ -478,7 +478,7 @@ impl Exchange {
     /// Shows the operator the file of a form that is being received. The log gets its path later.
     pub fn show_file(&self, name: &str) {
         if let Some(session) = &self.session {
-            session.show(Some(Activity {
+            session.show(Some(SessionWork {
                 operation: self.log.operation,
                 path: name.to_owned(),
             }));

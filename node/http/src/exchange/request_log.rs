@@ -10,6 +10,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::SessionClient;
+use filegrid_files::Failure;
 use filegrid_tree::{AssociationId, TreePath};
 
 /// Sender of a request.
@@ -40,6 +41,8 @@ pub struct RequestLog {
     pub caller: Caller,
     /// See [`Entry::path`]. Requests for accounts, API users and associations have the path of their URL.
     pub path: String,
+    /// True if `path` is that of the URL.
+    pub has_url_path: bool,
     /// See [`Entry::to`].
     pub to: String,
     /// See [`Entry::more`].
@@ -59,6 +62,7 @@ impl RequestLog {
             operation: "request",
             caller: Caller::Unknown,
             path: String::new(),
+            has_url_path: false,
             to: String::new(),
             more: 0,
             bytes: 0,
@@ -78,6 +82,16 @@ impl RequestLog {
     /// Records the reason of a failure. Only the first counts, as later ones follow from it.
     pub fn fail(&mut self, error: &Error) {
         self.failure.get_or_insert_with(|| error.to_string());
+    }
+
+    /// Returns the failure of the request, for the history.
+    pub(super) fn failure(&self) -> Option<Failure<'_>> {
+        Some(Failure {
+            operation: self.operation,
+            path: if self.has_url_path { "" } else { &self.path },
+            bytes: self.bytes,
+            reason: self.failure.as_deref()?,
+        })
     }
 
     /// Records that the operator has ended the request, which is the reason of all other failures.

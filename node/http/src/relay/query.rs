@@ -1,12 +1,14 @@
 //! Requests that a node sends to others on behalf of a client, to reply for the whole cluster.
 
+use std::net::Ipv4Addr;
 use std::pin::pin;
 use std::time::Duration;
 
+use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
-use filegrid_net::Phase;
+use filegrid_net::{Phase, RelayHeader, RelayPayload};
 use futures::future::{Either, select};
 
 use super::request::{next_head, relay_header};
@@ -17,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest response: a page of sessions with the longest paths fits.
 const RESPONSE_MAX_BYTES: u64 = 16 << 20;
 
-/// Request without a body for other nodes.
+/// Request for other nodes.
 ///
 /// It has the credentials of the original request, which each node verifies.
 pub struct NodeQuery(Vec<u8>);
@@ -47,7 +49,22 @@ impl NodeQuery {
         Self(request)
     }
 
-    /// Adds a header field. `value` must have no line break.
+    /// Creates a `POST` of this node itself.
+    #[must_use]
+    pub fn post(target: &str, body: &[u8]) -> Self {
+        let header = RelayHeader {
+            peer: (Ipv4Addr::UNSPECIFIED, 0).into(),
+            request_id: RequestId::new(),
+            what: RelayPayload::Http { secure: true },
+        };
+        let head = format!(
+            "POST {target} HTTP/1.1\r\nHost: relay\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        Self([&header.write().unwrap_or_default(), head.as_bytes(), body].concat())
+    }
+
+    /// Adds a header field to a request without a body. `value` must have no line break.
     #[must_use]
     pub fn with_header(mut self, name: &str, value: &str) -> Self {
         self.0.truncate(self.0.len().saturating_sub(2));

@@ -86,11 +86,27 @@ mod tests {
     use super::*;
 
     fn changed(mirrored: &str, kind: EventKind, path: &str, from: Option<&str>) -> ChangedPaths {
-        let event = json!({
-            "kind": kind as u8, "path": path, "from": from, "directory": vec![7; 16], "change": "",
-            "index": 0, "count": 1, "protocol": "API", "actor": "system",
-        });
-        let event = serde_json::from_value(event).unwrap();
+        let event = StoredEvent {
+            sequence: 1,
+            kind,
+            path: path.to_owned(),
+            from: from.map(str::to_owned),
+            directory: Some([7; 16]),
+            version: 0,
+            size: 0,
+            crc32: None,
+            sha256: None,
+            time_ms: 0,
+            change: String::new(),
+            index: 0,
+            count: 1,
+            protocol: "API".to_owned(),
+            actor: "system".to_owned(),
+            name: String::new(),
+            address: None,
+            request_id: 0,
+            reference: String::new(),
+        };
         ChangedPaths::of(&test_files("/", json!({"path": mirrored})).unwrap(), &event)
     }
 

@@ -19,9 +19,7 @@ impl Schedule {
     /// A message for clients, which begins with the name of the field.
     pub(super) fn parse(at: &str, time_zone: &str) -> Result<Self, String> {
         let time = parse_time(at).ok_or_else(|| format!("at: {at:?} is no time; expected 03:00"))?;
-        let zone = TimeZone::get(time_zone).map_err(|_| {
-            format!("timeZone: {time_zone:?} is unknown; expected a name such as Europe/Berlin")
-        })?;
+        let zone = parse_zone(time_zone)?;
         Ok(Self { time, zone })
     }
 
@@ -40,6 +38,12 @@ impl Schedule {
             date = date.tomorrow().ok()?;
         }
     }
+}
+
+/// Returns the time zone with a name, or a message for clients.
+pub(crate) fn parse_zone(name: &str) -> Result<TimeZone, String> {
+    TimeZone::get(name)
+        .map_err(|_| format!("timeZone: {name:?} is unknown; expected a name such as Europe/Berlin"))
 }
 
 fn parse_time(at: &str) -> Option<Time> {

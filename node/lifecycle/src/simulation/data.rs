@@ -20,7 +20,7 @@ use crate::recovery::{RestoreOptions, restore};
 const MEMORY_DIRECTORY: &str = "/dev/shm";
 
 /// State of a node between two starts.
-pub(super) struct Data {
+pub(crate) struct Data {
     /// Disk with the logs and `state`.
     pub(super) disk: SimDisk,
     /// The local tree.
@@ -44,7 +44,7 @@ pub(super) struct DataCopy {
 }
 
 impl Data {
-    pub(super) fn new(seed: u64, is_embedded: bool) -> Self {
+    pub(crate) fn new(seed: u64, is_embedded: bool) -> Self {
         let directory = TempDir::new_in(MEMORY_DIRECTORY)
             .or_else(|_| TempDir::new())
             .unwrap();
@@ -70,7 +70,7 @@ impl Data {
     }
 
     /// Leaves what a kill or a power cut leaves.
-    pub(super) fn crash(&mut self, random: &mut Random) {
+    pub(crate) fn crash(&mut self, random: &mut Random) {
         self.disk = if random.one_in(2) {
             self.disk.kill(Faults::default())
         } else {

@@ -9,10 +9,10 @@ use serde_json::Value;
 use tokio::time::{advance, sleep};
 use uuid::Uuid;
 
-use super::data::Data;
 use super::node::USER;
 use super::trace::BEGIN_MS;
 
+pub(crate) use super::data::Data;
 pub(crate) use super::node::{ASSOCIATION, NODE, Node};
 
 /// Runs a test with a new node, which starts at 08:00 UTC.

@@ -58,7 +58,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// Starts a node in the order of `node.rs` and `shard.rs`. `nonce` distinguishes its starts.
-    pub(super) async fn start(data: &mut Data, nonce: u64) -> Self {
+    pub(crate) async fn start(data: &mut Data, nonce: u64) -> Self {
         let disk: Rc<dyn Disk> = Rc::new(data.disk.clone());
         let mut state = next_state(&disk, &data.path()).await;
         let secrets = SecretBox::open(&data.secrets_key()).unwrap();
@@ -151,7 +151,7 @@ impl Node {
     }
 
     /// Commits a command of a user, and purges the directories that it has removed for good.
-    pub(super) async fn change(&self, command: Command, bin: BinPolicy) -> Result<(), StoreError> {
+    pub(crate) async fn change(&self, command: Command, bin: BinPolicy) -> Result<(), StoreError> {
         self.commit(command, bin, Vec::new()).await?;
         while self.committer.purge().await.unwrap() {}
         Ok(())

@@ -131,8 +131,8 @@ pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
 }
 
 /// Keeps versions without groups from opening a directory.
-pub(crate) fn require_groups(directory: &Path) -> io::Result<()> {
-    filegrid_common::data_version::require_groups(directory).map_err(io::Error::other)
+pub(crate) fn require_version(directory: &Path) -> io::Result<()> {
+    filegrid_common::data_version::check_version(directory).map_err(io::Error::other)
 }
 
 pub(crate) fn open_tree(path: &Path) -> io::Result<Tree> {

@@ -102,7 +102,10 @@ async fn take(
 ) -> Result<(), Stop> {
     let version = match session.files.check_target(&path) {
         Ok(version) => version,
-        Err(error) => return pipe.refuse(error),
+        Err(error) => {
+            session.note_refusal("upload", &path, &error);
+            return pipe.refuse(error);
+        }
     };
     let mode = WriteMode {
         version,
@@ -115,6 +118,7 @@ async fn take(
     target.end_interrupted().await.map_err(Error::from)?;
     let mut upload = Upload::new(target, mode);
     if let Err(error) = upload.make_room(Some(size)).await {
+        session.note_refusal("upload", upload.path(), &error);
         return pipe.refuse(error);
     }
     session.show(Some(&upload.operation()));

@@ -29,7 +29,10 @@ pub(super) async fn source(session: &mut Session, pipe: &mut Pipe, scp: &Scp) ->
         return Err(Stop::Silently);
     }
     if session.files.is_write_only() {
-        return Err(Stop::Say("this account cannot read files".to_owned()));
+        let reason = "this account cannot read files".to_owned();
+        let path = scp.paths.first().and_then(|text| session.path(text).ok());
+        session.note_refusal("download", &path.unwrap_or_default(), &reason);
+        return Err(Stop::Say(reason));
     }
     for text in &scp.paths {
         // A name with braces means itself if it exists.
@@ -150,7 +153,10 @@ async fn send_file(
 ) -> Result<(), Stop> {
     let opened = match session.files.open_to_read(&path) {
         Ok(opened) => opened,
-        Err(error) => return pipe.refuse(error),
+        Err(error) => {
+            session.note_refusal("download", &path, &error);
+            return pipe.refuse(error);
+        }
     };
     if let Err(error) = opened.content.open_at(0).await {
         return pipe.refuse(error.into());

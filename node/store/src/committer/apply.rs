@@ -273,10 +273,10 @@ impl<'a> Applier<'a> {
             self.out
                 .put(keys::last_event(*association), sequence.to_le_bytes().to_vec());
         }
-        self.events.end();
+        let events = self.events.end(&mut self.out);
         note(self.log, noted, &mut self.out)?;
         Ok(Applied {
-            events: self.events.changed.into_iter().collect(),
+            events,
             rows: self.out,
             dead: self.dead,
             released: self.released,
@@ -375,11 +375,10 @@ impl Sink for Applier<'_> {
     }
 
     fn event(&mut self, kind: EventKind, op: &Op) {
-        match self.events.row(self.view, self.association, kind, op) {
-            Ok(Some((key, value))) => self.out.put(key, value),
-            Ok(None) => {}
-            Err(error) => self.note(Err(error)),
-        }
+        let result = self
+            .events
+            .add(self.view, self.association, (kind, op), &mut self.out);
+        self.note(result);
     }
 
     fn events_end(&mut self, association: AssociationId, sequence: u64) {

@@ -151,7 +151,7 @@ impl Committer {
     fn update_locations(&self, copies: &[(BlobId, RecordLocation)]) -> Result<(), StoreError> {
         let view = self.rows.snapshot();
         let (mut live, mut uploads) = (self.live.borrow_mut(), self.resumable_uploads.borrow_mut());
-        let mut stored = self.stored_events.borrow_mut();
+        let mut stored = self.event_state.borrow_mut();
         let events = EventRows::new(self.node, &mut stored);
         let mut applier = Applier::new(
             self.number,

@@ -3,26 +3,37 @@
 use std::collections::hash_map::Entry;
 use std::ops::ControlFlow;
 
+use filegrid_base::history::{EventClient, Record};
 use filegrid_base::metrics;
 use filegrid_tree::{AssociationId, Change, DirId, EventKind, Id, Op, Origin, ROOTS, Row, View, keys};
 use foldhash::{HashMap, HashSet};
 
 use super::{ChangeId, Committer};
-use crate::StoreError;
-use crate::event_log::{
-    EventHeader, StoredEvent, checksum_key, event_key, last_event, oldest_event, oldest_event_key,
-};
+use crate::event_log::{checksum_key, last_event};
+use crate::history::change_record::ChangeFields;
+use crate::history::chunk::{Chunk, Span};
+use crate::history::stream::StreamId;
 use crate::kv::KvBatch;
+use crate::{EventStream, StoreError};
 
 /// Directories whose paths stay known after a batch: 4 MiB with the longest ones.
 const KNOWN_PATHS_MAX_COUNT: usize = 1024;
 
-/// Key and value of a stored event.
-type EventRow = (Vec<u8>, Vec<u8>);
-
-/// Associations whose events are stored.
+/// Facts about the events of a log that spare it reads. They are learnt when they are first needed.
 #[derive(Debug, Default)]
-pub(super) struct StoredAssociations(pub(super) HashMap<AssociationId, StoredEvents>, KnownPaths);
+pub(super) struct EventState {
+    known: KnownPaths,
+    /// Order time of the last change of each association.
+    peaks_ms: HashMap<AssociationId, i64>,
+    /// Number and order time of the last activity of each association, queued ones included.
+    pub(super) last_activities: HashMap<AssociationId, (u64, i64)>,
+    /// Version below which an association has no late checksums. Scans begin here, after the removed rows.
+    pub(super) first_checksums: HashMap<AssociationId, u64>,
+    /// Associations whose histories were reported as full.
+    pub(super) full: HashSet<AssociationId>,
+    /// Associations whose tails have grown.
+    pub(super) grown: HashSet<AssociationId>,
+}
 
 /// Directories of recent events. Each change of a directory passes [`EventRows::set_parent`].
 #[derive(Debug, Default)]
@@ -33,48 +44,13 @@ struct KnownPaths {
     paths: HashMap<DirId, String>,
 }
 
-/// Extent of the stored events of an association.
-#[derive(Debug, Default)]
-pub(super) struct StoredEvents {
-    /// Bytes of all events so far, also of removed ones.
-    pub(super) end_bytes: u64,
-    /// Oldest event that is still stored.
-    pub(super) oldest: Option<EventHeader>,
-    /// Version below which no late checksums are stored. Scans begin here, after the removed rows.
-    pub(super) first_checksum: u64,
-}
-
-impl StoredAssociations {
-    /// Reads the associations that `is_own` accepts.
-    pub(super) fn read(view: &dyn View, is_own: &dyn Fn(AssociationId) -> bool) -> Result<Self, StoreError> {
-        let mut stored: HashMap<AssociationId, StoredEvents> = HashMap::default();
-        let (from, to) = keys::all(b'f');
-        view.scan(&from, &to, &mut |key, _| {
-            let association = key.get(1..).and_then(AssociationId::from_slice);
-            if let Some(association) = association.filter(|association| is_own(*association)) {
-                stored.insert(association, StoredEvents::default());
-            }
-            ControlFlow::Continue(())
-        })?;
-        for (association, events) in &mut stored {
-            let oldest = event_key(*association, oldest_event(view, *association)?);
-            view.get(&oldest, &mut |value| {
-                events.oldest = Some(EventHeader::read(&oldest, value));
-            })?;
-            let last = event_key(*association, last_event(view, *association)?);
-            view.get(&last, &mut |value| {
-                events.end_bytes = EventHeader::read(&last, value).end_bytes;
-            })?;
-        }
-        Ok(Self(stored, KnownPaths::default()))
-    }
-
-    /// Reads an association again, whose rows a move has replaced.
-    pub(super) fn reload(&mut self, view: &dyn View, association: AssociationId) -> Result<(), StoreError> {
-        self.0.remove(&association);
-        self.0.extend(Self::read(view, &|other| other == association)?.0);
-        self.1 = KnownPaths::default();
-        Ok(())
+impl EventState {
+    /// Forgets an association, whose rows a move has replaced.
+    pub(super) fn forget(&mut self, association: AssociationId) {
+        self.known = KnownPaths::default();
+        self.peaks_ms.remove(&association);
+        self.last_activities.remove(&association);
+        self.first_checksums.remove(&association);
     }
 }
 
@@ -113,31 +89,26 @@ pub(super) struct EventSource {
 /// Events that an applier collects.
 pub(super) struct EventRows<'a> {
     node: u64,
-    stored: &'a mut StoredAssociations,
-    /// True if the events of the present change's association are stored. For others nothing is collected.
-    is_stored: bool,
+    state: &'a mut EventState,
     source: Option<EventSource>,
+    /// Last row of each association's tail, while it grows.
+    chunks: HashMap<AssociationId, Chunk>,
     /// Sequence of the last event of each association.
     pub(super) last: HashMap<AssociationId, u64>,
-    /// Associations with new stored events.
-    pub(super) changed: HashSet<AssociationId>,
 }
 
 impl<'a> EventRows<'a> {
-    pub(super) fn new(node: u64, stored: &'a mut StoredAssociations) -> Self {
+    pub(super) fn new(node: u64, state: &'a mut EventState) -> Self {
         Self {
             node,
-            stored,
-            is_stored: false,
+            state,
             source: None,
+            chunks: HashMap::default(),
             last: HashMap::default(),
-            changed: HashSet::default(),
         }
     }
 
-    /// Starts with the events of a change, if those of its association are stored.
-    ///
-    /// `rows` are those of the changes before it in this batch.
+    /// Starts with the events of a change.
     pub(super) fn begin(
         &mut self,
         (log, sequence): (u8, u64),
@@ -145,12 +116,8 @@ impl<'a> EventRows<'a> {
         view: &dyn View,
         rows: &mut KvBatch,
     ) -> Result<(), StoreError> {
-        self.is_stored = self.stored.0.contains_key(&change.association);
-        if change.stores_events() && !self.is_stored {
-            self.enable(change.association, view, rows)?;
-        }
-        let events = change.events().filter(|_| self.is_stored);
-        if self.is_stored && events.is_none() {
+        let events = change.events();
+        if events.is_none() {
             self.keep_checksums(change, view, rows)?;
         }
         self.source = events.map(|events| EventSource {
@@ -171,11 +138,44 @@ impl<'a> EventRows<'a> {
         Ok(())
     }
 
-    /// Ends the batch, and limits the known directories. Before that the tree lacks some of them.
-    pub(super) fn end(&mut self) {
-        if self.stored.1.parents.len() > KNOWN_PATHS_MAX_COUNT {
-            self.stored.1 = KnownPaths::default();
+    /// Ends the batch, and returns the associations with new events.
+    ///
+    /// Also limits the known directories. Before that the tree lacks some of them.
+    pub(super) fn end(&mut self, rows: &mut KvBatch) -> Vec<AssociationId> {
+        if self.state.known.parents.len() > KNOWN_PATHS_MAX_COUNT {
+            self.state.known = KnownPaths::default();
         }
+        let mut changed = Vec::with_capacity(self.chunks.len());
+        for (association, chunk) in self.chunks.drain() {
+            let (key, value) = chunk.tail_row(StreamId(association, EventStream::Changes));
+            rows.put(key, value);
+            self.state.peaks_ms.insert(association, chunk.span.peak_ms);
+            self.state.grown.insert(association);
+            changed.push(association);
+        }
+        changed
+    }
+
+    /// Returns the row of the tail that takes the event with a sequence.
+    fn chunk_for(
+        chunks: &mut HashMap<AssociationId, Chunk>,
+        state: &EventState,
+        view: &dyn View,
+        (association, sequence): (AssociationId, u64),
+        rows: &mut KvBatch,
+    ) -> Result<Chunk, StoreError> {
+        let stream = StreamId(association, EventStream::Changes);
+        let peak_ms = match (chunks.remove(&association), state.peaks_ms.get(&association)) {
+            (Some(chunk), _) if !chunk.is_full() && chunk.span.last + 1 == sequence => return Ok(chunk),
+            (Some(chunk), _) => {
+                let (key, value) = chunk.tail_row(stream);
+                rows.put(key, value);
+                chunk.span.peak_ms
+            }
+            (None, Some(peak_ms)) => *peak_ms,
+            (None, None) => Span::peak_of(view, stream)?,
+        };
+        Ok(Chunk::new(sequence, peak_ms))
     }
 
     /// Stores the checksums that a change adds to files, so that their events have them after a move.
@@ -186,10 +186,6 @@ impl<'a> EventRows<'a> {
         rows: &mut KvBatch,
     ) -> Result<(), StoreError> {
         let association = change.association;
-        let stored = self.stored.0.get_mut(&association);
-        let Some(stored) = stored.filter(|stored| stored.oldest.is_some()) else {
-            return Ok(());
-        };
         let mut last = self.last.get(&association).copied();
         for op in &change.ops {
             if let Op::Put {
@@ -203,48 +199,30 @@ impl<'a> EventRows<'a> {
                 last = Some(sequence);
                 let value = [sequence.to_le_bytes().as_slice(), sha256].concat();
                 rows.put(checksum_key(association, file.version), value);
-                stored.first_checksum = stored.first_checksum.min(file.version);
+                let first = self.state.first_checksums.entry(association).or_default();
+                *first = file.version.min(*first);
             }
         }
-        Ok(())
-    }
-
-    /// Stores the events of an association from now on.
-    fn enable(
-        &mut self,
-        association: AssociationId,
-        view: &dyn View,
-        rows: &mut KvBatch,
-    ) -> Result<(), StoreError> {
-        self.is_stored = true;
-        // Nothing was collected about the directories that this batch has created or moved.
-        for (key, value) in &rows.entries {
-            if let (Some(b'd'), Some(value)) = (key.first(), value) {
-                self.set_parent(key, value);
-            }
-        }
-        let last = match self.last.get(&association) {
-            Some(last) => *last,
-            None => last_event(view, association)?,
-        };
-        rows.put(oldest_event_key(association), (last + 1).to_le_bytes().to_vec());
-        self.stored.0.insert(association, StoredEvents::default());
         Ok(())
     }
 
     /// Notes the parent of a directory that this batch creates or moves.
     pub(super) fn set_parent(&mut self, key: &[u8], value: &[u8]) {
         if let Some((directory, _)) = keys::split(key)
-            && (self.is_stored || self.stored.1.parents.contains_key(&directory))
-            && self.stored.1.parents.insert(directory, value.to_vec()).is_some()
+            && self
+                .state
+                .known
+                .parents
+                .insert(directory, value.to_vec())
+                .is_some()
         {
             // A known path leads only through directories whose parents are known.
-            self.stored.1.paths.clear();
+            self.state.known.paths.clear();
         }
     }
 
     fn parent(&mut self, view: &dyn View, directory: DirId) -> Result<(DirId, String), StoreError> {
-        if let Entry::Vacant(unknown) = self.stored.1.parents.entry(directory) {
+        if let Entry::Vacant(unknown) = self.state.known.parents.entry(directory) {
             let mut stored = None;
             view.get(&keys::parent(directory), &mut |value| {
                 stored = Some(value.to_vec())
@@ -253,7 +231,7 @@ impl<'a> EventRows<'a> {
                 unknown.insert(stored);
             }
         }
-        let parent = self.stored.1.parents.get(&directory).map(Vec::as_slice);
+        let parent = self.state.known.parents.get(&directory).map(Vec::as_slice);
         let split = |value: &[u8]| {
             let (above, name) = value.split_first_chunk()?;
             Some((Id(*above), std::str::from_utf8(name).ok()?.to_owned()))
@@ -270,9 +248,9 @@ impl<'a> EventRows<'a> {
         if directory == ROOTS {
             return Ok("/".to_owned());
         }
-        if !self.stored.1.paths.contains_key(&directory) {
+        if !self.state.known.paths.contains_key(&directory) {
             let (mut names, mut at) = (Vec::new(), directory);
-            while at != ROOTS && !self.stored.1.paths.contains_key(&at) {
+            while at != ROOTS && !self.state.known.paths.contains_key(&at) {
                 let (above, name) = self.parent(view, at)?;
                 names.push(name);
                 at = above;
@@ -281,25 +259,22 @@ impl<'a> EventRows<'a> {
                 // The last name is that of the association's root.
                 names.pop();
             }
-            let top = self.stored.1.paths.get(&at).cloned().unwrap_or_default();
+            let top = self.state.known.paths.get(&at).cloned().unwrap_or_default();
             let path = names.iter().rev().fold(top, |path, name| path + "/" + name);
-            self.stored.1.paths.insert(directory, path);
+            self.state.known.paths.insert(directory, path);
         }
-        let above = self.stored.1.paths.get(&directory).map_or("", String::as_str);
+        let above = self.state.known.paths.get(&directory).map_or("", String::as_str);
         Ok([above, name].join("/"))
     }
 
-    /// Returns the row of an event, before its operation is applied. Nothing if the events are not stored.
-    pub(super) fn row(
+    /// Adds an event, before its operation is applied.
+    pub(super) fn add(
         &mut self,
         view: &dyn View,
         association: AssociationId,
-        kind: EventKind,
-        op: &Op,
-    ) -> Result<Option<EventRow>, StoreError> {
-        if self.source.is_none() {
-            return Ok(None);
-        }
+        (kind, op): (EventKind, &Op),
+        rows: &mut KvBatch,
+    ) -> Result<(), StoreError> {
         let (path, from, row) = match op {
             Op::Put {
                 directory, name, row, ..
@@ -334,56 +309,76 @@ impl<'a> EventRows<'a> {
             Op::Remove { directory, name, .. } | Op::Detach { directory, name, .. } => {
                 (self.path(view, *directory, name)?, None, None)
             }
-            Op::Purge { .. } => return Ok(None),
+            Op::Purge { .. } => return Ok(()),
         };
-        let (Some(source), Some(stored)) = (&mut self.source, self.stored.0.get_mut(&association)) else {
-            return Ok(None);
+        let Some(source) = &mut self.source else {
+            return Ok(());
         };
-        let is_with_contents = matches!(kind, EventKind::DirectoryMoved | EventKind::DirectoryCopied);
-        let (version, size, crc32, directory) = match row {
-            Some(Row::File(row)) => {
-                let crc32 = row.has_crc32().then_some(row.crc32);
-                (row.version, row.size, crc32, None)
-            }
-            Some(Row::Dir(row)) if is_with_contents => (source.version, 0, None, Some(row.id.0)),
-            _ => (0, 0, None, None),
-        };
-        let mut event = StoredEvent {
-            sequence: source.next,
-            kind,
-            path,
-            from,
-            directory,
-            version,
-            size,
-            crc32,
-            sha256: match row {
-                Some(Row::File(row)) => row.sha256.as_ref().map(StoredEvent::checksum_text),
-                _ => None,
-            },
-            time_ms: source.time_ms,
-            change: source.change.clone(),
-            index: source.index,
-            count: source.count,
-            protocol: source.protocol.to_owned(),
-            actor: source.origin.actor.kind().to_owned(),
-            name: source.origin.actor.name().to_owned(),
-            address: source.origin.address,
-            request_id: source.origin.request_id,
-            reference: source.origin.reference.clone(),
-            end_bytes: stored.end_bytes,
-        };
-        let row = event.encode(association)?;
+        let (fields, record) = (
+            source.fields(kind, row),
+            source.record(kind, &path, from.as_deref()),
+        );
+        let mut chunk = Self::chunk_for(
+            &mut self.chunks,
+            self.state,
+            view,
+            (association, source.next),
+            rows,
+        )?;
+        chunk.push(source.time_ms, |out| fields.encode(&record, out));
+        self.chunks.insert(association, chunk);
         source.next += 1;
         source.index += 1;
-        stored.end_bytes = event.end_bytes;
-        stored.oldest.get_or_insert(EventHeader {
-            sequence: event.sequence,
-            end_bytes: event.end_bytes,
-            time_ms: event.time_ms,
-        });
-        self.changed.insert(association);
-        Ok(Some(row))
+        Ok(())
+    }
+}
+
+impl EventSource {
+    fn record<'a>(&'a self, kind: EventKind, path: &'a str, from: Option<&'a str>) -> Record<'a> {
+        Record {
+            kind: kind as u8,
+            client: EventClient {
+                protocol: self.protocol,
+                actor: self.origin.actor.kind(),
+                name: self.origin.actor.name(),
+                address: self.origin.address,
+                request_id: self.origin.request_id,
+            },
+            path,
+            from: from.unwrap_or_default(),
+            time_ms: self.time_ms,
+            rest: &[],
+        }
+    }
+
+    /// Returns the fields of the next event, whose entry has a row afterwards or not.
+    fn fields(&self, kind: EventKind, row: Option<&Row>) -> ChangeFields<'_> {
+        let empty = ChangeFields {
+            reference: &self.origin.reference,
+            change: &self.change,
+            index: self.index,
+            count: self.count,
+            size: 0,
+            version: 0,
+            crc32: None,
+            sha256: None,
+            directory: None,
+        };
+        match row {
+            Some(Row::File(row)) => ChangeFields {
+                size: row.size,
+                version: row.version,
+                crc32: row.has_crc32().then_some(row.crc32),
+                sha256: row.sha256,
+                ..empty
+            },
+            Some(Row::Dir(row)) if kind.has_contents() => ChangeFields {
+                version: self.version,
+                directory: Some(row.id.0),
+                ..empty
+            },
+            Some(Row::Dir(_)) | None => empty,
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! queued before it, appends the change to the current batch, and replies once this batch and all earlier ones
 //! are durable and applied to the tree.
 
+mod activities;
 mod anchors;
 mod apply;
 mod bin;
@@ -46,7 +47,7 @@ use self::anchors::AnchorIndex;
 use self::apply::Live;
 use self::change_tail::ShippingState;
 use self::copy::OpenCopies;
-use self::events::StoredAssociations;
+use self::events::EventState;
 use self::lost_entries::LostEntries;
 use self::offload::OffloadedBlobs;
 use self::queue::Queued;
@@ -65,7 +66,7 @@ pub use self::anchors::{Anchor, AnchorState};
 pub(crate) use self::apply::read_row;
 pub use self::bin::DeletedEntry;
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
-pub use self::event_expiry::ExpiredEvents;
+pub use self::event_expiry::{EventLimit, EventRetention};
 pub use self::gc::collect_garbage;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
 pub(crate) use self::moved_rows::MovedRows;
@@ -205,8 +206,7 @@ pub struct Committer {
     anchors: RefCell<AnchorIndex>,
     open_copies: Rc<OpenCopies>,
     offloaded: OffloadedBlobs,
-    /// Associations whose events are stored.
-    stored_events: RefCell<StoredAssociations>,
+    event_state: RefCell<EventState>,
     /// Sequence of the last event of each association, those of queued changes included.
     last_events: RefCell<HashMap<AssociationId, u64>>,
     event_signal: Arc<EventSignal>,

@@ -183,7 +183,7 @@ impl Committer {
             .copied()
             .collect();
         let places = |blob| known.get(&blob).copied();
-        let mut stored = self.stored_events.borrow_mut();
+        let mut stored = self.event_state.borrow_mut();
         let events = EventRows::new(self.node, &mut stored);
         let mut applier = Applier::new(
             self.number,

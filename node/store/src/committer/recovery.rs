@@ -14,7 +14,7 @@ use super::anchors::AnchorIndex;
 use super::apply::{AppliedState, Applier, Live, live_key, position_key};
 use super::change_tail::ShippingState;
 use super::consumer_rows::{ConsumerRow, decode_row};
-use super::events::{EventRows, StoredAssociations, read_last_events};
+use super::events::{EventRows, EventState, read_last_events};
 use super::moved_rows::MovedRow;
 use super::offload::OffloadedBlobs;
 use super::references::index_existing;
@@ -92,8 +92,7 @@ impl Committer {
         let live = start.live.keys().copied().collect();
         let is_own = |association: AssociationId| crate::log_of(association, logs) == number;
         let uploads = ResumableIndex::read(rows.snapshot().as_ref(), &is_own)?;
-        let stored = StoredAssociations::read(rows.snapshot().as_ref(), &is_own)?;
-        let mut replay = Replay::new((node, number), Arc::clone(&rows), start, uploads, stored);
+        let mut replay = Replay::new((node, number), Arc::clone(&rows), start, uploads);
         // After a power cut the tree may have changes that a relaxed log has lost.
         let may_lack_changes = closed.is_none() && options.durability == Durability::Relaxed;
         let mut recovered = Recovered::read(
@@ -148,7 +147,7 @@ impl Committer {
             anchors: RefCell::new(anchors),
             open_copies: Rc::default(),
             offloaded: OffloadedBlobs::default(),
-            stored_events: RefCell::new(replay.stored),
+            event_state: RefCell::new(replay.events),
             last_events: RefCell::new(last_events),
             event_signal: events,
             sequence: Cell::new(end.sequence),
@@ -233,7 +232,7 @@ struct Replay {
     position: Option<Position>,
     live: Live,
     uploads: ResumableIndex,
-    stored: StoredAssociations,
+    events: EventState,
     version: u64,
     shipped: Option<u64>,
     /// `None` until the directories of the log are counted.
@@ -251,13 +250,7 @@ struct Replay {
 }
 
 impl Replay {
-    fn new(
-        (node, log): (u64, u8),
-        rows: Arc<dyn KvStore>,
-        start: Start,
-        uploads: ResumableIndex,
-        stored: StoredAssociations,
-    ) -> Self {
+    fn new((node, log): (u64, u8), rows: Arc<dyn KvStore>, start: Start, uploads: ResumableIndex) -> Self {
         Self {
             node,
             log,
@@ -265,7 +258,7 @@ impl Replay {
             position: start.noted.map(|noted| noted.position),
             live: start.live,
             uploads,
-            stored,
+            events: EventState::default(),
             version: start.noted.map_or(0, |noted| noted.version),
             shipped: start.noted.and_then(|noted| noted.shipped),
             usage: start
@@ -350,7 +343,7 @@ impl Replay {
             &mut self.live,
             &mut self.uploads,
             &places,
-            EventRows::new(self.node, &mut self.stored),
+            EventRows::new(self.node, &mut self.events),
         );
         for step in self.steps.drain(..) {
             match step {
@@ -379,7 +372,7 @@ impl Replay {
             usage.end_step(position.sequence);
         }
         for association in self.moved.drain(..) {
-            self.stored.reload(self.rows.snapshot().as_ref(), association)?;
+            self.events.forget(association);
             self.usage = self.usage.take().map(|_| ReplayedUsage::default());
         }
         self.dead.extend(applied.dead);

@@ -268,9 +268,7 @@ impl Committer {
     /// Replaces all that the committer keeps in memory about an association, and wakes its background work.
     fn reload(&self, association: AssociationId) -> Result<(), StoreError> {
         let view = self.rows.snapshot();
-        self.stored_events
-            .borrow_mut()
-            .reload(view.as_ref(), association)?;
+        self.event_state.borrow_mut().forget(association);
         self.last_events
             .borrow_mut()
             .insert(association, last_event(view.as_ref(), association)?);

@@ -10,7 +10,7 @@ use crate::limits::{MOVE_STEP_BYTES, MOVE_STEP_COUNT};
 use crate::{Consumer, ResumableUpload, StoreError, UploadResource};
 
 /// First bytes of the keys that continue with an association.
-const OF_ASSOCIATION: [u8; 6] = *b"efhkuy";
+const OF_ASSOCIATION: [u8; 9] = *b"efghijkuy";
 /// First bytes of the keys that continue with a directory. `q` leads to the others, so it is last.
 const OF_DIRECTORY: [u8; 4] = *b"txdq";
 

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use filegrid_tree::{AssociationId, BlobId, DirId, Id, PathSize, ROOTS, Row, keys};
+use filegrid_tree::{AssociationId, BlobId, DirId, Id, PathSize, ROOTS, Row, View, keys};
 
 use super::life::LOGS;
+use crate::EventStream;
 use crate::blob_index::{BlobLocation, BlobRow};
 use crate::disk::sim::SimDisk;
-use crate::kv::{Map, MemoryStore};
+use crate::history::chunk::Chunk;
+use crate::history::stream::StreamId;
+use crate::kv::{KvStore, Map, MemoryStore};
 use crate::log::{Position, record_bytes};
 use crate::references::entry_of;
 use crate::resumable::ResumableUpload;
@@ -25,7 +28,7 @@ use crate::{UploadResource, Usage, log_of};
 /// - The index of references has each file whose content is at a target.
 pub fn audit(rows: &MemoryStore) {
     let map = rows.dump();
-    audit_events(&map);
+    audit_events(&map, &*rows.snapshot());
     audit_usage(&map);
     audit_references(&map);
     let directories = directories(&map);
@@ -111,23 +114,29 @@ fn audit_references(map: &Map) {
     }
 }
 
-fn audit_events(map: &Map) {
-    let mut ends: BTreeMap<AssociationId, u64> = BTreeMap::new();
-    for (key, value) in with_prefix(map, b'h') {
-        let association = AssociationId::from_slice(&key[1..17]).unwrap();
-        // The first row of an association has the sequence of its oldest event.
-        if key.len() == 17 {
-            let oldest = u64::from_le_bytes(value.try_into().unwrap());
-            ends.insert(association, oldest - 1);
-            continue;
-        }
-        let sequence = u64::from_be_bytes(key[17..].try_into().unwrap());
-        let before = ends.insert(association, sequence);
-        assert_eq!(before, Some(sequence - 1), "event {sequence} follows another one");
+fn audit_events(map: &Map, view: &dyn View) {
+    let associations = with_prefix(map, b'e').map(|(key, _)| AssociationId::from_slice(&key[1..]).unwrap());
+    let mut stored_count = 0;
+    for stream in associations.flat_map(|key| EventStream::ALL.map(|stream| StreamId(key, stream))) {
+        let extent = stream.extent(view).unwrap();
+        let mut next = extent.oldest;
+        let read = Chunk::read_from(view, (stream, &extent), 0, |chunk| {
+            assert_eq!(chunk.span.first, next, "event {next} is not stored");
+            assert_eq!(chunk.events().map(Result::unwrap).count() as u64, chunk.count());
+            next = chunk.span.last + 1;
+            // A block has a summary.
+            stored_count += if next <= extent.unpacked { 2 } else { 1 };
+            Ok(true)
+        });
+        read.unwrap();
+        assert_eq!(next, extent.last + 1, "the last event is not stored");
     }
-    for (association, end) in ends {
-        assert_eq!(end, last_event(map, association), "the last event is not stored");
-    }
+    let rows = b"ghij".iter().flat_map(|letter| with_prefix(map, *letter));
+    assert_eq!(
+        rows.filter(|(key, _)| key.len() > 17).count(),
+        stored_count,
+        "rows of events are left over"
+    );
 }
 
 /// Counts every directory and every unfinished upload, and compares all rows with the usage.

@@ -15,7 +15,10 @@ use crate::disk::sim::{Faults, Random, SimDisk, turns};
 use crate::kv::{KvStore as _, MemoryStore};
 use crate::simulation::audit;
 use crate::simulation::life::{Life, association};
-use crate::{ChecksumJob, Committer, EventLog, Store, StoreError, StoredEvent, Submission, sha256_of};
+use crate::{
+    ChecksumJob, Committer, EventLimit, EventLog, EventRetention, Store, StoreError, StoredEvent, Submission,
+    sha256_of,
+};
 
 /// Number of operations of a consumer in one life.
 const STEPS: u32 = 12;
@@ -148,19 +151,29 @@ impl Consumer {
         self.catch_up(log).unwrap();
     }
 
-    /// Removes all but the newest events, and checks which remain.
+    /// Packs all events, removes the oldest ones beyond a size, and checks that the others remain.
     pub(super) fn expire(&self, committer: &Committer, log: &EventLog, max_bytes: u64) {
-        let mut kept = log.after(self.association, 0, usize::MAX).unwrap().events;
-        let end = kept.last().map_or(0, |event| event.end_bytes);
-        kept.retain(|event| end - event.end_bytes <= max_bytes);
-        for expired in committer.find_expired_events(i64::MIN, max_bytes) {
-            while committer.remove_events(&expired).unwrap() {}
-        }
+        let before = log.after(self.association, 0, usize::MAX).unwrap().events;
+        tidy(committer, self.association, max_bytes);
         let left = log.after(self.association, 0, usize::MAX).unwrap();
-        let first = kept.first().map_or(left.last + 1, |event| event.sequence);
-        assert_eq!(left.events, kept, "the wrong events have expired");
+        let first = left.events.first().map_or(left.last + 1, |event| event.sequence);
+        assert!(before.ends_with(&left.events), "the wrong events have expired");
         assert_eq!(left.expired, first - 1, "a consumer is not told what has expired");
     }
+}
+
+/// Packs all events of an association, and removes the oldest blocks beyond a size.
+pub(super) fn tidy(committer: &Committer, association: AssociationId, max_bytes: u64) {
+    let limit = EventLimit {
+        until_ms: 0,
+        max_bytes,
+    };
+    let retention = EventRetention {
+        now_ms: i64::MAX,
+        history: limit,
+        consumers: limit,
+    };
+    while committer.tidy_events(association, &retention).unwrap() {}
 }
 
 fn row_key(association: AssociationId, number: u8) -> Vec<u8> {
@@ -272,7 +285,7 @@ impl ConsumerTask {
     }
 }
 
-fn upload(life: &mut Life, path: &str) {
+pub(super) fn upload(life: &mut Life, path: &str) {
     let (key, body) = (association(0), Body::new(path.as_bytes().to_vec()));
     let store = life.store_of(key).clone();
     life.pool
@@ -281,7 +294,7 @@ fn upload(life: &mut Life, path: &str) {
 }
 
 #[test]
-fn sequences_continue_after_a_start_though_no_event_was_stored() {
+fn events_from_before_the_first_consumer_survive_a_power_cut() {
     for keeps_rows in [true, false] {
         let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
         let mut life = Life::open(&disk, &rows).unwrap();
@@ -295,12 +308,12 @@ fn sequences_continue_after_a_start_though_no_event_was_stored() {
         assert_eq!(life.pool.run_until(log.enable(key)).unwrap(), 3);
         upload(&mut life, "/d");
         let page = log.after(key, 0, 10).unwrap();
-        assert_eq!((page.expired, page.last), (3, 4));
+        assert_eq!((page.expired, page.last), (0, 4));
         let events = page.events.iter();
         let events: Vec<_> = events
             .map(|event| (event.sequence, event.path.as_str()))
             .collect();
-        assert_eq!(events, [(4, "/d")]);
+        assert_eq!(events, [(1, "/a"), (2, "/b"), (3, "/b/c"), (4, "/d")]);
     }
 }
 
@@ -333,7 +346,7 @@ fn a_consumer_wakes_once_for_all_new_events() {
 }
 
 #[test]
-fn events_are_stored_from_the_middle_of_a_batch_on() {
+fn events_have_the_paths_of_directories_of_their_own_batch() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
     let (key, log) = (association(0), life.stores[0].event_log());
@@ -355,8 +368,8 @@ fn events_are_stored_from_the_middle_of_a_batch_on() {
     let (first, enabled, second) = life.pool.run_until(commits);
     assert!(first.is_ok() && enabled.is_ok() && second.is_ok());
     let page = log.after(key, 0, 10).unwrap();
-    assert_eq!((page.expired, page.last), (1, 2));
-    assert_eq!(page.events[0].path, "/a/b");
+    assert_eq!((page.expired, page.last), (0, 2));
+    assert_eq!(page.events[1].path, "/a/b");
     audit::audit(&rows);
 }
 
@@ -382,34 +395,6 @@ fn an_association_that_is_created_again_does_not_see_old_events() {
 }
 
 #[test]
-fn many_events_expire_in_steps() {
-    let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
-    let mut life = Life::open(&disk, &rows).unwrap();
-    let (key, log) = (association(0), life.stores[0].event_log());
-    life.pool.run_until(log.enable(key)).unwrap();
-    let (store, body) = (life.store_of(key).clone(), Body::new(Vec::new()));
-    for directory in 0..6 {
-        let names: Vec<_> = (0..100).map(|name| format!("/{directory}/{name}")).collect();
-        let files: Vec<_> = names
-            .iter()
-            .map(|name| (name.as_str(), Rc::clone(&body)))
-            .collect();
-        life.pool.run_until(publish(&store, key, &files)).unwrap();
-    }
-    let committer = Rc::clone(&life.committers[0]);
-    assert!(committer.find_expired_events(0, u64::MAX).is_empty());
-    // All but the last one. Later events are not removed either.
-    let expired = committer.find_expired_events(0, 0)[0];
-    upload(&mut life, "/last");
-    for (has_more, count) in [(true, 500), (false, 605), (false, 605)] {
-        assert_eq!(committer.remove_events(&expired).unwrap(), has_more);
-        let page = log.after(key, 0, 10).unwrap();
-        assert_eq!((page.expired, page.last), (count, 607));
-        audit::audit(&rows);
-    }
-}
-
-#[test]
 fn late_checksums_expire_with_the_events_of_their_files() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
@@ -424,11 +409,11 @@ fn late_checksums_expire_with_the_events_of_their_files() {
     // More of them than one step removes.
     (0..600).for_each(|number| upload(&mut life, &format!("/{number}")));
     hash_all(&mut life);
+    tidy(&committer, key, u64::MAX);
     upload(&mut life, "/last");
     hash_all(&mut life);
     assert_eq!(count(), 601);
-    let expired = committer.find_expired_events(0, 0)[0];
-    while committer.remove_events(&expired).unwrap() {}
+    tidy(&committer, key, 1000);
     assert_eq!(count(), 1);
     let last = log.after(key, 0, 1).unwrap().events.remove(0);
     let checksum = StoredEvent::late_checksum(log.view().as_ref(), key, last.version).unwrap();

@@ -36,6 +36,7 @@ mod copies;
 mod damage;
 mod events;
 mod group;
+mod history;
 mod jobs;
 mod links;
 mod moves;
@@ -52,6 +53,23 @@ mod usage;
 use filegrid_journal::sim::{play_all, seeds};
 
 use self::run::Run;
+use crate::history::chunk::Chunk;
+use crate::kv::MemoryStore;
+
+/// Returns all rows, with one for each change of a tail. A replay groups those in other rows.
+fn comparable_rows(rows: &MemoryStore) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut all = Vec::new();
+    for (key, value) in rows.dump().iter() {
+        if key[0] != b'h' || key.len() != 25 {
+            all.push((key.to_vec(), value.to_vec()));
+            continue;
+        }
+        for event in Chunk::decode(key, value).unwrap().events() {
+            all.push((key[..17].to_vec(), format!("{:?}", event.unwrap()).into_bytes()));
+        }
+    }
+    all
+}
 
 #[test]
 fn acknowledged_changes_survive_power_cuts() {

@@ -125,12 +125,10 @@ impl Machine {
         let is_other = |key: &[u8]| {
             has(key, association(1).as_bytes()) || has(key, root_name(association(1)).as_bytes())
         };
-        let map = self.rows.dump();
-        let rows = map
-            .iter()
+        let rows = super::comparable_rows(&self.rows)
+            .into_iter()
             .filter(|(key, _)| !b"absv".contains(&key[0]) && !key.starts_with(b"wz") && !is_other(key));
-        let rows = rows.filter(|(key, _)| key[0] != b'y' || !is_path_bound(key));
-        rows.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+        rows.filter(|(key, _)| !is_path_bound(key)).collect()
     }
 
     /// Removes what the move has left, through power cuts, and checks the rest.

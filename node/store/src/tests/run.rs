@@ -243,7 +243,7 @@ impl Run {
             let consumer = consumer.borrow();
             if self.consumer_random.one_in(3) {
                 let committer = &life.committers[usize::from(consumer.log)];
-                let max_bytes = self.consumer_random.below(20_000);
+                let max_bytes = self.consumer_random.below(5000);
                 consumer.expire(committer, &life.stores[0].event_log(), max_bytes);
             }
         }

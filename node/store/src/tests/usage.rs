@@ -379,13 +379,9 @@ fn the_usage_is_exact_after_any_change() {
 
 /// Returns all rows but the applied positions, and the path bounds, which a recount may lower.
 fn without_position(rows: &MemoryStore) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let map = rows.dump();
-    let others = map
-        .iter()
-        .filter(|(key, _)| key[0] != b'a' && !is_path_bound(key));
-    others
-        .map(|(key, value)| (key.to_vec(), value.to_vec()))
-        .collect()
+    let mut rows = super::comparable_rows(rows);
+    rows.retain(|(key, _)| key[0] != b'a' && !is_path_bound(key));
+    rows
 }
 
 #[test]

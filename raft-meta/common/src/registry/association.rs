@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::is_default;
 use super::{AssociationMove, Limits};
-use crate::limits::CORS_ORIGIN_MAX_BYTES;
+use crate::limits::{CORS_ORIGIN_MAX_BYTES, HISTORY_DAYS_DEFAULT, HISTORY_DEFAULT_BYTES};
 
 /// A customer: one file tree, its API users and FTP accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,9 +57,42 @@ pub struct Association {
     /// True if its accounts may not create share links.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forbids_sharing: bool,
+    /// Days for which its history keeps events; `None` for the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history_days: Option<u32>,
+    /// Bytes beyond which its history drops the oldest events; `None` for the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history_max_bytes: Option<u64>,
     /// Unfinished move to another home node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<AssociationMove>,
+}
+
+/// Limits of a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HistoryLimits {
+    /// Days for which it keeps events.
+    pub days: u32,
+    /// Bytes beyond which it drops the oldest events.
+    pub max_bytes: u64,
+}
+
+impl super::Registry {
+    /// Returns the limits of an association's history; the defaults for that of the cluster.
+    #[must_use]
+    pub fn history_limits(&self, association: AssociationId) -> HistoryLimits {
+        let row = self
+            .association_state(association)
+            .map(|state| state.association());
+        HistoryLimits {
+            days: row
+                .and_then(|row| row.history_days)
+                .unwrap_or(HISTORY_DAYS_DEFAULT),
+            max_bytes: row
+                .and_then(|row| row.history_max_bytes)
+                .unwrap_or(HISTORY_DEFAULT_BYTES),
+        }
+    }
 }
 
 /// Home node of an association.

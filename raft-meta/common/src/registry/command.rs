@@ -256,6 +256,18 @@ pub enum RegistryCommand {
         #[serde(default)]
         if_empty: bool,
     },
+    /// Changes an object, and keeps an [`AuditEntry`](super::AuditEntry). Needs version 0.3.0.
+    Audited {
+        /// Sender and time.
+        author: super::Author,
+        /// The change.
+        command: Box<RegistryCommand>,
+    },
+    /// Removes entries that their histories have.
+    ForgetAudit {
+        /// Associations, each with the revision of its last such entry.
+        until: Vec<(AssociationId, u64)>,
+    },
 }
 
 impl RegistryCommand {
@@ -296,6 +308,12 @@ pub struct AssociationChange {
     /// See [`Association::forbids_sharing`](super::Association::forbids_sharing).
     #[serde(default, skip_serializing_if = "is_default")]
     pub forbids_sharing: Option<bool>,
+    /// See [`Association::history_days`](super::Association::history_days).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history_days: Edit<u32>,
+    /// See [`Association::history_max_bytes`](super::Association::history_max_bytes).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history_max_bytes: Edit<u64>,
 }
 
 /// A new API user.

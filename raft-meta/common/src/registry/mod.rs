@@ -8,6 +8,7 @@
 
 mod account;
 mod association;
+mod audit;
 mod command;
 mod error;
 mod group;
@@ -33,7 +34,8 @@ mod webhook;
 mod tests;
 
 pub use self::account::{Access, Account};
-pub use self::association::{Association, Home, is_origin};
+pub use self::association::{Association, HistoryLimits, Home, is_origin};
+pub use self::audit::{AuditEntry, Author};
 pub use self::command::{
     AccountChange, AssociationChange, Edit, NewAccount, NewUser, RegistryCommand, UserChange,
 };

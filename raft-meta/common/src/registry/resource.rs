@@ -1,4 +1,4 @@
-//! Resources: storage targets, mirrors, retention rules and share links.
+//! Resources: storage targets, mirrors, retention rules, share links and expectations.
 //!
 //! The registry stores the settings as text, which only nodes interpret.
 
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::limits::{
-    MIRRORS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT, SHARES_MAX_COUNT,
-    TARGETS_MAX_COUNT,
+    EXPECTATIONS_MAX_COUNT, MIRRORS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT,
+    SHARES_MAX_COUNT, TARGETS_MAX_COUNT,
 };
 
 /// Kind of a resource.
@@ -23,6 +23,8 @@ pub enum ResourceKind {
     Retention,
     /// URL that opens paths to people without an account.
     Share,
+    /// Files that must arrive, or be fetched, by a deadline.
+    Expectation,
 }
 
 impl ResourceKind {
@@ -38,6 +40,7 @@ impl ResourceKind {
                 RESOURCE_USES_MAX_COUNT,
             ),
             Self::Share => ("share link", SHARES_MAX_COUNT, 0),
+            Self::Expectation => ("expectation", EXPECTATIONS_MAX_COUNT, 0),
         }
     }
 

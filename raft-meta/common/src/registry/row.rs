@@ -53,6 +53,8 @@ pub enum Row {
     Replication(super::Replication),
     /// Configuration of a group.
     Group(super::Group),
+    /// Change of an object that waits for its history.
+    Audit(Box<super::AuditEntry>),
     /// Number of anti-entropy requests to a node.
     Compare {
         /// ID of the node.
@@ -99,6 +101,8 @@ pub enum RowKey {
     Replication,
     /// ID of the group.
     Group(u64),
+    /// Association and revision.
+    Audit(AssociationId, u64),
 }
 
 /// The change of one row.
@@ -132,6 +136,7 @@ impl Row {
             Self::Node(node) => RowKey::Node(node.id),
             Self::Replication(_) => RowKey::Replication,
             Self::Group(group) => RowKey::Group(group.id),
+            Self::Audit(entry) => RowKey::Audit(entry.association, entry.revision),
             Self::Compare { node, .. } => RowKey::Compare(*node),
         }
     }

@@ -40,9 +40,13 @@ pub enum Scope {
     RetentionManage,
     /// Manage share links.
     ShareManage,
+    /// Read the history.
+    HistoryRead,
+    /// Manage expectations.
+    ExpectationManage,
 }
 
-const NAMES: [(Scope, &str); 18] = [
+const NAMES: [(Scope, &str); 20] = [
     (Scope::FileCreate, "file.create"),
     (Scope::FileRead, "file.read"),
     (Scope::FileList, "file.list"),
@@ -61,6 +65,8 @@ const NAMES: [(Scope, &str); 18] = [
     (Scope::MirrorManage, "mirror.manage"),
     (Scope::RetentionManage, "retention.manage"),
     (Scope::ShareManage, "share.manage"),
+    (Scope::HistoryRead, "history.read"),
+    (Scope::ExpectationManage, "expectation.manage"),
 ];
 
 const _: () = assert!(NAMES.len() <= u32::BITS as usize);

@@ -56,6 +56,13 @@ impl SshKey {
         Ok(Self { blob })
     }
 
+    /// Returns the fingerprint as OpenSSH shows it.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &self.blob);
+        format!("SHA256:{}", STANDARD.encode(digest).trim_end_matches('='))
+    }
+
     /// Returns the key in its wire encoding (RFC 4253 §6.6), which begins with its type.
     #[must_use]
     pub fn blob(&self) -> &[u8] {

@@ -8,8 +8,8 @@ use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
 use super::{
-    Account, ApiUser, Association, Group, NamedOperator, Node, RegistryPosition, Replication, Resource,
-    ResourceKind, Row, RowChange, RowKey, SigningKey, Webhook,
+    Account, ApiUser, Association, AuditEntry, Group, NamedOperator, Node, RegistryPosition, Replication,
+    Resource, ResourceKind, Row, RowChange, RowKey, SigningKey, Webhook,
 };
 
 /// All rows of the registry, indexed. A clone shares its unchanged associations with the original.
@@ -42,6 +42,8 @@ pub struct Registry {
     compares: BTreeMap<u64, u64>,
     replication: Option<Replication>,
     groups: Arc<BTreeMap<u64, Group>>,
+    /// Changes that wait for their histories, by association and revision.
+    audit: Arc<BTreeMap<(AssociationId, u64), Arc<AuditEntry>>>,
 }
 
 /// An association with its users, accounts, webhooks and resources.
@@ -304,6 +306,17 @@ impl Registry {
         self.named_operators.values()
     }
 
+    /// Returns the changes that wait for their histories, sorted by association and revision.
+    pub fn audit(&self) -> impl Iterator<Item = &Arc<AuditEntry>> {
+        self.audit.values()
+    }
+
+    /// Returns those of one association.
+    pub fn audit_of(&self, association: AssociationId) -> impl Iterator<Item = &Arc<AuditEntry>> {
+        let entries = self.audit.range((association, 0)..=(association, u64::MAX));
+        entries.map(|(_, entry)| entry)
+    }
+
     /// Returns all rows, each association before its users, accounts, webhooks and resources.
     ///
     /// Putting them into an empty registry creates an equal one.
@@ -336,6 +349,7 @@ impl Registry {
         .chain(self.nodes.values().map(|node| Row::Node((**node).clone())))
         .chain(self.replication.map(Row::Replication))
         .chain(self.groups().cloned().map(Row::Group))
+        .chain(self.audit().map(|entry| Row::Audit(Box::new((**entry).clone()))))
         .chain(self.compares.iter().map(|(node, number)| Row::Compare {
             node: *node,
             number: *number,
@@ -352,6 +366,12 @@ impl Registry {
             RowChange::Put(Row::Compare { node, number }) => drop(self.compares.insert(node, number)),
             RowChange::Put(Row::Replication(row)) => self.replication = Some(row),
             RowChange::Put(Row::Group(row)) => drop(Arc::make_mut(&mut self.groups).insert(row.id, row)),
+            RowChange::Put(Row::Audit(row)) => {
+                Arc::make_mut(&mut self.audit).insert((row.association, row.revision), Arc::from(row));
+            }
+            RowChange::Remove(RowKey::Audit(association, revision)) => {
+                Arc::make_mut(&mut self.audit).remove(&(association, revision));
+            }
             RowChange::Put(Row::Association(row)) => self.put_association(row),
             RowChange::Put(Row::User(row)) => self.with(row.association, |tenant| {
                 tenant.users.insert(row.access_key.clone(), Arc::new(row));

@@ -111,7 +111,8 @@ fn missing_events_are_reported() {
     // After a restore of an older `DATA` the numbers begin again.
     let page = EventPage {
         last: 2,
-        ..EventPage::default()
+        events: Vec::new(),
+        expired: 0,
     };
     let batch = read(&world, ASSOCIATION, &default_filter(), &cursor, &page, 10).unwrap();
     assert_eq!(

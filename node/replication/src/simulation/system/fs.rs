@@ -167,7 +167,7 @@ pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(finish(disk()?.space(path))?.free_bytes)
 }
 
-pub(crate) fn require_groups(directory: &Path) -> io::Result<()> {
+pub(crate) fn require_version(directory: &Path) -> io::Result<()> {
     list(directory).map(drop)
 }
 

@@ -5,6 +5,7 @@ use filegrid_tree::AssociationId;
 use super::{ResolvedCommand, check_room, check_text, done, exists_already, replaced};
 use crate::limits::{
     ASSOCIATIONS_MAX_COUNT, BIN_DAYS_MAX, CORS_ORIGINS_MAX_COUNT, HANDLE_MAX_BYTES, HANDLE_MIN_BYTES,
+    HISTORY_DAYS_MAX,
 };
 use crate::registry::limits::check_count;
 use crate::registry::{
@@ -60,6 +61,8 @@ impl Registry {
             bin_days: None,
             keep_replaced: false,
             forbids_sharing: false,
+            history_days: None,
+            history_max_bytes: None,
             moving: None,
         }))]))
     }
@@ -96,6 +99,12 @@ impl Registry {
             let reason = format!("must be at most {BIN_DAYS_MAX}");
             return Err(RegistryError::invalid("binDays", reason));
         }
+        new.history_days = change.history_days.apply_to(old.history_days.as_ref());
+        if new.history_days.is_some_and(|days| days > HISTORY_DAYS_MAX) {
+            let reason = format!("must be at most {HISTORY_DAYS_MAX}");
+            return Err(RegistryError::invalid("historyDays", reason));
+        }
+        new.history_max_bytes = change.history_max_bytes.apply_to(old.history_max_bytes.as_ref());
         new.keep_replaced = change.keep_replaced.unwrap_or(old.keep_replaced);
         new.forbids_sharing = change.forbids_sharing.unwrap_or(old.forbids_sharing);
         new.enabled = change.enabled.unwrap_or(old.enabled);
@@ -174,7 +183,9 @@ impl Registry {
         let accounts = tenant.accounts().map(|account| RowKey::Account(key, account.id));
         let webhooks = tenant.webhooks().map(|webhook| RowKey::Webhook(key, webhook.id));
         let resources = tenant.resources().map(|row| RowKey::Resource(key, row.id));
+        let audit = self.audit_of(key).map(|entry| RowKey::Audit(key, entry.revision));
         let own = names
+            .chain(audit)
             .chain(users)
             .chain(accounts)
             .chain(webhooks)

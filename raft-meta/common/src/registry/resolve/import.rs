@@ -33,6 +33,8 @@ impl Registry {
             // The cluster has its own position, and anti-entropy requests of another registry have no waiting
             // caller.
             Row::Revision(_) | Row::Chain(_) | Row::Compare { .. } => false,
+            // Their revisions are those of another registry.
+            Row::Audit(_) => false,
             Row::Association(association) => return self.association_to_import(node, association),
             Row::User(user) => {
                 self.association_state(user.association).is_some()

@@ -2,6 +2,7 @@
 
 mod account;
 mod association;
+mod audit;
 mod group;
 mod import;
 mod key;
@@ -52,7 +53,18 @@ impl Registry {
     ///
     /// Returns an error if the rules do not allow the command.
     pub fn resolve(&self, command: &RegistryCommand) -> Result<ResolvedCommand, RegistryError> {
-        let mut applied = match command {
+        let mut applied = self.resolve_rows(command)?;
+        if !applied.rows.is_empty() {
+            let next = self.position().after(&applied.rows);
+            let position = [Row::Revision(next.revision), Row::Chain(next.chain)];
+            applied.rows.extend(position.map(RowChange::Put));
+        }
+        Ok(applied)
+    }
+
+    /// Works like [`Registry::resolve`], without the rows of the position.
+    fn resolve_rows(&self, command: &RegistryCommand) -> Result<ResolvedCommand, RegistryError> {
+        match command {
             RegistryCommand::CreateAssociation {
                 key,
                 name,
@@ -133,13 +145,9 @@ impl Registry {
                 is_all,
                 if_empty,
             } => Ok(self.take_over(*node, rows, *is_all, *if_empty)),
-        }?;
-        if !applied.rows.is_empty() {
-            let next = self.position().after(&applied.rows);
-            let position = [Row::Revision(next.revision), Row::Chain(next.chain)];
-            applied.rows.extend(position.map(RowChange::Put));
+            RegistryCommand::Audited { author, command } => self.audited(author, command),
+            RegistryCommand::ForgetAudit { until } => Ok(self.forget_audit(until)),
         }
-        Ok(applied)
     }
 
     /// Resolves a command and applies its rows.

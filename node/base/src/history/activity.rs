@@ -1,0 +1,173 @@
+//! Events that change no file.
+//!
+//! # Layout
+//!
+//! The fields of the kind in a [`Record`]: ID of the account or 0; 0 without a file, 2 if its end was sent, or else 1;
+//! with a file its version, size and sent bytes; then the further facts as JSON, if there are any.
+
+use super::record::{EventClient, Record, RecordFields, put_number};
+
+/// Declares the kinds together with their list and their names.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal;)*) => {
+        /// Type of an activity. The numbers are stored, and lie between those of changes and 64.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[repr(u8)]
+        pub enum ActivityKind {
+            $($(#[$doc])* $name = $number,)*
+        }
+
+        impl ActivityKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// Returns the name that clients see.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// Bytes of a file were sent to a client.
+    FileDownloaded = 32, "file.downloaded";
+    /// An upload or download has failed.
+    TransferFailed = 33, "transfer.failed";
+    /// A client lacked the right for an operation.
+    AccessDenied = 34, "access.denied";
+    /// A client has logged in.
+    LoginSucceeded = 35, "login.succeeded";
+    /// A login was refused.
+    LoginFailed = 36, "login.failed";
+    /// An object of the registry was created.
+    ObjectCreated = 37, "object.created";
+    /// Such an object was changed.
+    ObjectChanged = 38, "object.changed";
+    /// Such an object was deleted.
+    ObjectDeleted = 39, "object.deleted";
+    /// Activities of a period may be missing.
+    HistoryGap = 40, "history.gap";
+    /// Too few files have arrived, or were fetched, by a deadline.
+    ExpectationMissed = 41, "expectation.missed";
+    /// The rest has followed before the next deadline.
+    ExpectationRecovered = 42, "expectation.recovered";
+}
+
+/// Bytes of a file that one transfer has sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SentFile {
+    /// Version of the file.
+    pub version: u64,
+    /// Size of the file in bytes.
+    pub size: u64,
+    /// Number of sent bytes.
+    pub bytes: u64,
+    /// True if the last byte of the file was among them.
+    pub has_end: bool,
+}
+
+impl SentFile {
+    /// Returns true if the bytes were all of the file.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.has_end && self.bytes >= self.size
+    }
+}
+
+/// Event that changes no file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Activity<'a> {
+    /// Type of the event.
+    pub kind: ActivityKind,
+    /// Time in Unix milliseconds.
+    pub time_ms: i64,
+    /// Cause of the event.
+    pub client: EventClient<'a>,
+    /// ID of the account that has acted, or has created the link that was used.
+    pub account: Option<u64>,
+    /// Path in the tree of the association; empty if the event has none.
+    pub path: &'a str,
+    /// File of a download.
+    pub file: Option<SentFile>,
+    /// Further facts for clients, as a JSON object; empty without any.
+    pub facts: &'a str,
+}
+
+impl<'a> Activity<'a> {
+    /// Creates an activity without an account, a path and a file.
+    #[must_use]
+    pub fn new(kind: ActivityKind, time_ms: i64, client: EventClient<'a>, facts: &'a str) -> Self {
+        Self {
+            kind,
+            time_ms,
+            client,
+            account: None,
+            path: "",
+            file: None,
+            facts,
+        }
+    }
+
+    /// Appends a [`ActivityKind::HistoryGap`] for a period that ends at `to_ms`.
+    pub fn encode_gap(from_ms: i64, to_ms: i64, reason: &str, out: &mut Vec<u8>) {
+        let [from, to] = [from_ms, to_ms].map(filegrid_common::calendar::rfc3339);
+        let facts = serde_json::json!({"from": from, "to": to, "reason": reason}).to_string();
+        Activity::new(ActivityKind::HistoryGap, to_ms, EventClient::SYSTEM, &facts).encode(out);
+    }
+
+    /// Appends the record.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let record = Record {
+            kind: self.kind as u8,
+            client: self.client,
+            path: self.path,
+            from: "",
+            time_ms: self.time_ms,
+            rest: &[],
+        };
+        record.encode(out, |out| {
+            put_number(out, self.account.unwrap_or(0));
+            out.push(self.file.map_or(0, |file| 1 + u8::from(file.has_end)));
+            for number in self
+                .file
+                .iter()
+                .flat_map(|file| [file.version, file.size, file.bytes])
+            {
+                put_number(out, number);
+            }
+            out.extend_from_slice(self.facts.as_bytes());
+        });
+    }
+
+    /// Returns the activity of a record; `None` if it is a change, or invalid.
+    #[must_use]
+    pub fn of(record: &Record<'a>) -> Option<Self> {
+        let kind = *ActivityKind::ALL
+            .iter()
+            .find(|kind| **kind as u8 == record.kind)?;
+        let mut fields = RecordFields(record.rest);
+        let account = Some(fields.number()?).filter(|id| *id != 0);
+        let file = match fields.array()? {
+            [0] => None,
+            [part] => Some(SentFile {
+                version: fields.number()?,
+                size: fields.number()?,
+                bytes: fields.number()?,
+                has_end: part == 2,
+            }),
+        };
+        Some(Self {
+            kind,
+            time_ms: record.time_ms,
+            client: record.client,
+            account,
+            path: record.path,
+            file,
+            facts: std::str::from_utf8(fields.0).ok()?,
+        })
+    }
+}

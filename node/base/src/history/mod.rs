@@ -1,0 +1,11 @@
+//! Events of the history before they are stored: their bytes, and the buffer of activities.
+//!
+//! An activity is an event that changes no file, such as a download or a login.
+
+mod activity;
+mod buffer;
+mod record;
+
+pub use self::activity::{Activity, ActivityKind, SentFile};
+pub use self::buffer::{ActivityBatch, ActivityBuffer, UrgentActivity};
+pub use self::record::{EventClient, Record, RecordFields, put_bytes, put_number, split_records};

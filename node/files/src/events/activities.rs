@@ -1,0 +1,222 @@
+//! Activities as clients see them: events that change no file, and have no sequence.
+
+use std::net::IpAddr;
+
+use filegrid_base::error::Error;
+use filegrid_base::history::{Activity, ActivityKind};
+use filegrid_common::calendar;
+use filegrid_store::{EventLog, EventStream};
+use filegrid_tree::AssociationId;
+use serde::Serialize;
+
+use super::client_event::EventActor;
+use super::filter::{EventFilter, EventType};
+use crate::limits::{EVENTS_STEP_MAX_COUNT, EVENTS_STEP_MIN_COUNT};
+
+/// Activity with its JSON, which is a CloudEvents 1.0 object and a Standard Webhooks payload.
+#[derive(Debug, Clone)]
+pub struct ClientActivity {
+    /// Position of a consumer that has received it.
+    pub number: u64,
+    /// ID, which is the same if it is read again.
+    pub id: String,
+    /// Type of the event.
+    pub kind: ActivityKind,
+    /// Path from the root of the consumer.
+    pub path: Option<String>,
+    /// The whole event.
+    pub json: String,
+}
+
+#[derive(Serialize)]
+struct ActivityJson<'a> {
+    specversion: &'static str,
+    id: &'a str,
+    source: String,
+    r#type: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<&'a str>,
+    time: &'a str,
+    timestamp: &'a str,
+    data: ActivityData<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ActivityData<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<&'a str>,
+    #[serde(flatten)]
+    file: Option<FileJson>,
+    #[serde(flatten)]
+    facts: serde_json::Map<String, serde_json::Value>,
+    protocol: &'a str,
+    actor: EventActor,
+    client_address: Option<IpAddr>,
+    request_id: Option<String>,
+}
+
+#[derive(Serialize)]
+struct FileJson {
+    version: u64,
+    size: u64,
+    bytes: u64,
+    complete: bool,
+}
+
+/// Returns true if the path of an activity is its subject, and does not only decide who sees it.
+pub(super) fn has_subject(activity: &Activity<'_>) -> bool {
+    !activity.path.is_empty()
+        && !matches!(
+            activity.kind,
+            ActivityKind::ExpectationMissed | ActivityKind::ExpectationRecovered
+        )
+}
+
+impl ClientActivity {
+    /// Creates the event. `path` is that from the root of the consumer, and empty for the root.
+    pub(super) fn new(association: AssociationId, number: u64, activity: &Activity<'_>, path: &str) -> Self {
+        // The numbers repeat after a restore, and those of the cluster's own events on each node.
+        let id = format!("{}-a{number}", activity.time_ms);
+        let path = has_subject(activity).then_some(if path.is_empty() { "/" } else { path });
+        let (time, client) = (calendar::rfc3339(activity.time_ms), activity.client);
+        let json = ActivityJson {
+            specversion: "1.0",
+            id: &id,
+            source: format!("/associations/{association}"),
+            r#type: activity.kind.name(),
+            subject: path,
+            time: &time,
+            timestamp: &time,
+            data: ActivityData {
+                path,
+                file: activity.file.map(|file| FileJson {
+                    version: file.version,
+                    size: file.size,
+                    bytes: file.bytes,
+                    complete: file.is_complete(),
+                }),
+                facts: match activity.facts {
+                    "" => serde_json::Map::new(),
+                    facts => serde_json::from_str(facts).unwrap_or_default(),
+                },
+                protocol: client.protocol,
+                actor: EventActor {
+                    kind: client.actor.to_owned(),
+                    name: client.name.to_owned(),
+                },
+                client_address: client.address,
+                request_id: (client.request_id != 0).then(|| format!("{:016x}", client.request_id)),
+            },
+        };
+        Self {
+            number,
+            // It has nothing that JSON cannot express.
+            json: serde_json::to_string(&json).unwrap_or_default(),
+            id,
+            kind: activity.kind,
+            path: path.map(str::to_owned),
+        }
+    }
+}
+
+/// Returns true if some types need `history.read`: logins, refusals and changes of objects.
+#[must_use]
+pub fn needs_history(types: &[String]) -> bool {
+    use ActivityKind::{
+        AccessDenied, LoginFailed, LoginSucceeded, ObjectChanged, ObjectCreated, ObjectDeleted,
+    };
+    let kinds = [
+        AccessDenied,
+        LoginFailed,
+        LoginSucceeded,
+        ObjectChanged,
+        ObjectCreated,
+        ObjectDeleted,
+    ];
+    types
+        .iter()
+        .any(|name| kinds.iter().any(|kind| kind.name() == name))
+}
+
+impl EventFilter {
+    /// Returns true if the consumer names a type of activities. Others get none.
+    #[must_use]
+    pub fn has_activities(&self) -> bool {
+        self.types
+            .iter()
+            .any(|kind| matches!(kind, EventType::Activity(_)))
+    }
+
+    /// Returns the path of an activity from the root, if that contains it. No path needs the root `/`.
+    ///
+    /// A gap concerns everybody.
+    pub(super) fn place_of<'a>(&self, activity: &Activity<'a>) -> Option<&'a str> {
+        match activity.path {
+            "" => (self.root.is_empty() || activity.kind == ActivityKind::HistoryGap).then_some(""),
+            path => self.below_root(path),
+        }
+    }
+}
+
+/// Next activities that a consumer sees.
+#[derive(Debug)]
+pub struct ActivityBatch {
+    /// Activities in order; empty if the consumer sees none of those that were read.
+    pub events: Vec<ClientActivity>,
+    /// Position after them, from which the consumer continues.
+    pub position: u64,
+    /// True if activities after the old position are no longer stored.
+    pub has_expired: bool,
+    /// True if there are none after `position` yet.
+    pub is_at_end: bool,
+}
+
+/// Reads the next activities that a consumer sees, at most `max`. It may return none before the end.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn next_activities(
+    log: &EventLog,
+    association: AssociationId,
+    (filter, since_ms): (&EventFilter, i64),
+    position: u64,
+    max: usize,
+) -> Result<ActivityBatch, Error> {
+    let since_ms = since_ms.max(filter.visible_since(log.view().as_ref(), association, i64::MIN)?);
+    let (count, mut left) = (
+        max.clamp(EVENTS_STEP_MIN_COUNT, EVENTS_STEP_MAX_COUNT),
+        max.max(1),
+    );
+    let mut read = position;
+    let page = log.read(
+        association,
+        EventStream::Activities,
+        position,
+        count,
+        |number, record| {
+            let activity = Activity::of(record)?;
+            if left == 0 {
+                return Some(None);
+            }
+            read = number;
+            let is_wanted =
+                activity.time_ms >= since_ms && filter.types.contains(&EventType::Activity(activity.kind));
+            let path = filter.place_of(&activity).filter(|path| {
+                is_wanted
+                    && (!has_subject(&activity) || path.is_empty() || filter.shows_file(activity.path, false))
+            });
+            left -= usize::from(path.is_some());
+            Some(path.map(|path| ClientActivity::new(association, number, &activity, path)))
+        },
+    )?;
+    // A position after the last one is of a `DATA` that an older copy has replaced.
+    let read = read.max(position + page.expired).min(page.last);
+    Ok(ActivityBatch {
+        events: page.events.into_iter().flatten().collect(),
+        position: read,
+        has_expired: page.expired > 0 || position > page.last,
+        is_at_end: read == page.last,
+    })
+}

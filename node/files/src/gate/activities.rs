@@ -1,0 +1,126 @@
+//! Activities of requests and sessions, for the history.
+
+use filegrid_auth::Scope;
+use filegrid_auth::session_log::Operation;
+use filegrid_base::history::{Activity, ActivityKind, EventClient, SentFile};
+use filegrid_common::safe_text::hide_secrets;
+use filegrid_tree::TreePath;
+use serde_json::json;
+
+use super::{Client, Gate, Grant, UserFiles};
+use crate::limits::FAILURE_REASON_MAX_BYTES;
+
+/// Operation that has failed.
+#[derive(Debug, Clone, Copy)]
+pub struct Failure<'a> {
+    /// Name, as in the access log.
+    pub operation: &'a str,
+    /// Path in the tree of the association; empty if the operation has none.
+    pub path: &'a str,
+    /// Number of bytes of files that were transferred.
+    pub bytes: u64,
+    /// Reason, as in the access log.
+    pub reason: &'a str,
+}
+
+impl<'a> Failure<'a> {
+    /// Returns the failure of an operation of a session.
+    #[must_use]
+    pub fn of(operation: &'a Operation, reason: &'a str) -> Self {
+        Self {
+            operation: operation.name,
+            path: &operation.path,
+            bytes: operation.bytes,
+            reason,
+        }
+    }
+}
+
+impl Gate {
+    /// Reports a failure of a kind.
+    pub(super) fn note_failure(
+        &self,
+        grant: &Grant,
+        client: &Client,
+        kind: ActivityKind,
+        failure: &Failure<'_>,
+    ) {
+        // A text that is no path must not show the event to the users of other directories.
+        let path = TreePath::parse(failure.path)
+            .ok()
+            .filter(|path| path.starts_with(grant.root()));
+        let path = path.as_ref().unwrap_or(grant.root());
+        let reason = without_paths(failure.reason, path);
+        let path = path.as_str();
+        let reason = hide_secrets(&reason);
+        let reason = reason.get(..reason.floor_char_boundary(FAILURE_REASON_MAX_BYTES));
+        let facts =
+            json!({"operation": failure.operation, "bytes": failure.bytes, "reason": reason}).to_string();
+        let activity = Activity {
+            account: grant.account(),
+            path,
+            ..Activity::new(kind, 0, event_client(grant, client), &facts)
+        };
+        self.0.shared.activities.add(grant.association(), &activity);
+    }
+}
+
+/// Removes the paths of the tree from a reason, since its readers may have narrower roots.
+fn without_paths(reason: &str, path: &TreePath) -> String {
+    let mut reason = reason.to_owned();
+    for (named, shown) in [(Some(path.clone()), "the path"), (path.parent(), "its directory")] {
+        if let Some(named) = named.filter(|named| !named.is_root()) {
+            reason = reason.replace(named.as_str(), shown);
+        }
+    }
+    match reason.split_once('/') {
+        Some((before, _)) => format!("{before}…"),
+        None => reason,
+    }
+}
+
+fn event_client<'a>(grant: &'a Grant, client: &Client) -> EventClient<'a> {
+    let (actor, name) = grant.actor_name();
+    EventClient {
+        protocol: client.protocol.name(),
+        actor,
+        name,
+        address: Some(client.address),
+        request_id: client.request_id.number(),
+    }
+}
+
+impl UserFiles {
+    pub(crate) fn note_download(&self, path: &str, file: SentFile) {
+        let client = event_client(self.grant(), self.client());
+        let activity = Activity {
+            account: self.account(),
+            path,
+            file: Some(file),
+            ..Activity::new(ActivityKind::FileDownloaded, 0, client, "")
+        };
+        self.gate().shared().activities.add(self.association(), &activity);
+    }
+
+    /// Reports an operation that was refused for lack of a right.
+    pub fn note_denial(&self, failure: &Failure<'_>) {
+        self.gate()
+            .note_failure(self.grant(), self.client(), ActivityKind::AccessDenied, failure);
+    }
+
+    /// Reports a failed operation, if it is a transfer or if the account of a session has no right to it.
+    pub fn note_failure(&self, failure: &Failure<'_>) {
+        let needed = match failure.operation {
+            "download" => Some(Scope::FileRead),
+            "upload" | "mkdir" | "attributes" | "move" => Some(Scope::FileCreate),
+            "delete" => Some(Scope::FileDelete),
+            _ => None,
+        };
+        if matches!(self.grant(), Grant::Session(_)) && needed.is_some_and(|scope| !self.has(scope)) {
+            self.note_denial(failure);
+        } else if matches!(failure.operation, "upload" | "download") {
+            self.gate()
+                .note_failure(self.grant(), self.client(), ActivityKind::TransferFailed, failure);
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! A running expectation: judges each deadline, and watches for the files that a missed one lacks.
+//!
+//! # Crash
+//!
+//! A result is stored in one step with its event, and depends only on the times in the history. So each deadline is
+//! judged once, whenever and on whichever node that happens.
+
+use std::time::Duration;
+
+use filegrid_base::error::Error;
+use filegrid_base::history::{Activity, ActivityKind, EventClient};
+use filegrid_base::{clock, metrics};
+use filegrid_common::calendar::{self, DAY_MS};
+use filegrid_common::registry::Resource;
+use filegrid_files::events::Tally;
+use filegrid_jobs::{Job, Signal, TimeSlice, rows};
+use filegrid_tree::TreePath;
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::settings::ExpectationSettings;
+use super::{ExpectationKind, Outcome, Progress, Verdict, progress_key, settings_of};
+use crate::context::LifecycleContext;
+
+/// Time after a deadline in which the downloads before it reach the history.
+pub(super) const SETTLE_MS: i64 = 2000;
+/// Shortest pause between two counts after a missed deadline. Each reads the whole period.
+const RECOUNT_PAUSE_MS: i64 = 2000;
+/// Pause after a long count, as a multiple of its duration.
+const RECOUNT_PAUSE_FACTOR: i64 = 20;
+/// Longest sleep. The wall clock may be set meanwhile.
+const SLEEP_MAX_MS: i64 = 60_000;
+
+/// State of a running expectation.
+pub(super) struct Judge<'a> {
+    context: &'a LifecycleContext,
+    resource: &'a Resource,
+    settings: ExpectationSettings,
+    slice: TimeSlice,
+    progress: Progress,
+}
+
+impl<'a> Judge<'a> {
+    /// Reads the state, and stores it for new settings: they do not apply to earlier deadlines.
+    pub(super) async fn open(
+        context: &'a LifecycleContext,
+        resource: &'a Resource,
+        slice: TimeSlice,
+    ) -> Result<Self, Error> {
+        // An earlier run may have left a write behind.
+        context.wait_for_log(resource.association).await?;
+        context.events.wait_for_writes(resource.association).await?;
+        let stored = rows::read(context.events.view().as_ref(), &progress_key(resource))?;
+        let mut judge = Self {
+            context,
+            resource,
+            settings: settings_of(resource)?,
+            slice,
+            progress: stored.unwrap_or_else(|| Progress::new(resource)),
+        };
+        if judge.progress.revision != resource.revision {
+            judge.progress = judge.progress.for_settings(resource, clock::now_ms());
+            context
+                .events
+                .write(resource.association, vec![judge.row()?])
+                .await?;
+        }
+        Ok(judge)
+    }
+
+    /// Runs until the job must stop, or has new settings.
+    pub(super) async fn run(mut self, job: &Job<ExpectationKind>) -> Result<(), Error> {
+        let deadlines = self.settings.deadlines()?;
+        let (mut recount_at, mut counted_at, mut recount_pause_ms) = (Some(0), 0, RECOUNT_PAUSE_MS);
+        loop {
+            while let Some(signal) = job.take_signal() {
+                match signal {
+                    Signal::Stop | Signal::NewSettings(_) => return Ok(()),
+                    Signal::Events => recount_at = Some(counted_at + recount_pause_ms),
+                    Signal::Request(()) | Signal::Notice(_) => {}
+                }
+            }
+            let now_ms = clock::now_ms();
+            let days = self
+                .context
+                .registrar
+                .current()
+                .history_limits(self.resource.association)
+                .days;
+            // The history knows nothing of earlier deadlines.
+            let known_ms = now_ms - i64::from(days.max(1)) * DAY_MS;
+            let deadline = deadlines
+                .next_after(self.progress.judged_until.max(known_ms))
+                .unwrap_or(i64::MAX);
+            let due_at = deadline.saturating_add(SETTLE_MS);
+            recount_at = recount_at.filter(|_| self.progress.missed().is_some());
+            if now_ms >= due_at {
+                self.context
+                    .events
+                    .wait_for_writes(self.resource.association)
+                    .await?;
+                self.recover(deadline).await?;
+                self.judge(deadline).await?;
+                recount_at = Some(0);
+            } else if recount_at
+                .take_if(|at| *at <= now_ms || now_ms < counted_at)
+                .is_some()
+            {
+                self.recover(deadline).await?;
+                counted_at = clock::now_ms();
+                recount_pause_ms = RECOUNT_PAUSE_MS.max((counted_at - now_ms) * RECOUNT_PAUSE_FACTOR);
+            } else {
+                let pause_ms = (recount_at.unwrap_or(due_at).min(due_at) - now_ms).min(SLEEP_MAX_MS);
+                let _ = timeout(Duration::from_millis(pause_ms.unsigned_abs()), job.signaled()).await;
+            }
+        }
+    }
+
+    /// Counts the files from the beginning of a deadline's period to a time, until there are enough.
+    async fn count(&self, deadline: i64, until_ms: i64) -> Result<u64, Error> {
+        let (resource, events) = (self.resource, &self.context.events);
+        let root = TreePath::from_walk(&resource.root);
+        // Who takes the expectation over must not learn more than its own change feed shows.
+        let registry = self.context.registrar.current();
+        let creator = registry.user(resource.association, &resource.created_by);
+        let owner = (resource.association, creator.and_then(|user| user.created_at));
+        let period = deadline - self.settings.within_ms() + 1..=until_ms;
+        let mut tally = Tally::new(events, owner, &self.settings.wanted(&root), period)?;
+        while tally.count() < self.settings.min_files && tally.step(events)? {
+            self.slice.renew().await;
+            let registry = self.context.registrar.current();
+            if registry
+                .resource(resource.association, resource.id)
+                .map(|own| own.revision)
+                != Some(resource.revision)
+            {
+                return Err(Error::Unavailable {
+                    detail: "the expectation has new settings".to_owned(),
+                    retry_after: Duration::ZERO,
+                });
+            }
+        }
+        Ok(tally.count().min(self.settings.min_files))
+    }
+
+    async fn judge(&mut self, deadline: i64) -> Result<(), Error> {
+        let files = self.count(deadline, deadline).await?;
+        let is_met = files >= self.settings.min_files;
+        self.progress.judged_until = deadline;
+        self.store(
+            deadline,
+            if is_met { Outcome::Met } else { Outcome::Missed },
+            files,
+        )
+        .await
+    }
+
+    /// Reports a missed deadline as recovered if the rest has followed before the next one.
+    async fn recover(&mut self, next: i64) -> Result<(), Error> {
+        let Some(deadline) = self.progress.missed() else {
+            return Ok(());
+        };
+        let files = self.count(deadline, next).await?;
+        if files < self.settings.min_files {
+            return Ok(());
+        }
+        self.store(deadline, Outcome::Recovered, files).await
+    }
+
+    fn row(&self) -> Result<(Vec<u8>, Option<Vec<u8>>), Error> {
+        Ok((progress_key(self.resource), Some(rows::encode(&self.progress)?)))
+    }
+
+    /// Stores a result together with its event, if it has one.
+    async fn store(&mut self, deadline: i64, result: Outcome, files: u64) -> Result<(), Error> {
+        let (resource, settings, now_ms) = (self.resource, &self.settings, clock::now_ms());
+        self.progress.last = Some(Verdict {
+            deadline,
+            result,
+            files,
+            judged_at: now_ms,
+        });
+        let facts = json!({
+            "expectation": resource.id,
+            "description": settings.description,
+            "deadline": calendar::rfc3339(deadline),
+            "paths": settings.paths,
+            "on": settings.on,
+            "files": files,
+            "minFiles": settings.min_files,
+        });
+        let kind = match result {
+            Outcome::Met => None,
+            Outcome::Missed => Some(ActivityKind::ExpectationMissed),
+            Outcome::Recovered => Some(ActivityKind::ExpectationRecovered),
+        };
+        let (facts, mut records) = (facts.to_string(), Vec::new());
+        if let Some(kind) = kind {
+            let activity = Activity::new(kind, now_ms, EventClient::SYSTEM, &facts);
+            Activity {
+                path: &resource.root,
+                ..activity
+            }
+            .encode(&mut records);
+        }
+        self.context
+            .events
+            .write_activities(resource.association, records, vec![self.row()?])
+            .await?;
+        metrics::mine()
+            .expectations_missed
+            .add(u64::from(result == Outcome::Missed));
+        Ok(())
+    }
+}

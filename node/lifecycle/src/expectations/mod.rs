@@ -1,0 +1,183 @@
+//! Expectations: report that files have not arrived, or were not fetched, by a deadline.
+//!
+//! # Layout
+//!
+//! One row for each expectation, under the key of its job: its [`Progress`] as JSON.
+
+mod judge;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use filegrid_base::clock;
+use filegrid_base::error::Error;
+use filegrid_base::stop_signal::StopSignal;
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_jobs::{Job, JobKey, JobKind, Supervisor, rows};
+use filegrid_store::Consumer;
+use serde::{Deserialize, Serialize};
+
+use self::judge::{Judge, SETTLE_MS};
+use crate::context::LifecycleContext;
+
+pub use self::settings::{Awaited, ExpectationSettings};
+
+/// Result of a deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Outcome {
+    Met,
+    Missed,
+    /// It was missed, and the rest has followed.
+    Recovered,
+}
+
+/// Deadline with its result. Times are in Unix milliseconds.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Verdict {
+    deadline: i64,
+    result: Outcome,
+    /// Number of files, counted up to the needed one.
+    files: u64,
+    judged_at: i64,
+}
+
+/// Stored state of an expectation.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Progress {
+    /// Revision of the settings with which the next deadline is judged.
+    revision: u64,
+    /// Time up to which all deadlines are judged or do not count, in Unix milliseconds.
+    judged_until: i64,
+    last: Option<Verdict>,
+}
+
+impl Progress {
+    fn new(resource: &Resource) -> Self {
+        Self {
+            revision: 1,
+            judged_until: resource.created_at,
+            last: None,
+        }
+    }
+
+    /// Returns the state for the present settings. New ones leave out the deadlines that have passed.
+    fn for_settings(self, resource: &Resource, now_ms: i64) -> Self {
+        let is_new = self.revision != resource.revision;
+        Self {
+            revision: resource.revision,
+            judged_until: self
+                .judged_until
+                .max(if is_new { now_ms - SETTLE_MS } else { i64::MIN }),
+            ..self
+        }
+    }
+
+    /// Returns the last deadline if it was missed, and has not recovered.
+    fn missed(&self) -> Option<i64> {
+        self.last
+            .filter(|last| last.result == Outcome::Missed)
+            .map(|last| last.deadline)
+    }
+}
+
+/// State of an expectation, as clients see it.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExpectationStatus {
+    /// Reason why it judges nothing.
+    stopped_reason: Option<String>,
+    /// Time in Unix milliseconds; `None` while it is stopped.
+    next_deadline: Option<i64>,
+    last: Option<Verdict>,
+}
+
+fn progress_key(resource: &Resource) -> Vec<u8> {
+    JobKey::of(resource).row(Consumer::Expectation, &[])
+}
+
+fn settings_of(resource: &Resource) -> Result<ExpectationSettings, Error> {
+    rows::decode(resource.settings.as_bytes())
+}
+
+fn stopped_reason(registry: &Registry, resource: &Resource) -> Option<String> {
+    filegrid_auth::stopped_reason(registry, &resource.into(), ExpectationSettings::SCOPES)
+}
+
+/// Expectations as a kind of job.
+struct ExpectationKind(LifecycleContext);
+
+impl JobKind for ExpectationKind {
+    const NAME: &'static str = "expectation";
+    const ROWS: &'static [Consumer] = &[Consumer::Expectation];
+    const READS_EVENTS: bool = true;
+
+    type Settings = Arc<Resource>;
+    type Request = ();
+    type Status = ();
+
+    fn keys(registry: &Registry) -> impl Iterator<Item = JobKey> {
+        let all = registry
+            .resources()
+            .filter(|resource| resource.kind == ResourceKind::Expectation);
+        all.map(|resource| JobKey::of(resource))
+    }
+
+    fn settings(registry: &Registry, key: JobKey) -> Option<Arc<Resource>> {
+        let resource = registry.resource(key.association, key.id)?;
+        let may_run =
+            resource.kind == ResourceKind::Expectation && stopped_reason(registry, resource).is_none();
+        may_run.then(|| Arc::clone(resource))
+    }
+
+    async fn run(
+        supervisor: &Supervisor<Self>,
+        job: &Arc<Job<Self>>,
+        resource: Arc<Resource>,
+    ) -> Result<(), Error> {
+        let slice = supervisor.time_slice(resource.association);
+        Judge::open(&supervisor.kind.0, &resource, slice)
+            .await?
+            .run(job)
+            .await
+    }
+}
+
+/// Expectations of the associations whose home node this is. Cheap to clone.
+#[derive(Clone)]
+pub struct Expectations(Arc<Supervisor<ExpectationKind>>);
+
+impl Expectations {
+    pub(crate) fn new(context: &LifecycleContext) -> Self {
+        Self(context.supervise(ExpectationKind(context.clone())))
+    }
+
+    pub(crate) async fn run(&self, stop: StopSignal) {
+        self.0.run(stop).await;
+    }
+
+    /// Returns the state of an expectation.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn status(&self, resource: &Resource) -> Result<ExpectationStatus, Error> {
+        let context = &self.0.kind.0;
+        let stored = rows::read(context.events.view().as_ref(), &progress_key(resource))?;
+        let progress = stored
+            .unwrap_or_else(|| Progress::new(resource))
+            .for_settings(resource, clock::now_ms());
+        let stopped_reason = stopped_reason(&context.registrar.current(), resource);
+        let next_deadline = settings_of(resource)?
+            .deadlines()?
+            .next_after(progress.judged_until);
+        Ok(ExpectationStatus {
+            next_deadline: next_deadline.filter(|_| stopped_reason.is_none()),
+            stopped_reason,
+            last: progress.last,
+        })
+    }
+}

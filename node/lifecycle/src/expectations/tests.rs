@@ -1,0 +1,271 @@
+//! Deadlines in virtual time, across crashes, lost rights and changes of the clocks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use filegrid_base::history::{Activity, ActivityKind, EventClient, SentFile};
+use filegrid_base::uring::run_simulated;
+use filegrid_common::registry::{RegistryCommand, ResourceChange};
+use filegrid_journal::sim::Random;
+use filegrid_store::EventStream;
+use filegrid_tree::{BinPolicy, Command, TreePath};
+use serde_json::{Value, json};
+use tokio::time::{advance, sleep};
+
+use super::*;
+use crate::simulation::fixture::{ASSOCIATION, Data, Node, resource, settle, skip_minutes, with_node};
+
+async fn create(node: &Node, settings: &Value) -> Resource {
+    let resource = resource(ResourceKind::Expectation, settings);
+    let command = RegistryCommand::CreateResource {
+        resource: resource.clone(),
+    };
+    node.submit(command).await;
+    resource
+}
+
+async fn upload(node: &Node, path: &str, bytes: &'static str) {
+    node.upload(path, &Bytes::from(bytes), None, BinPolicy::default())
+        .await;
+}
+
+/// Returns type and deadline of each event of the expectations.
+fn reports(node: &Node) -> Vec<String> {
+    let log = &node.lifecycle.context.events;
+    let page = log.read(
+        ASSOCIATION,
+        EventStream::Activities,
+        0,
+        usize::MAX,
+        |_, record| {
+            let activity = Activity::of(record)?;
+            let facts: Value = serde_json::from_str(activity.facts).unwrap_or_default();
+            let kind = activity.kind.name().strip_prefix("expectation.");
+            Some(kind.map(|kind| format!("{kind} {}", &facts["deadline"].as_str().unwrap()[5..16])))
+        },
+    );
+    page.unwrap().events.into_iter().flatten().collect()
+}
+
+fn time_of(text: &str) -> i64 {
+    text.parse::<jiff::Timestamp>().unwrap().as_millisecond()
+}
+
+#[test]
+fn late_files_are_missed_and_recover() {
+    with_node(async |node| {
+        let settings =
+            json!({"paths": ["/in/*.csv"], "schedule": "0 * * * *", "withinMinutes": 30, "minFiles": 2});
+        let expectation = create(node, &settings).await;
+        upload(node, "/in/early.csv", "1").await;
+        skip_minutes(40).await;
+        for (path, bytes) in [
+            ("/in/a.csv", "1"),
+            ("/in/empty.csv", ""),
+            ("/in/b.txt", "1"),
+            ("/in/c.tmp", "1"),
+        ] {
+            upload(node, path, bytes).await;
+        }
+        skip_minutes(20).await;
+        assert_eq!(reports(node), ["missed 01-15T09:00"]);
+        let status = serde_json::to_value(node.lifecycle.expectations.status(&expectation).unwrap()).unwrap();
+        assert_eq!(
+            (&status["last"]["files"], &status["nextDeadline"]),
+            (&json!(1), &json!(time_of("2027-01-15T10:00Z")))
+        );
+
+        let rename = |from, to| Command::Move {
+            moves: vec![(TreePath::from_walk(from), TreePath::from_walk(to))],
+            replace: false,
+        };
+        node.change(rename("/in/c.tmp", "/in/c.csv"), BinPolicy::default())
+            .await
+            .unwrap();
+        settle().await;
+        assert_eq!(reports(node)[1..], ["recovered 01-15T09:00"]);
+
+        // Files count that arrive with their directory.
+        skip_minutes(45).await;
+        upload(node, "/new/d.csv", "1").await;
+        upload(node, "/new/e.csv", "1").await;
+        node.change(rename("/in", "/old"), BinPolicy::default())
+            .await
+            .unwrap();
+        node.change(rename("/new", "/in"), BinPolicy::default())
+            .await
+            .unwrap();
+        skip_minutes(20).await;
+        assert_eq!(reports(node).len(), 2);
+    });
+}
+
+#[test]
+fn a_file_is_fetched_once_all_its_bytes_are() {
+    with_node(async |node| {
+        create(
+            node,
+            &json!({"schedule": "5 8 * * *", "on": "download", "minFiles": 2}),
+        )
+        .await;
+        let fetch = async |version, bytes| {
+            let (activity, mut records) = (
+                Activity::new(
+                    ActivityKind::FileDownloaded,
+                    clock::now_ms(),
+                    EventClient::SYSTEM,
+                    "",
+                ),
+                Vec::new(),
+            );
+            let file = Some(SentFile {
+                version,
+                size: 10,
+                bytes,
+                has_end: bytes != 6,
+            });
+            Activity {
+                path: "/out/a",
+                file,
+                ..activity
+            }
+            .encode(&mut records);
+            node.lifecycle
+                .context
+                .events
+                .write_activities(ASSOCIATION, records, Vec::new())
+                .await
+                .unwrap();
+        };
+        // The second file breaks off twice.
+        for (version, bytes) in [(1, 10), (1, 10), (2, 6), (2, 6)] {
+            fetch(version, bytes).await;
+        }
+        skip_minutes(6).await;
+        assert_eq!(reports(node), ["missed 01-15T08:05"]);
+        fetch(2, 4).await;
+        settle().await;
+        assert_eq!(reports(node)[1..], ["recovered 01-15T08:05"]);
+    });
+}
+
+#[test]
+fn deadlines_of_a_disabled_expectation_do_not_count() {
+    with_node(async |node| {
+        let id = create(node, &json!({"schedule": "30 * * * *"})).await.id;
+        for enabled in [false, true] {
+            let change = ResourceChange {
+                enabled: Some(enabled),
+                ..ResourceChange::default()
+            };
+            let association = ASSOCIATION;
+            node.submit(RegistryCommand::UpdateResource {
+                association,
+                id,
+                change,
+            })
+            .await;
+            skip_minutes(60).await;
+        }
+        assert_eq!(reports(node), ["missed 01-15T09:30"]);
+    });
+}
+
+/// Runs a node for four days. It crashes and loses its right at random, mostly around a deadline.
+fn suffer(seed: u64, begin: &str, arrivals: &[&str]) -> Vec<String> {
+    let (mut data, mut random) = (Data::new(seed, true), Random::new(seed));
+    let (mut now_ms, mut arrivals) = (
+        time_of(begin),
+        arrivals.iter().map(|time| time_of(time)).peekable(),
+    );
+    let end_ms = now_ms + 4 * 86_400_000;
+    for start in 1.. {
+        let live = async {
+            let node = Node::start(&mut data, start).await;
+            if start == 1 {
+                create(
+                    &node,
+                    &json!({"schedule": "30 2 * * *", "timeZone": "Europe/Berlin", "withinMinutes": 600}),
+                )
+                .await;
+            }
+            if arrivals.next_if(|time_ms| *time_ms <= clock::now_ms()).is_some() {
+                upload(&node, &format!("/{start}"), "1").await;
+            }
+            if clock::now_ms() >= end_ms {
+                settle().await;
+                return Err(reports(&node));
+            }
+            let expectation = node
+                .lifecycle
+                .context
+                .registrar
+                .current()
+                .resources()
+                .next()
+                .cloned()
+                .unwrap();
+            let next_ms = settings_of(&expectation)
+                .unwrap()
+                .deadlines()
+                .unwrap()
+                .next_after(clock::now_ms())
+                .unwrap();
+            let stop_ms = arrivals.peek().map_or(end_ms, |time_ms| *time_ms).min(end_ms);
+            let is_cut_off = random.one_in(4);
+            if next_ms < stop_ms && !random.one_in(3) {
+                node.set_cut_off(is_cut_off).await;
+                advance(Duration::from_millis(
+                    (next_ms + SETTLE_MS - clock::now_ms()).unsigned_abs(),
+                ))
+                .await;
+                // The crash comes before, during or after the write of the result.
+                for _ in 0..random.below(40) {
+                    tokio::task::yield_now().await;
+                }
+                sleep(Duration::from_millis(random.below(3))).await;
+                return Ok(clock::now_ms());
+            }
+            Ok(stop_ms.min(clock::now_ms() + i64::try_from(random.below(30 * 3_600_000)).unwrap()))
+        };
+        match run_simulated(now_ms, live) {
+            Ok(time_ms) => now_ms = time_ms,
+            Err(reports) => return reports,
+        }
+        data.crash(&mut random);
+    }
+    unreachable!()
+}
+
+#[test]
+fn each_deadline_is_judged_once_when_the_clocks_go_forward() {
+    // 02:30 does not exist on March 28, and becomes 03:00.
+    let expected = [
+        "missed 03-27T01:30",
+        "missed 03-28T01:00",
+        "recovered 03-28T01:00",
+        "missed 03-30T00:30",
+    ];
+    for seed in 0..8 {
+        let arrivals = ["2027-03-28T05:00Z", "2027-03-28T20:00Z"];
+        assert_eq!(
+            suffer(seed, "2027-03-26T12:00Z", &arrivals),
+            expected,
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn each_deadline_is_judged_once_when_the_clocks_go_back() {
+    // 02:30 comes twice on October 31.
+    let expected = [
+        "missed 10-30T00:30",
+        "missed 10-31T00:30",
+        "missed 11-01T01:30",
+        "missed 11-02T01:30",
+    ];
+    for seed in 0..8 {
+        assert_eq!(suffer(seed, "2027-10-29T12:00Z", &[]), expected, "seed {seed}");
+    }
+}

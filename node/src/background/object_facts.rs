@@ -1,0 +1,196 @@
+//! Objects of the registry as the history shows them.
+//!
+//! Each kind lists its fields, so that a new one stays hidden until somebody has decided that it is no secret.
+
+use filegrid_common::registry::{FIRST_OPERATOR, Limits, Resource, Row, SshKey, Webhook};
+use serde_json::{Map, Value, json};
+
+/// Object as the history shows it.
+struct Shown {
+    kind: &'static str,
+    id: String,
+    fields: Value,
+    /// Fields of which only a change is reported.
+    secrets: Value,
+}
+
+fn with_limits(mut fields: Value, limits: &Limits) -> Value {
+    let limits = json!({
+        "maxBytes": limits.max_bytes,
+        "maxFiles": limits.max_files,
+        "maxSessions": limits.max_sessions,
+        "allowedNetworks": limits.allowed_networks,
+        "uploadBytesPerSecond": limits.upload_bytes_per_second,
+        "downloadBytesPerSecond": limits.download_bytes_per_second,
+    });
+    if let (Some(fields), Value::Object(limits)) = (fields.as_object_mut(), limits) {
+        fields.extend(limits);
+    }
+    fields
+}
+
+fn of_webhook(row: &Webhook) -> Shown {
+    // Path, query and user of a URL may be a token.
+    let receiver = row.url.split_once("://").map(|(_, rest)| {
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        authority.rsplit('@').next().unwrap_or_default()
+    });
+    Shown {
+        kind: "webhook",
+        id: row.id.to_string(),
+        fields: json!({
+            "receiver": receiver.unwrap_or(&row.url),
+            "description": row.description,
+            "types": row.types,
+            "paths": row.paths,
+            "exclude": row.exclude,
+            "ordered": row.ordered,
+            "checksum": row.checksum,
+            "links": !row.link_url.is_empty(),
+            "format": row.format,
+            "digestSeconds": row.digest_seconds,
+            "enabled": row.enabled,
+            "disabledReason": row.disabled_reason,
+            "root": row.root,
+            "createdBy": row.created_by,
+        }),
+        secrets: json!({"url": row.url, "secret": row.secrets.first().map(|secret| &secret.sealed)}),
+    }
+}
+
+fn of_resource(row: &Resource) -> Shown {
+    let mut fields: Map<String, Value> = serde_json::from_str(&row.settings).unwrap_or_default();
+    let common = [
+        ("enabled", json!(row.enabled)),
+        ("disabledReason", json!(row.disabled_reason)),
+        ("root", json!(row.root)),
+        ("createdBy", json!(row.created_by)),
+    ];
+    fields.extend(common.map(|(name, value)| (name.to_owned(), value)));
+    Shown {
+        kind: row.kind.name().split(' ').next().unwrap_or_default(),
+        id: row.id.to_string(),
+        fields: fields.into(),
+        secrets: json!({"credentials": Some(&row.sealed).filter(|sealed| !sealed.is_empty())}),
+    }
+}
+
+fn shown(row: &Row) -> Option<Shown> {
+    let (kind, id, fields, secrets) = match row {
+        Row::Association(row) => {
+            let fields = json!({
+                "name": row.name,
+                "enabled": row.enabled,
+                "handle": row.handle,
+                "bareNames": row.bare_names,
+                "corsOrigins": row.cors_origins,
+                "binDays": row.bin_days,
+                "keepReplaced": row.keep_replaced,
+                "sharing": !row.forbids_sharing,
+                "historyDays": row.history_days,
+                "historyMaxBytes": row.history_max_bytes,
+            });
+            (
+                "association",
+                row.key.to_string(),
+                with_limits(fields, &row.limits),
+                Value::Null,
+            )
+        }
+        Row::User(row) => {
+            let fields = json!({
+                "scopes": row.scopes,
+                "root": row.root,
+                "description": row.description,
+                "enabled": row.enabled,
+                "expiresAt": row.expires_at,
+            });
+            (
+                "user",
+                row.access_key.clone(),
+                fields,
+                json!({"secretKey": row.secret_hash}),
+            )
+        }
+        Row::Account(row) => {
+            let keys = row.rsa_key.iter().flat_map(|keys| keys.lines());
+            let keys: Vec<_> = keys
+                .filter_map(|line| SshKey::parse(line).ok())
+                .map(|key| key.fingerprint())
+                .collect();
+            let fields = json!({
+                "username": row.username,
+                "access": row.access,
+                "root": row.chroot,
+                "publicKeys": keys,
+                "description": row.description,
+                "enabled": row.enabled,
+                "publishUnconfirmed": row.publish_unconfirmed,
+            });
+            (
+                "account",
+                row.id.to_string(),
+                with_limits(fields, &row.limits),
+                json!({"password": row.password_hash}),
+            )
+        }
+        Row::Webhook(row) => return Some(of_webhook(row)),
+        Row::Resource(row) => return Some(of_resource(row)),
+        Row::Operator(hash) => (
+            "operator",
+            FIRST_OPERATOR.to_owned(),
+            Value::Null,
+            json!({"token": hash}),
+        ),
+        Row::NamedOperator(row) => (
+            "operator",
+            row.name.clone(),
+            Value::Null,
+            json!({"token": row.token_sha256}),
+        ),
+        _ => return None,
+    };
+    Some(Shown {
+        kind,
+        id,
+        fields,
+        secrets,
+    })
+}
+
+/// Returns the fields of an object whose values the other version lacks; all of them without one.
+fn differing(own: &Value, other: Option<&Value>) -> Map<String, Value> {
+    let fields = own.as_object().into_iter().flatten();
+    let differs = |(name, value): &(&String, &Value)| match other {
+        Some(other) => other.get(name).unwrap_or(&Value::Null) != *value,
+        None => !value.is_null(),
+    };
+    fields
+        .filter(differs)
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Returns the facts of the event for an object before and after a change.
+pub(super) fn facts_of(old: Option<&Row>, new: Option<&Row>) -> Value {
+    let (old, new) = (old.and_then(shown), new.and_then(shown));
+    let (old, new) = (old.as_ref(), new.as_ref());
+    let values = |own: Option<&Shown>, other: Option<&Shown>| {
+        own.map(|own| differing(&own.fields, other.map(|other| &other.fields)))
+    };
+    let secrets = new.map(|new| differing(&new.secrets, old.map(|old| &old.secrets)));
+    let name = new.or(old).and_then(|object| {
+        object
+            .fields
+            .get("username")
+            .or_else(|| object.fields.get("name"))
+    });
+    json!({
+        "kind": new.or(old).map(|object| object.kind),
+        "id": new.or(old).map(|object| &object.id),
+        "name": name,
+        "old": values(old, new),
+        "new": values(new, old),
+        "secrets": secrets.iter().flat_map(Map::keys).collect::<Vec<_>>(),
+    })
+}

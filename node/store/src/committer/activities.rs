@@ -1,0 +1,74 @@
+//! Numbers activities, and appends them to the tail of their stream.
+
+use filegrid_base::history::{Record, split_records};
+use filegrid_tree::AssociationId;
+use futures::channel::oneshot;
+
+use super::Committer;
+use super::consumer_rows::ConsumerRow;
+use crate::history::chunk::{Chunk, Span};
+use crate::history::stream::StreamId;
+use crate::{EventStream, StoreError};
+
+impl Committer {
+    /// Stores activities in one batch with rows of consumers. Returns when they are durable and applied.
+    ///
+    /// # Errors
+    ///
+    /// If the log is full or fenced, or the association moves.
+    pub(crate) async fn write_activities(
+        &self,
+        association: AssociationId,
+        records: &[u8],
+        rows: &[ConsumerRow],
+    ) -> Result<(), StoreError> {
+        let applied = self.when_ready(|| self.append_activities(association, records, rows));
+        applied.await?.await.map_err(|_| StoreError::Fenced)?;
+        self.event_state.borrow_mut().grown.insert(association);
+        self.event_signal.notify(association);
+        Ok(())
+    }
+
+    fn append_activities(
+        &self,
+        association: AssociationId,
+        records: &[u8],
+        rows: &[ConsumerRow],
+    ) -> Result<oneshot::Receiver<()>, StoreError> {
+        let stream = StreamId(association, EventStream::Activities);
+        let known = self
+            .event_state
+            .borrow()
+            .last_activities
+            .get(&association)
+            .copied();
+        let (last, peak_ms) = match known {
+            Some(known) => known,
+            None => {
+                let view = self.rows.snapshot();
+                (stream.last(view.as_ref())?, Span::peak_of(view.as_ref(), stream)?)
+            }
+        };
+        let (mut rows, mut chunk) = (rows.to_vec(), Chunk::new(last + 1, peak_ms));
+        let mut records = split_records(records).peekable();
+        while let Some(bytes) = records.next() {
+            let invalid = || StoreError::Bug("cannot store an activity: its record is invalid".to_owned());
+            chunk.push(Record::decode(bytes).ok_or_else(invalid)?.time_ms, |out| {
+                out.extend_from_slice(bytes)
+            });
+            if chunk.is_full() || records.peek().is_none() {
+                let (key, value) = chunk.tail_row(stream);
+                rows.push((key, Some(value)));
+                chunk = Chunk::new(chunk.span.last + 1, chunk.span.peak_ms);
+            }
+        }
+        rows.push((stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec())));
+        let applied = self.append_consumer_rows(&rows)?;
+        let end = (chunk.span.last, chunk.span.peak_ms);
+        self.event_state
+            .borrow_mut()
+            .last_activities
+            .insert(association, end);
+        Ok(applied)
+    }
+}
