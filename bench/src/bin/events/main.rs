@@ -3,12 +3,13 @@
 //! Run `cargo build --profile dist -p filegrid -p filegrid-bench`, then `target/dist/events`, as root for
 //! published results. It takes about three minutes.
 //!
-//! `target/dist/events --mirrors` measures mirrors instead, and `--scaling` pages and purges.
+//! `target/dist/events --mirrors` measures mirrors instead, `--scaling` pages and purges, and `--history` searches.
 //!
 //! The node, its clients and the receivers of the webhooks share the machine. Each measurement has a new node with an
 //! empty directory.
 
 mod cost;
+mod history;
 mod latency;
 #[allow(dead_code, reason = "`compare` uses the rest")]
 #[path = "../compare/machine.rs"]
@@ -49,6 +50,9 @@ struct Options {
     /// Measure how the CPU time of pages, previews and purges grows with the number of entries
     #[arg(long, conflicts_with = "mirrors")]
     scaling: bool,
+    /// Measure a history with this number of events
+    #[arg(long, num_args = 0..=1, default_missing_value = "10000000", conflicts_with_all = ["mirrors", "scaling"])]
+    history: Option<usize>,
     /// Smaller number of entries for --scaling; the other one is ten times as large
     #[arg(long, default_value_t = 10_000)]
     entries: usize,
@@ -89,6 +93,8 @@ fn main() -> Result<(), String> {
     let mut excessive = Vec::new();
     let tables = if options.mirrors {
         vec![mirrors::measure(&environment, options.rounds)?]
+    } else if let Some(events) = options.history {
+        vec![history::measure(&environment, events)?]
     } else if options.scaling {
         let table;
         (table, excessive) = scaling::measure(&environment, options.rounds, options.entries)?;

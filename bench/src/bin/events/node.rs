@@ -10,7 +10,7 @@ use filegrid_common::log_filter::LOG_FILTER;
 use loadtest::rest::{Keys, Token};
 use serde_json::{Value, json};
 
-use crate::principal::{Principal, text};
+use crate::principal::{ApiClient, Principal, text};
 use crate::print_progress;
 use crate::process::Process;
 
@@ -58,7 +58,7 @@ pub(crate) struct Node {
     operator_token: String,
     process: Process,
     /// Declared after the process, because fields are dropped in this order.
-    _directory: TemporaryDirectory,
+    directory: TemporaryDirectory,
 }
 
 impl Node {
@@ -123,8 +123,13 @@ impl Node {
             keys,
             operator_token,
             process,
-            _directory: directory,
+            directory,
         })
+    }
+
+    /// Returns the directory of its data.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
     }
 
     /// Returns the process ID.
@@ -139,19 +144,32 @@ impl Node {
 
     /// Creates an association, and logs in as an API user of it.
     pub(crate) async fn create_association(&self, name: &str) -> Result<Principal, String> {
-        let operator = Principal::new(self.admin, Token::fixed(&self.operator_token))?;
-        let mut client = operator.client();
-        let path = "/admin/associations";
-        let created = client.request("POST", path, &json!({"Name": name})).await?;
-        let association = text(&created, "associationKey")?;
-        let path = format!("{path}/{association}/users");
-        let user = json!({"Scopes": "file.create file.list webhook.manage", "Root": "/"});
-        let created = client.request("POST", &path, &user).await?;
+        let created = self
+            .operator()?
+            .request("POST", "/admin/associations", &json!({"Name": name}))
+            .await?;
+        Ok(self.create_user_in(text(&created, "associationKey")?).await?.1)
+    }
+
+    /// Creates an API user of the first association, and logs in. Also returns its name.
+    pub(crate) async fn create_user(&self) -> Result<(String, Principal), String> {
+        self.create_user_in(self.keys.association.clone()).await
+    }
+
+    async fn create_user_in(&self, association: String) -> Result<(String, Principal), String> {
+        let path = format!("/admin/associations/{association}/users");
+        let user = json!({"Scopes": "file.create file.read file.list webhook.manage", "Root": "/"});
+        let created = self.operator()?.request("POST", &path, &user).await?;
         let keys = Keys {
             association,
             access: text(&created, "accessKey")?,
             secret: text(&created, "secretKey")?,
         };
-        Principal::log_in(self.http, &keys).await
+        let user = Principal::log_in(self.http, &keys).await?;
+        Ok((keys.access, user))
+    }
+
+    fn operator(&self) -> Result<ApiClient, String> {
+        Ok(Principal::new(self.admin, Token::fixed(&self.operator_token))?.client())
     }
 }

@@ -192,13 +192,22 @@ impl ApiClient {
 
     /// Uploads files of one byte in one request, each with its directory and name.
     pub(crate) async fn upload_bytes(&mut self, files: &[(String, String)]) -> Result<(), String> {
+        self.upload(files, |_| "x".to_owned()).await
+    }
+
+    /// Works like [`ApiClient::upload_bytes`], with a content for the index of each file.
+    pub(crate) async fn upload(
+        &mut self,
+        files: &[(String, String)],
+        content: impl Fn(usize) -> String,
+    ) -> Result<(), String> {
         let part = |field: &str, content: &str| {
             format!("--b0\r\nContent-Disposition: form-data; name={field}\r\n\r\n{content}\r\n")
         };
         let (mut meta, mut parts) = (Vec::new(), String::new());
         for (number, (directory, name)) in files.iter().enumerate() {
             meta.push(json!({"field": format!("f{number}"), "path": directory}));
-            parts += &part(&format!("\"f{number}\"; filename=\"{name}\""), "x");
+            parts += &part(&format!("\"f{number}\"; filename=\"{name}\""), &content(number));
         }
         let body = part("\"meta\"", &json!({"files": meta}).to_string()) + &parts + "--b0--\r\n";
         let fields = "Content-Type: multipart/form-data; boundary=b0\r\n";
