@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use filegrid_common::clock::now_ms;
@@ -68,6 +68,8 @@ pub(super) struct Done {
 pub(super) struct Load {
     pub customers: Vec<Customer>,
     pub is_over: AtomicBool,
+    /// Host of the present fault, or 0.
+    pub failing_host: AtomicU8,
     last_value: AtomicU64,
     scratch: PathBuf,
 }
@@ -101,6 +103,7 @@ impl Load {
         Self {
             customers,
             is_over: false.into(),
+            failing_host: 0.into(),
             last_value: 0.into(),
             scratch: scratch.to_owned(),
         }
@@ -172,7 +175,9 @@ impl Load {
                         .collect(),
                 );
             }
-            if outcome == Some(true) && !matches!(protocol, Rest | Dav) {
+            // A node that fails loses the logins that it has not sent to their home, and no gap reports that.
+            let is_failing = self.failing_host.load(Ordering::Relaxed) == host;
+            if outcome == Some(true) && !matches!(protocol, Rest | Dav) && !is_failing {
                 let name = customer.logins[usize::from(is_upload)].as_str();
                 note(vec![
                     ("/type", "login.succeeded".into()),

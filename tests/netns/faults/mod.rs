@@ -268,8 +268,11 @@ impl Trial<'_> {
         if has_moves {
             self.swap_homes();
         }
+        let host = self.site.machines[index].host;
+        self.load.failing_host.store(host, Ordering::Relaxed);
         self.cause(fault, index);
         self.settle();
+        self.load.failing_host.store(0, Ordering::Relaxed);
         let answers = self
             .load
             .customers
