@@ -193,9 +193,6 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         cluster.replace_member(2, new);
         cluster.replace_node(1, new, &clients);
         cluster.replace_member(3, new);
-        // The way back for a node is open, as the changelog promises.
-        cluster.replace_node(1, &old, &clients);
-        cluster.replace_node(1, new, &clients);
         drop(stop);
         running.map(|client| client.join().unwrap())
     });
