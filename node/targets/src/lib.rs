@@ -19,6 +19,7 @@ mod bucket;
 mod error;
 mod filesystem;
 mod open_target;
+mod partner;
 mod place;
 mod read_only;
 mod reader;
@@ -48,6 +49,7 @@ use self::open_target::OpenContext;
 
 pub use self::error::TargetError;
 pub use self::open_target::OpenTarget;
+pub use self::partner::{ByteStream, Partner, PartnerError, PartnerFile, PartnerListing, PartnerWrite};
 pub use self::place::ObjectPlace;
 pub use self::reader::{FileAccess, TargetReader};
 pub use self::settings::{

@@ -60,6 +60,12 @@ pub(crate) const HISTORY_DEFAULT_BYTES: u64 = 10 << 30;
 pub(crate) const AUDIT_ENTRIES_MAX_COUNT: usize = 5000;
 /// Expectations of an association: part of the wire contract.
 pub(crate) const EXPECTATIONS_MAX_COUNT: usize = 100;
+/// Flows of an association: part of the wire contract.
+pub(crate) const FLOWS_MAX_COUNT: usize = 100;
+/// Targets and keys that a flow uses.
+pub(crate) const FLOW_USES_MAX_COUNT: usize = 64;
+/// OpenPGP keys of an association: part of the wire contract.
+pub(crate) const PGP_KEYS_MAX_COUNT: usize = 100;
 /// API users of an association, which are in memory too.
 pub(crate) const USERS_MAX_COUNT: usize = 10_000;
 /// Webhooks of an association: part of the wire contract.
@@ -85,7 +91,7 @@ pub const WEBHOOK_SECRETS_MAX_COUNT: usize = 16;
 /// Longest encrypted secret: 64 bytes take some 130 as text.
 pub(crate) const WEBHOOK_SECRET_MAX_BYTES: usize = 512;
 /// Storage targets of an association: part of the wire contract. The operator may have as many.
-pub(crate) const TARGETS_MAX_COUNT: usize = 20;
+pub(crate) const TARGETS_MAX_COUNT: usize = 100;
 /// Mirrors of an association: part of the wire contract.
 pub(crate) const MIRRORS_MAX_COUNT: usize = 100;
 /// Retention rules of an association: part of the wire contract.

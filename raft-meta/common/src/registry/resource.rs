@@ -1,4 +1,4 @@
-//! Resources: storage targets, mirrors, retention rules, share links and expectations.
+//! Resources: storage targets, mirrors, retention rules, share links, expectations, flows and keys.
 //!
 //! The registry stores the settings as text, which only nodes interpret.
 
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::limits::{
-    EXPECTATIONS_MAX_COUNT, MIRRORS_MAX_COUNT, RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT,
-    SHARES_MAX_COUNT, TARGETS_MAX_COUNT,
+    EXPECTATIONS_MAX_COUNT, FLOW_USES_MAX_COUNT, FLOWS_MAX_COUNT, MIRRORS_MAX_COUNT, PGP_KEYS_MAX_COUNT,
+    RESOURCE_USES_MAX_COUNT, RETENTION_RULES_MAX_COUNT, SHARES_MAX_COUNT, TARGETS_MAX_COUNT,
 };
 
 /// Kind of a resource.
@@ -25,10 +25,14 @@ pub enum ResourceKind {
     Share,
     /// Files that must arrive, or be fetched, by a deadline.
     Expectation,
+    /// Moves each file from one place to another, through steps.
+    Flow,
+    /// OpenPGP key for the steps of flows.
+    Key,
 }
 
 impl ResourceKind {
-    /// Returns the name, the maximum number in an association, and the maximum number of used targets.
+    /// Returns the name, the maximum number in an association, and the maximum number of used resources.
     fn rules(self) -> (&'static str, usize, usize) {
         match self {
             // Targets that need each other could never be deleted.
@@ -41,6 +45,8 @@ impl ResourceKind {
             ),
             Self::Share => ("share link", SHARES_MAX_COUNT, 0),
             Self::Expectation => ("expectation", EXPECTATIONS_MAX_COUNT, 0),
+            Self::Flow => ("flow", FLOWS_MAX_COUNT, FLOW_USES_MAX_COUNT),
+            Self::Key => ("key", PGP_KEYS_MAX_COUNT, 0),
         }
     }
 
@@ -56,7 +62,7 @@ impl ResourceKind {
         self.rules().1
     }
 
-    /// Returns the number of targets that such a resource may use.
+    /// Returns the number of targets and keys that such a resource may use.
     pub(super) fn uses_max_count(self) -> usize {
         self.rules().2
     }
@@ -77,7 +83,7 @@ pub struct Resource {
     pub settings: String,
     /// Credentials as JSON, encrypted with the secrets key of the nodes; empty if there are none.
     pub sealed: String,
-    /// Targets that it needs. They cannot be deleted while it exists.
+    /// Targets and keys that it needs. They cannot be deleted while it exists.
     pub uses: Vec<Uuid>,
     /// False stops it.
     pub enabled: bool,

@@ -44,9 +44,13 @@ pub enum Scope {
     HistoryRead,
     /// Manage expectations.
     ExpectationManage,
+    /// Manage flows.
+    FlowManage,
+    /// Manage OpenPGP keys.
+    KeyManage,
 }
 
-const NAMES: [(Scope, &str); 20] = [
+const NAMES: [(Scope, &str); 22] = [
     (Scope::FileCreate, "file.create"),
     (Scope::FileRead, "file.read"),
     (Scope::FileList, "file.list"),
@@ -67,6 +71,8 @@ const NAMES: [(Scope, &str); 20] = [
     (Scope::ShareManage, "share.manage"),
     (Scope::HistoryRead, "history.read"),
     (Scope::ExpectationManage, "expectation.manage"),
+    (Scope::FlowManage, "flow.manage"),
+    (Scope::KeyManage, "key.manage"),
 ];
 
 const _: () = assert!(NAMES.len() <= u32::BITS as usize);

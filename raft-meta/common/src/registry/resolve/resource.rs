@@ -110,7 +110,7 @@ impl Registry {
             .ok_or_else(|| RegistryError::NotFound(format!("the resource {id}")))
     }
 
-    /// Checks that all these targets exist, and that the association may use them.
+    /// Checks that all these targets and keys exist, and that the association may use them.
     fn check_uses<'u>(
         &self,
         association: AssociationId,
@@ -118,7 +118,7 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let is_missing = |id: &&Uuid| {
             let used = self.usable_resource(association, **id);
-            used.is_none_or(|used| used.kind != ResourceKind::Target)
+            used.is_none_or(|used| !matches!(used.kind, ResourceKind::Target | ResourceKind::Key))
         };
         match uses.find(is_missing) {
             Some(id) => Err(RegistryError::invalid(

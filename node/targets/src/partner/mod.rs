@@ -1,0 +1,127 @@
+//! Files at a target as a partner sees them, for flows.
+//!
+//! Unlike the objects of mirrors, these files keep their names, get no modification time, and their directories are
+//! never removed. No request is repeated: only the caller knows if a repetition could deliver a file twice.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+
+use crate::{OpenTarget, TargetError};
+
+/// Content of a file, in order.
+pub type ByteStream = BoxStream<'static, Result<Bytes, PartnerError>>;
+
+/// Operations on the files of a target.
+///
+/// Paths begin at the directory of the target and have no slash there. The empty path is that directory.
+#[async_trait]
+pub trait Partner: Send + Sync {
+    /// Returns true if a write is atomic and can have metadata. Such a target cannot rename atomically.
+    fn is_object_store(&self) -> bool;
+
+    /// Lists the files below a directory, at any depth and in any order.
+    ///
+    /// # Errors
+    ///
+    /// If any part of the listing fails, or if it has more than `max_entries` files and directories.
+    async fn list(&self, directory: &str, max_entries: usize) -> Result<PartnerListing, PartnerError>;
+
+    /// Returns the properties of a file, equal to those in a listing while the file does not change.
+    ///
+    /// # Errors
+    ///
+    /// [`PartnerError::Missing`] only if the server has shown that the file does not exist.
+    async fn stat(&self, path: &str) -> Result<PartnerFile, PartnerError>;
+
+    /// Returns true if a directory exists. That is always so in an object store.
+    async fn has_directory(&self, path: &str) -> Result<bool, PartnerError>;
+
+    /// Reads a whole file.
+    async fn read(&self, path: &str) -> Result<ByteStream, PartnerError>;
+
+    /// Creates a directory and its parents, unless they exist.
+    async fn create_directories(&self, path: &str) -> Result<(), PartnerError>;
+
+    /// Writes a whole file, whose directory must exist, and makes it as durable as the server can.
+    async fn write(&self, write: PartnerWrite<'_>) -> Result<(), PartnerError>;
+
+    /// Renames a file. The new directory must exist. An object store copies, and then deletes.
+    ///
+    /// # Errors
+    ///
+    /// [`PartnerError::Exists`] if `to` exists and `may_replace` is false.
+    async fn rename(&self, from: &str, to: &str, may_replace: bool) -> Result<(), PartnerError>;
+
+    /// Deletes a file.
+    async fn remove(&self, path: &str) -> Result<(), PartnerError>;
+}
+
+/// Result of [`Partner::list`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartnerListing {
+    /// Files with their paths below the listed directory.
+    pub files: Vec<(String, PartnerFile)>,
+    /// Entries that cannot be part of a path, such as a name with a slash. They are only for messages.
+    pub invalid_names: Vec<String>,
+}
+
+/// Properties of a file at a target.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartnerFile {
+    /// Length in bytes.
+    pub size: u64,
+    /// Modification time in Unix milliseconds, as exact as the server reports it.
+    pub modified_at: i64,
+    /// Entity tag of an object.
+    pub tag: Option<String>,
+    /// [`PartnerWrite::job`] of an object. Listings do not have it.
+    pub job: Option<String>,
+}
+
+/// A file for [`Partner::write`].
+pub struct PartnerWrite<'a> {
+    /// Path of the file.
+    pub path: &'a str,
+    /// Length of the content in bytes.
+    pub size: u64,
+    /// Content. After an error in it, an object store has no new object.
+    pub content: ByteStream,
+    /// ID of the job, which an object store keeps as metadata.
+    pub job: &'a str,
+    /// False makes an existing file [`PartnerError::Exists`], where the server can check that.
+    pub may_replace: bool,
+}
+
+/// Failure of an operation on the files of a target.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PartnerError {
+    /// The file or directory does not exist.
+    #[error("the file or its directory does not exist")]
+    Missing,
+    /// The file exists already.
+    #[error("the file exists")]
+    Exists,
+    /// The server has refused the credentials, or has another host key or certificate than the pinned one.
+    #[error("{0}")]
+    Login(String),
+    /// The request was not sent, or the server has refused it. It has created, replaced or renamed no file.
+    #[error(transparent)]
+    NotDone(TargetError),
+    /// Another failure. The request may have had its effect, or a part of it.
+    #[error(transparent)]
+    Failed(TargetError),
+}
+
+impl OpenTarget {
+    /// Returns the files of the target.
+    ///
+    /// # Errors
+    ///
+    /// If the node is passive.
+    pub fn partner(&self) -> Result<Arc<dyn Partner>, TargetError> {
+        Err(TargetError::unsupported())
+    }
+}
