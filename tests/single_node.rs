@@ -5,6 +5,7 @@
 
 mod dav;
 mod events;
+mod flows;
 mod ftp;
 mod https;
 mod limits;

@@ -68,7 +68,7 @@ pub use self::locks::{AssociationLocks, Lock, LockedUse, forget_locks, lock_id};
 pub use self::name_pattern::Pattern;
 pub use self::prepared::{DownloadRequest, PreparedDownload};
 pub(crate) use self::quota::LimitedSource;
-pub use self::quota::{UploadRoom, UserSpace, check_file_length};
+pub use self::quota::{UploadRoom, UserSpace, check_file_length, with_limits};
 pub use self::read_ahead::{Ahead, copy, first_bytes};
 pub use self::receive_file::{ReceivedFile, Source, StoredFile, content_of_extents};
 pub use self::send_file::Sink;

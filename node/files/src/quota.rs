@@ -267,7 +267,8 @@ impl UsedQuota {
 /// Adds the quotas and the bin that a user has at this moment to the source of a change.
 ///
 /// `account` is the ID of the account, or `None` for an API user.
-pub(crate) fn with_limits(
+#[must_use]
+pub fn with_limits(
     source: ChangeSource,
     registry: &RegistryCache,
     association: AssociationId,

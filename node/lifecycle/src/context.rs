@@ -7,6 +7,7 @@ use filegrid_auth::RegistryWriter;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_jobs::{JobKind, Supervisor};
+use filegrid_steps::StepRunner;
 use filegrid_store::{EventLog, StoreClient, StoreError, log_of};
 use filegrid_targets::Targets;
 use filegrid_tree::{AssociationId, TreePath};
@@ -24,6 +25,8 @@ pub struct LifecycleContext {
     pub client: StoreClient,
     /// Storage targets.
     pub targets: Arc<Targets>,
+    /// Runs the steps of flows.
+    pub steps: Arc<StepRunner>,
     /// Running work that depends on them.
     pub(crate) work: Arc<TargetWork>,
     /// Client of the metadata cluster.

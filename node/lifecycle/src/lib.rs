@@ -1,4 +1,4 @@
-//! Jobs on the files of associations: mirrors, retention, recalls, recovery and expectations.
+//! Jobs on the files of associations: mirrors, retention, recalls, recovery, expectations and flows.
 //!
 //! Each is a kind of job, and all run on one thread. It must not know the protocols of clients.
 //!
@@ -9,7 +9,8 @@
 //! | `recalls` | brings back the content of files that is only at a target |
 //! | `recovery` | finds lost files at targets; backups of a single node's cluster |
 //! | `expectations` | reports files that do not arrive by their deadline |
-//! | `context` | state that all jobs share |
+//! | `flows` | fetches, converts and delivers files |
+//! | `context`, `cron` | state that all jobs share; schedules |
 //! | `upload`, `part_upload` | uploads of files to targets |
 //! | `object_key`, `object_info` | names and metadata of objects |
 //! | `holders`, `target_work`, `target_change` | files and work that need an object or a target; changes of targets |
@@ -17,7 +18,9 @@
 //! | `simulation` | a node with failing targets, in virtual time |
 
 mod context;
+mod cron;
 pub mod expectations;
+pub mod flows;
 mod history;
 mod holders;
 pub mod mirrors;
@@ -43,6 +46,7 @@ use filegrid_base::stop_signal::StopSignal;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_jobs::JobThread;
 use filegrid_jobs::rows::keys_between;
+use filegrid_steps::StepRunner;
 use filegrid_store::{Consumer, Shared};
 use filegrid_targets::{TargetReader, Targets};
 use filegrid_tree::AssociationId;
@@ -50,6 +54,7 @@ use tokio::sync::mpsc;
 
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
+use crate::flows::Flows;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
@@ -68,6 +73,8 @@ pub struct Lifecycle {
     pub retention: RetentionEngine,
     /// Expectations.
     pub expectations: Expectations,
+    /// Flows.
+    pub flows: Flows,
     /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
     pub thread: JobThread,
 }
@@ -103,10 +110,11 @@ impl Lifecycle {
         shared: &Shared,
         registrar: &Arc<RegistryWriter>,
         targets: &Arc<Targets>,
+        steps: &Arc<StepRunner>,
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
     ) -> Result<Arc<Self>, String> {
-        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, cluster, health);
+        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, steps, cluster, health);
         let thread = JobThread::start("lifecycle", run)?;
         targets.set_runtime(thread.runtime().clone());
         Ok(Arc::new(Self {
@@ -114,6 +122,7 @@ impl Lifecycle {
             mirrors: jobs.mirrors,
             retention: jobs.retention,
             expectations: jobs.expectations,
+            flows: jobs.flows,
             thread,
         }))
     }
@@ -125,6 +134,7 @@ struct LifecycleJobs {
     mirrors: Mirrors,
     retention: RetentionEngine,
     expectations: Expectations,
+    flows: Flows,
 }
 
 impl LifecycleJobs {
@@ -133,6 +143,7 @@ impl LifecycleJobs {
         shared: &Shared,
         registrar: &Arc<RegistryWriter>,
         targets: &Arc<Targets>,
+        steps: &Arc<StepRunner>,
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
     ) -> (Self, impl AsyncFnOnce(StopSignal) + Send + use<>) {
@@ -143,6 +154,7 @@ impl LifecycleJobs {
             events: shared.event_log(),
             client: shared.client(),
             targets: Arc::clone(targets),
+            steps: Arc::clone(steps),
             work: TargetWork::new(),
             cluster: Arc::clone(cluster),
             health: Arc::clone(health),
@@ -153,12 +165,13 @@ impl LifecycleJobs {
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
         let recalls = Recalls::supervisor(&context);
         let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
-        let expectations = Expectations::new(&context);
+        let (expectations, flows) = (Expectations::new(&context), Flows::new(&context));
         let jobs = Self {
             context,
             mirrors: mirrors.clone(),
             retention: retention.clone(),
             expectations: expectations.clone(),
+            flows: flows.clone(),
         };
         let run = async move |stop: StopSignal| {
             let mut stopped = stop.clone();
@@ -179,6 +192,7 @@ impl LifecycleJobs {
                 mirrors.run(stop.clone()),
                 retention.run(stop.clone()),
                 expectations.run(stop.clone()),
+                flows.run(stop.clone()),
                 recalls.run(stop.clone()),
                 recovery.run(stop),
                 sources,

@@ -91,7 +91,14 @@ pub(super) fn create_context(
     let health = Health::new(raw.durability.clone(), uring::driver().name(), Arc::clone(&stop));
     let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
     let targets = open_targets(&config, &registry, &secrets)?;
-    let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &cluster, &health)?;
+    let lifecycle = Lifecycle::start(
+        &shared,
+        &registrar,
+        &targets,
+        &Arc::new(filegrid_steps::StepRunner {}),
+        &cluster,
+        &health,
+    )?;
     if !cluster.is_embedded() && config.addresses.relay.is_none() && matches!(role, Role::Alone) {
         tracing::warn!("{NO_RELAY}");
         health.note_no_relay();

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use filegrid_tree::{AssociationId, Command, TreePath, View};
+use filegrid_tree::{AssociationId, Command, FileContent, TreePath, View};
 use futures::future::{Either, select};
 use futures::{SinkExt as _, Stream, StreamExt as _};
 
@@ -13,7 +13,8 @@ use super::committer_requests::{Reply, request_shard};
 use super::kv::KvStore;
 use super::{
     ChangeId, ChangeSource, CommitterRequest, CommitterSender, DamagedContent, FileSender, FileStream,
-    RemoteFile, StagedContent, StoreError, Submission, VersionRange, WantedFile, log_of,
+    JobRecord, RemoteFile, StagedContent, StagedFiles, StoreError, Submission, VersionRange, WantedFile,
+    log_of,
 };
 
 /// Reads and changes files from any thread. The shards do the work.
@@ -65,6 +66,51 @@ impl StoreClient {
             pins: content.pins,
         };
         self.submit(submission).await
+    }
+
+    /// Adds staged content to that for [`StoreClient::commit_job`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Committer::stage`](super::Committer::stage).
+    pub async fn add_content(
+        &self,
+        association: AssociationId,
+        files: &mut StagedFiles,
+        staged: StagedContent,
+    ) -> Result<FileContent, StoreError> {
+        files.large.push(staged.pins);
+        for blob in staged.inline_blobs {
+            let written = self.request(association, |reply| CommitterRequest::Stage(blob, reply));
+            files.small.push(written.await?);
+        }
+        Ok(staged.content)
+    }
+
+    /// Commits commands as one change, in one batch with the state of their job.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::JobChanged`], and those of [`Committer::commit`](super::Committer::commit).
+    pub async fn commit_job(
+        &self,
+        association: AssociationId,
+        source: ChangeSource,
+        commands: Vec<Command>,
+        files: StagedFiles,
+        job: JobRecord,
+    ) -> Result<ChangeId, StoreError> {
+        let job = Some(Arc::new(JobRecord {
+            pins: files.large,
+            ..job
+        }));
+        let submission = Submission::new(
+            association,
+            ChangeSource { job, ..source },
+            Command::All(commands),
+        );
+        let request = |reply| CommitterRequest::Commit(submission, files.small, reply);
+        self.request(association, request).await
     }
 
     async fn submit(&self, submission: Submission<Command>) -> Result<ChangeId, StoreError> {

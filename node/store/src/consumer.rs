@@ -78,6 +78,8 @@ consumers! {
     TargetUpload = letter(b'u'),
     /// Counted downloads by share links that can continue.
     ShareVisit = letter(b'v'),
+    /// Jobs of flows, and the files that they have taken.
+    Flow = letter(b'w'),
     /// State of expectations.
     Expectation = letter(b'x'),
     /// Reserved: earlier versions have left such rows.

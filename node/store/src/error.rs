@@ -83,6 +83,9 @@ pub enum StoreError {
         /// Time after which a client may try again.
         retry_after: Duration,
     },
+    /// The rows of a job are not those that it has read.
+    #[error("the job was changed at the same time: try again")]
+    JobChanged,
     /// An earlier write to the log failed, so no change is acknowledged.
     #[error("the log is fenced")]
     Fenced,
@@ -133,12 +136,14 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Full => Self::StorageFull,
-            StoreError::Behind | StoreError::Moving | StoreError::TooFewCopies | StoreError::NotReady => {
-                Self::Unavailable {
-                    detail: error.to_string(),
-                    retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
-                }
-            }
+            StoreError::Behind
+            | StoreError::Moving
+            | StoreError::TooFewCopies
+            | StoreError::NotReady
+            | StoreError::JobChanged => Self::Unavailable {
+                detail: error.to_string(),
+                retry_after: Duration::from_secs(SHIP_BACKLOG_RETRY_S),
+            },
             StoreError::Unavailable(detail) => Self::Unavailable {
                 detail,
                 retry_after: Duration::from_secs(REMOTE_RETRY_S),

@@ -97,10 +97,10 @@ pub(crate) use self::checksums::sha256_of;
 pub use self::client::StoreClient;
 pub use self::committer::{
     Anchor, AnchorState, BatchLimit, ChangeId, ChangeSource, Committer, CommitterOptions, DeletedEntry,
-    EventLimit, EventRetention, InlineBlob, Placeholder, PlaceholderSearch, Residence, ResidenceState,
-    ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission, TailCursor, TailRead,
-    UploadCommand, UploadLink, UploadOp, UploadReply, check_link, collect_garbage, ended_link_row,
-    forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
+    EventLimit, EventRetention, InlineBlob, JobRecord, Placeholder, PlaceholderSearch, Residence,
+    ResidenceState, ResumableCommand, ResumableOp, ShareLimits, ShareUsage, StagedBlob, Submission,
+    TailCursor, TailRead, UploadCommand, UploadLink, UploadOp, UploadReply, check_link, collect_garbage,
+    ended_link_row, forgotten_share_row, forgotten_uses_row, share_usage, uses_forgotten_at,
 };
 pub use self::committer_requests::{CommitterRequest, CommitterSender, DownloadCount, Spawn};
 pub use self::consumer::Consumer;
@@ -125,7 +125,7 @@ pub use self::resumable::{
     UploadResource, UploadState,
 };
 pub use self::ship_progress::ShipProgress;
-pub use self::staged_content::{StagedContent, VersionRange, WantedFile, content_of};
+pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
 pub use self::stored_blobs::{
     InlineRecord, StoredBlob, blobs_after, extents_of, generation_of, large_blob_path,

@@ -12,7 +12,8 @@ use futures::{SinkExt as _, StreamExt as _};
 
 use super::chunk_buffers::ChunkBuffers;
 use super::{
-    FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, Store, StoreError, sha256_of,
+    FileChunk, FileReader, FileSender, FileStream, InlineBlob, PinSet, StagedBlob, Store, StoreError,
+    sha256_of,
 };
 use crate::early_checksums::{EarlyChecksums, PartialSum};
 use crate::limits::{CHECKSUM_AT_UPLOAD_MAX_BYTES, INLINE_MAX_BYTES, SEND_SLICE_BYTES};
@@ -26,6 +27,13 @@ pub struct StagedContent {
     pub(super) inline_blobs: Vec<InlineBlob>,
     /// Keeps a large blob.
     pub(super) pins: PinSet,
+}
+
+/// Contents of many files for one command of another thread. They take no memory for their bytes.
+#[derive(Debug, Default)]
+pub struct StagedFiles {
+    pub(super) small: Vec<StagedBlob>,
+    pub(super) large: Vec<PinSet>,
 }
 
 /// Range of one version of a file.

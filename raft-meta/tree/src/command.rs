@@ -285,4 +285,8 @@ pub enum Command {
         /// Sequence of the last event that clients may have seen. That of the next one is higher.
         last_event: u64,
     },
+    /// Executes commands in order as one change. Each sees the results of the previous ones.
+    ///
+    /// They may publish, copy, move and remove files, and create directories.
+    All(Vec<Command>),
 }

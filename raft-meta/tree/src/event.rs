@@ -127,6 +127,8 @@ pub enum Actor {
     Operator,
     /// A retention rule, by its ID.
     Retention(String),
+    /// A flow, by its ID.
+    Flow(String),
 }
 
 impl Actor {
@@ -140,6 +142,7 @@ impl Actor {
             Self::Link(_) => "link",
             Self::Operator => "operator",
             Self::Retention(_) => "retention",
+            Self::Flow(_) => "flow",
         }
     }
 
@@ -147,7 +150,11 @@ impl Actor {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::User(name) | Self::Account(name) | Self::Link(name) | Self::Retention(name) => name,
+            Self::User(name)
+            | Self::Account(name)
+            | Self::Link(name)
+            | Self::Retention(name)
+            | Self::Flow(name) => name,
             Self::System | Self::Operator => "",
         }
     }
@@ -161,6 +168,7 @@ impl Actor {
             Self::Link(_) => 3,
             Self::Operator => 4,
             Self::Retention(_) => 5,
+            Self::Flow(_) => 6,
         }
     }
 
@@ -172,6 +180,7 @@ impl Actor {
             3 => Self::Link(name),
             4 => Self::Operator,
             5 => Self::Retention(name),
+            6 => Self::Flow(name),
             _ => Self::System,
         }
     }

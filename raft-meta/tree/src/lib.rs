@@ -52,7 +52,7 @@ pub use self::path_size::PathSize;
 pub use self::properties::{PROPERTIES_MAX_BYTES, Properties, PropertyChange, PropertyIter};
 pub use self::purge::PurgeCursor;
 pub use self::remote::RemoteContent;
-pub use self::resolve::{StagedCopy, Stamp, copy_step, resolve};
+pub use self::resolve::{StagedCopy, Stamp, copy_step, numbered, resolve};
 pub use self::row::{DirRow, Extent, FileRow, Protocol, Row, RowRef};
 pub use self::view::{View, ViewError, Visit};
 pub use self::walk::{list_dir, list_dir_back, lookup, root_name, walk};

@@ -10,6 +10,7 @@
 mod access;
 mod client;
 mod expectations;
+mod flows;
 mod json;
 mod kind;
 mod mirrors;
@@ -22,6 +23,7 @@ mod tests;
 
 use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
+use filegrid_lifecycle::flows::FlowSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
 use filegrid_targets::TargetSettings;
@@ -40,6 +42,7 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),
     KindRoutes::of::<ExpectationSettings>(),
+    KindRoutes::of::<FlowSettings>(),
 ];
 
 /// Functions that return the routes of a kind.

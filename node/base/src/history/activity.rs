@@ -55,6 +55,14 @@ kinds! {
     ExpectationMissed = 41, "expectation.missed";
     /// The rest has followed before the next deadline.
     ExpectationRecovered = 42, "expectation.recovered";
+    /// The results of a flow's job are stored or delivered.
+    FlowSucceeded = 43, "flow.succeeded";
+    /// Such a job has failed for good.
+    FlowFailed = 44, "flow.failed";
+    /// A partner may have a result of such a job, or not.
+    FlowUncertain = 45, "flow.uncertain";
+    /// A flow has disabled itself.
+    FlowStopped = 46, "flow.stopped";
 }
 
 /// Bytes of a file that one transfer has sent.

@@ -93,6 +93,7 @@ pub struct Health {
     groups: Mutex<Vec<GroupHealth>>,
     webhooks: Mutex<WebhookHealth>,
     mirrors: Mutex<MirrorHealth>,
+    blocked_jobs: Mutex<u64>,
     /// Usage by shard.
     usage: Mutex<BTreeMap<u8, UsageHealth>>,
 }
@@ -116,6 +117,7 @@ impl Health {
             groups: Mutex::default(),
             webhooks: Mutex::default(),
             mirrors: Mutex::default(),
+            blocked_jobs: Mutex::default(),
             usage: Mutex::default(),
         })
     }
@@ -169,6 +171,17 @@ impl Health {
     #[must_use]
     pub fn webhooks(&self) -> WebhookHealth {
         *self.webhooks.lock()
+    }
+
+    /// Sets the number of jobs of flows that wait for a person.
+    pub fn note_blocked_jobs(&self, count: u64) {
+        *self.blocked_jobs.lock() = count;
+    }
+
+    /// Returns the number of jobs of flows that wait for a person.
+    #[must_use]
+    pub fn blocked_jobs(&self) -> u64 {
+        *self.blocked_jobs.lock()
     }
 
     /// Sets the state of all mirrors together.

@@ -230,6 +230,12 @@ pub struct Counters {
     pub history_dropped: Counter,
     /// Number of deadlines that expectations have missed.
     pub expectations_missed: Counter,
+    /// Number of jobs of flows whose results are stored or delivered.
+    pub flow_jobs_succeeded: Counter,
+    /// Number of such jobs that have failed for good.
+    pub flow_jobs_failed: Counter,
+    /// Number of such jobs that have become uncertain.
+    pub flow_jobs_uncertain: Counter,
     /// Number of large blobs without a row that were moved to quarantine.
     pub blobs_quarantined: Counter,
     /// Number of files and directories that this node has lost.

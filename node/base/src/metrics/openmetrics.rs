@@ -54,6 +54,8 @@ impl Collector for NodeCollector {
         groups(&mut to, &self.0.groups())?;
         usage(&mut to, &self.0.usage())?;
         mirrors(&mut to, &self.0.mirrors())?;
+        let help = "Jobs of flows that are failed or uncertain, and wait for a person";
+        gauge(&mut to, "flow_jobs_blocked", help, None, self.0.blocked_jobs())?;
         expiry::encode(&mut to)?;
         node(&mut to, &self.0)
     }
@@ -286,6 +288,16 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let help = "Deadlines that expectations have missed";
     counter(to, "expectations_missed", help, None, |all| {
         &all.expectations_missed
+    })?;
+    let help = "Jobs of flows whose results are stored or delivered";
+    counter(to, "flow_jobs_succeeded", help, None, |all| {
+        &all.flow_jobs_succeeded
+    })?;
+    let help = "Jobs of flows that have failed for good";
+    counter(to, "flow_jobs_failed", help, None, |all| &all.flow_jobs_failed)?;
+    let help = "Jobs of flows whose delivery could not be proved";
+    counter(to, "flow_jobs_uncertain", help, None, |all| {
+        &all.flow_jobs_uncertain
     })?;
     let help = "Blob files without a row that were moved to quarantine";
     counter(to, "blobs_quarantined", help, None, |all| &all.blobs_quarantined)?;

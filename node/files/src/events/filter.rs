@@ -193,6 +193,22 @@ impl EventFilter {
         })
     }
 
+    /// Creates the filter for the fields `match` and `exclude` of a mirror or flow.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::BadRequest`], which names the field.
+    pub fn matching(
+        root: &TreePath,
+        pattern: &Option<String>,
+        exclude: Option<&[String]>,
+    ) -> Result<Self, Error> {
+        Self::new(root, &[], pattern.as_slice(), exclude).map_err(|error| match error {
+            Error::BadRequest(text) => Error::BadRequest(text.replacen("paths: ", "match: ", 1)),
+            other => other,
+        })
+    }
+
     /// Hides the events from before both the consumer and its root directory were created.
     ///
     /// Another customer may have had an earlier directory with that path. A consumer that is older than its root

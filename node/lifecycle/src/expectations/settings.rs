@@ -1,20 +1,14 @@
 //! Settings of an expectation, and its deadlines.
 
-use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
 use filegrid_files::events::WantedFiles;
 use filegrid_files::limits::TALLY_FILES_MAX_COUNT;
 use filegrid_tree::TreePath;
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
-use crate::retention::parse_zone;
+use crate::cron::{CronSchedule, default_zone};
 
-/// Longest text of a schedule.
-const SCHEDULE_MAX_BYTES: usize = 256;
 /// Longest description, as for other objects.
 const DESCRIPTION_MAX_BYTES: usize = 1024;
 const DAY_MINUTES: u32 = 24 * 60;
@@ -62,10 +56,6 @@ pub struct ExpectationSettings {
     pub on: Awaited,
 }
 
-fn default_zone() -> String {
-    "UTC".to_owned()
-}
-
 fn one_day() -> u32 {
     DAY_MINUTES
 }
@@ -74,43 +64,12 @@ fn one() -> u64 {
     1
 }
 
-/// Times of a schedule in its time zone.
-#[derive(Debug, Clone)]
-pub(super) struct Deadlines {
-    cron: Cron,
-    zone: TimeZone,
-}
-
-impl Deadlines {
-    /// Returns the next deadline after a time, both in Unix milliseconds.
-    pub(super) fn next_after(&self, after_ms: i64) -> Option<i64> {
-        let after = Timestamp::from_second(after_ms.div_euclid(1000))
-            .ok()?
-            .to_zoned_datetime(self.zone.clone());
-        let next = self.cron.find_next_occurrence(&after, false).ok()?;
-        Some(next.timestamp().as_millisecond())
-    }
-}
-
 impl ExpectationSettings {
     /// Scopes that the creator needs: the counts reveal which files exist.
     pub const SCOPES: &'static [Scope] = &[Scope::ExpectationManage, Scope::FileList];
 
-    pub(super) fn deadlines(&self) -> Result<Deadlines, Error> {
-        let invalid = |cause: &dyn std::fmt::Display| {
-            let example = "expected five fields as for cron, such as \"0 6 * * MON-FRI\"";
-            Error::BadRequest(format!("schedule: {cause}; {example}"))
-        };
-        if self.schedule.len() > SCHEDULE_MAX_BYTES {
-            return Err(invalid(&format_args!("longer than {SCHEDULE_MAX_BYTES} bytes")));
-        }
-        // As in Vixie cron, a list of times is not skipped or repeated when the clocks change.
-        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
-        let parser = parser.seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        Ok(Deadlines {
-            cron: parser.parse(&self.schedule).map_err(|error| invalid(&error))?,
-            zone: parse_zone(&self.time_zone).map_err(Error::BadRequest)?,
-        })
+    pub(super) fn deadlines(&self) -> Result<CronSchedule, Error> {
+        CronSchedule::parse(&self.schedule, &self.time_zone)
     }
 
     pub(super) fn wanted<'a>(&'a self, root: &'a TreePath) -> WantedFiles<'a> {
@@ -135,13 +94,7 @@ impl ExpectationSettings {
     pub fn check_fields(&self, root: &TreePath, history_days: u32) -> Result<(), Error> {
         let refuse = |text: String| Err(Error::BadRequest(text));
         self.wanted(root).filter()?;
-        if self
-            .deadlines()?
-            .next_after(filegrid_base::clock::now_ms())
-            .is_none()
-        {
-            return refuse("schedule: no such day will come; check the day and the month".to_owned());
-        }
+        self.deadlines()?.check_future()?;
         if self.description.len() > DESCRIPTION_MAX_BYTES {
             return refuse(format!("description: longer than {DESCRIPTION_MAX_BYTES} bytes"));
         }

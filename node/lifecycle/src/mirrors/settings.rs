@@ -103,8 +103,7 @@ impl MirroredFiles {
                 &"expected a path such as backup/files, without . and ..",
             ));
         }
-        let matched: Vec<_> = settings.r#match.iter().cloned().collect();
-        let filter = EventFilter::new(&directory, &[], &matched, settings.exclude.as_deref());
+        let filter = EventFilter::matching(&directory, &settings.r#match, settings.exclude.as_deref())?;
         Ok(Self {
             association,
             mirror,
@@ -116,11 +115,7 @@ impl MirroredFiles {
             },
             directory,
             prefix,
-            filter: filter.map_err(|error| match error {
-                // The filter calls its only pattern by the name of its list.
-                Error::BadRequest(text) => Error::BadRequest(text.replacen("paths: ", "match: ", 1)),
-                other => other,
-            })?,
+            filter,
         })
     }
 
@@ -212,7 +207,7 @@ fn place_of(
     Some(ObjectPlace::of_target(target, association)?.join(&settings.prefix))
 }
 
-fn place_of_mirror(
+pub(crate) fn place_of_mirror(
     registry: &Registry,
     mirror: &Resource,
     changed: Option<&Resource>,

@@ -285,7 +285,14 @@ fn prepare_jobs(
     targets.set_runtime(Handle::current());
     let health = Health::new("commit".to_owned(), "simulated", Arc::default());
     health.note_space(1 << 40, 0, false);
-    LifecycleJobs::new(shared, &registrar.unwrap(), &targets, cluster, &health)
+    LifecycleJobs::new(
+        shared,
+        &registrar.unwrap(),
+        &targets,
+        &Arc::new(filegrid_steps::StepRunner {}),
+        cluster,
+        &health,
+    )
 }
 
 async fn open_log(shared: &Shared, disk: Rc<dyn Disk>, first_sequence: u64) -> Rc<Committer> {

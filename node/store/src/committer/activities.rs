@@ -10,6 +10,9 @@ use crate::history::chunk::{Chunk, Span};
 use crate::history::stream::StreamId;
 use crate::{EventStream, StoreError};
 
+/// Number of the last activity of an association, and the latest time of any.
+pub(super) type ActivityEnd = (u64, i64);
+
 impl Committer {
     /// Stores activities in one batch with rows of consumers. Returns when they are durable and applied.
     ///
@@ -24,9 +27,14 @@ impl Committer {
     ) -> Result<(), StoreError> {
         let applied = self.when_ready(|| self.append_activities(association, records, rows));
         applied.await?.await.map_err(|_| StoreError::Fenced)?;
+        self.announce_activities(association);
+        Ok(())
+    }
+
+    /// Wakes those who wait for applied activities.
+    pub(super) fn announce_activities(&self, association: AssociationId) {
         self.event_state.borrow_mut().grown.insert(association);
         self.event_signal.notify(association);
-        Ok(())
     }
 
     fn append_activities(
@@ -35,6 +43,28 @@ impl Committer {
         records: &[u8],
         rows: &[ConsumerRow],
     ) -> Result<oneshot::Receiver<()>, StoreError> {
+        let mut rows = rows.to_vec();
+        let end = self.add_activity_rows(association, records, &mut rows)?;
+        let applied = self.append_consumer_rows(&rows)?;
+        self.note_activities(association, end);
+        Ok(applied)
+    }
+
+    /// Notes that the rows of activities are appended.
+    pub(super) fn note_activities(&self, association: AssociationId, end: ActivityEnd) {
+        self.event_state
+            .borrow_mut()
+            .last_activities
+            .insert(association, end);
+    }
+
+    /// Numbers activities, and adds their rows.
+    pub(super) fn add_activity_rows(
+        &self,
+        association: AssociationId,
+        records: &[u8],
+        rows: &mut Vec<ConsumerRow>,
+    ) -> Result<ActivityEnd, StoreError> {
         let stream = StreamId(association, EventStream::Activities);
         let known = self
             .event_state
@@ -49,7 +79,7 @@ impl Committer {
                 (stream.last(view.as_ref())?, Span::peak_of(view.as_ref(), stream)?)
             }
         };
-        let (mut rows, mut chunk) = (rows.to_vec(), Chunk::new(last + 1, peak_ms));
+        let mut chunk = Chunk::new(last + 1, peak_ms);
         let mut records = split_records(records).peekable();
         while let Some(bytes) = records.next() {
             let invalid = || StoreError::Bug("cannot store an activity: its record is invalid".to_owned());
@@ -63,12 +93,6 @@ impl Committer {
             }
         }
         rows.push((stream.last_key(), Some(chunk.span.last.to_le_bytes().to_vec())));
-        let applied = self.append_consumer_rows(&rows)?;
-        let end = (chunk.span.last, chunk.span.peak_ms);
-        self.event_state
-            .borrow_mut()
-            .last_activities
-            .insert(association, end);
-        Ok(applied)
+        Ok((chunk.span.last, chunk.span.peak_ms))
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct ChangePins {
     pub _copy: Option<Rc<CopyPin>>,
     /// Ends of the upload resource whose file the change publishes, and of its parts.
     pub published: Vec<ResumableChange>,
-    /// Changed anchors, and the row that ends the signed link of an upload or counts a share link's use.
+    /// Rows of consumers that belong to the change: anchors, the use of a link, the state of a job.
     pub link_rows: Vec<ConsumerRow>,
 }
 
@@ -142,6 +142,9 @@ impl Committer {
         let applied = applied?;
         drop(inline_blobs);
         let change = applied.await.map_err(|_| StoreError::Fenced)??;
+        if let Some(job) = &source.job {
+            Box::pin(self.complete_job(association, job)).await?;
+        }
         if is_foreground(&command) && !matches!(command, Command::Recover { .. }) {
             self.wait_for_copies().await;
         }
@@ -160,6 +163,9 @@ impl Committer {
         let priority = priority_of(command);
         self.check_writable(priority)?;
         self.check_shipping_limit(command)?;
+        if let Some(job) = &source.job {
+            self.check_job(job)?;
+        }
         let resolved = self.resolve(association, source, command);
         pins.link_rows.clear();
         if let Some(link) = &source.link {
@@ -188,7 +194,14 @@ impl Committer {
             Command::Offload { .. } => self.offloaded.add(&resolved.change, self.sequence.get() + 1),
             _ => {}
         }
+        let activities = match &source.job {
+            Some(job) => self.add_job_rows(association, job, &mut pins.link_rows)?,
+            None => None,
+        };
         let applied = self.append(resolved, inline_blobs, pins, priority)?;
+        if let Some(end) = activities {
+            self.note_activities(association, end);
+        }
         self.anchors.borrow_mut().note(followed);
         self.forget_lost(association, command);
         Ok(applied)
@@ -387,7 +400,8 @@ fn is_foreground(command: &Command) -> bool {
         | Command::EmptyBin
         | Command::Offload { .. }
         | Command::Recall { .. }
-        | Command::Recover { .. } => true,
+        | Command::Recover { .. }
+        | Command::All(_) => true,
         Command::SetSha256 { .. }
         | Command::PurgeBin { .. }
         | Command::CreateRoot
@@ -420,6 +434,14 @@ fn priority_of(command: &Command) -> WritePriority {
         | Command::EmptyBin
         | Command::Offload { .. } => WritePriority::Delete,
         Command::CreateRoot | Command::RecoverRoot { .. } => WritePriority::Reclaim,
+        Command::All(commands)
+            if commands
+                .iter()
+                .any(|one| priority_of(one) == WritePriority::Upload) =>
+        {
+            WritePriority::Upload
+        }
+        Command::All(_) => WritePriority::Change,
     }
 }
 

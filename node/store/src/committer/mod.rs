@@ -16,6 +16,7 @@ mod copy;
 mod event_expiry;
 mod events;
 mod gc;
+mod job_record;
 mod links;
 mod lost_entries;
 mod moved_rows;
@@ -68,6 +69,7 @@ pub use self::bin::DeletedEntry;
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};
 pub use self::event_expiry::{EventLimit, EventRetention};
 pub use self::gc::collect_garbage;
+pub use self::job_record::JobRecord;
 pub use self::links::{UploadLink, check_link, ended_link_row, forgotten_uses_row, uses_forgotten_at};
 pub(crate) use self::moved_rows::MovedRows;
 pub use self::placeholders::{Placeholder, PlaceholderSearch};
@@ -141,6 +143,8 @@ pub struct ChangeSource {
     pub conditions: Vec<Condition>,
     /// Digests of the one file that the client publishes, if it wants them kept.
     pub digests: Option<FileDigests>,
+    /// State of the job that makes the change.
+    pub job: Option<Arc<JobRecord>>,
 }
 
 impl From<Protocol> for ChangeSource {
@@ -154,6 +158,7 @@ impl From<Protocol> for ChangeSource {
             bin: BinPolicy::default(),
             conditions: Vec::new(),
             digests: None,
+            job: None,
         }
     }
 }

@@ -160,6 +160,8 @@ pub struct Log {
     directory: PathBuf,
     options: LogOptions,
     state: RefCell<State>,
+    /// Held during a sync, since a second one would find no unsynced segments.
+    syncing: futures::lock::Mutex<()>,
     /// Failed write or sync that has fenced the log.
     failure: OnceCell<LogError>,
     /// Notified when there are records to write.
@@ -266,6 +268,7 @@ impl Log {
         if self.options.durability == Durability::Commit {
             return Ok(());
         }
+        let _syncing = self.syncing.lock().await;
         let segments = std::mem::take(&mut self.state.borrow_mut().unsynced);
         for segment in segments.into_values() {
             if let Err(error) = segment.file.sync_data().await {

@@ -184,6 +184,7 @@ impl Recovered {
                 Err(error) => return Err(error),
             },
         };
+        let is_sealed = |(generation, _): &(u64, _)| sealed.contains_key(generation);
         let state = State {
             active,
             generation: u64::from(starts) << 32,
@@ -198,16 +199,14 @@ impl Recovered {
             positions: BTreeMap::from([(0, end)]),
             early: Vec::new(),
             ready,
-            lasts: lasts
-                .into_iter()
-                .filter(|(generation, _)| sealed.contains_key(generation))
-                .collect(),
+            lasts: lasts.into_iter().filter(is_sealed).collect(),
             sealed,
             unsynced: BTreeMap::new(),
             highest_segment: highest,
             mean_batch_bytes: 0,
         };
         Ok(Log {
+            syncing: futures::lock::Mutex::new(()),
             disk,
             directory,
             options,

@@ -24,7 +24,7 @@ const SCOPES = [
   ...FILE_SCOPES,
   ...["event.read", "history.read", "link.create", "share.manage", "edge"],
   ...["create", "get", "list", "update", "delete"].map((verb) => `ftpaccount.${verb}`),
-  ...["webhook", "target", "mirror", "retention", "expectation"].map((noun) => `${noun}.manage`),
+  ...["webhook", "target", "mirror", "retention", "expectation", "flow", "key"].map((noun) => `${noun}.manage`),
 ];
 
 /** Shows the form for a new account, or for one that exists. */

@@ -21,6 +21,7 @@ use std::collections::HashMap;
 
 pub use self::copy::{StagedCopy, copy_step};
 use self::lookup::Found;
+pub use self::numbered::numbered;
 use crate::limits::COMMAND_MAX_STEPS;
 use crate::{
     AssociationId, BinPolicy, CHANGE_MAX_BYTES, Change, ChangeEvents, Command, DirId, DirRow, EventKind,
@@ -166,6 +167,7 @@ impl<'a> Resolver<'a> {
             } => self.recall(*directory, name, *version, content),
             Command::Recover { files, directories } => self.recover(files, directories),
             Command::RecoverRoot { row, last_event } => self.recover_root(row, *last_event),
+            Command::All(commands) => commands.iter().try_for_each(|command| self.execute(command)),
         }
     }
 

@@ -75,7 +75,8 @@ impl Resolver<'_> {
 }
 
 /// Adds a number to a name, in front of its extension. Shortens a name that would be too long.
-fn numbered(name: &str, number: u64) -> String {
+#[must_use]
+pub fn numbered(name: &str, number: u64) -> String {
     let (stem, extension) = match name.rfind('.') {
         Some(at) if at > 0 && name.len() - at <= EXTENSION_MAX_BYTES => name.split_at(at),
         _ => (name, ""),

@@ -126,6 +126,11 @@ impl Model {
                 entry.mtime = *mtime;
             }
             Command::StoreEvents => {}
+            Command::All(commands) => {
+                for command in commands {
+                    done.run(command, noted, now, protocol)?;
+                }
+            }
             Command::MoveOver { .. }
             | Command::MoveVersion { .. }
             | Command::RecoverRoot { .. }

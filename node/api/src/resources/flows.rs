@@ -1,0 +1,137 @@
+//! `/flows`: take each file from one place, apply steps, and put the results in another place.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use filegrid_auth::{Principal, Scope};
+use filegrid_base::error::Error;
+use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_http::exchange::Exchange;
+use filegrid_http::urlencoded;
+use filegrid_lifecycle::flows::{FlowCredentials, FlowDecision, FlowJobState, FlowSettings, check_flow};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::json::settings_of;
+use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
+use crate::request::pages::PageRequest;
+use crate::router::{GET, Route, RouteRules};
+use crate::{Api, Engines, internal, require_all};
+
+impl ResourceSettings for FlowSettings {
+    type Credentials = FlowCredentials;
+
+    const KIND: ResourceKind = ResourceKind::Flow;
+    const PATH: &'static str = "/flows";
+    const SCOPE: Scope = Scope::FlowManage;
+    const IS_JOB: bool = true;
+    const OPERATOR: OperatorRole = OperatorRole::Observer;
+
+    fn actions(rules: RouteRules) -> Vec<Route<Api>> {
+        let decides = |method, path, decision| {
+            rules.user(method, path, async move |api, exchange, principal| {
+                decide(api, exchange, &principal, decision).await
+            })
+        };
+        vec![
+            rules.user("POST", "/flows/{id}/preview", preview),
+            rules.user("POST", "/flows/{id}/run", run),
+            rules
+                .only(&["cursor", "state"])
+                .user(GET, "/flows/{id}/jobs", list_jobs),
+            decides("POST", "/flows/{id}/jobs/{job}/retry", FlowDecision::Retry),
+            decides("DELETE", "/flows/{id}/jobs/{job}", FlowDecision::GiveUp),
+        ]
+    }
+
+    fn scopes(&self) -> &'static [Scope] {
+        self.needed_scopes()
+    }
+
+    fn uses(&self) -> Vec<Uuid> {
+        let keys = self.steps.iter().flat_map(|step| step.keys());
+        let mut uses: Vec<_> = self.target().into_iter().chain(keys).collect();
+        uses.sort_unstable();
+        uses.dedup();
+        uses
+    }
+
+    fn reaches_same(&self, old: &Self, _: bool) -> bool {
+        let with_old_timing = Self {
+            description: old.description.clone(),
+            schedule: old.schedule.clone(),
+            time_zone: old.time_zone.clone(),
+            settle_seconds: old.settle_seconds,
+            ordered: old.ordered,
+            ..self.clone()
+        };
+        with_old_timing == *old
+    }
+
+    fn check(&self, context: &SettingsContext<'_, FlowCredentials>) -> Result<(), Error> {
+        check_flow(
+            context.registry,
+            (context.association, context.id),
+            context.root,
+            self,
+        )
+    }
+
+    fn status(engines: &Engines, flow: &Resource) -> Result<Option<Value>, Error> {
+        let status = engines.lifecycle.flows.status(flow);
+        serde_json::to_value(status).map(Some).map_err(internal)
+    }
+}
+
+/// Returns the flow of a request that shows or moves its files. The caller needs the scopes of its creator.
+fn usable_flow(api: &Api, exchange: &Exchange, principal: &Principal) -> Result<Arc<Resource>, Error> {
+    let flow = api.own_resource::<FlowSettings>(exchange, principal)?;
+    require_all(principal, settings_of::<FlowSettings>(&flow)?.needed_scopes())?;
+    Ok(flow)
+}
+
+async fn preview(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let flow = usable_flow(api, exchange, &principal)?;
+    let preview = api.engines.lifecycle.flows.preview(&flow).await?;
+    api.json_of(exchange, &preview).await
+}
+
+async fn run(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let flow = usable_flow(api, exchange, &principal)?;
+    api.engines.lifecycle.flows.run_now(&flow).await?;
+    api.no_content(exchange).await
+}
+
+async fn list_jobs(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
+    let flow = usable_flow(api, exchange, &principal)?;
+    let parse = |name: String| serde_json::from_value::<FlowJobState>(name.into());
+    let state = urlencoded::parameter(exchange.head(), "state")
+        .ok()
+        .map(parse)
+        .transpose();
+    let unknown = "state: expected waiting, running, failed or uncertain";
+    let state = state.map_err(|_| Error::BadRequest(unknown.to_owned()))?;
+    let after = PageRequest::parse(exchange.head())?.after()?;
+    let page = api
+        .engines
+        .lifecycle
+        .flows
+        .jobs(&flow, state, after.unwrap_or(0))
+        .await?;
+    api.send_list(exchange, &page).await
+}
+
+async fn decide(
+    api: &Api,
+    exchange: &mut Exchange,
+    principal: &Principal,
+    decision: FlowDecision,
+) -> Result<(), Error> {
+    let flow = usable_flow(api, exchange, principal)?;
+    api.engines
+        .lifecycle
+        .flows
+        .decide(&flow, exchange.parameter(1), decision)
+        .await?;
+    api.no_content(exchange).await
+}

@@ -1,0 +1,40 @@
+//! Limits of flows that clients can notice.
+
+use std::time::Duration;
+
+use filegrid_common::backoff::Backoff;
+use filegrid_common::calendar::DAY_MS;
+
+/// Steps of a flow: part of the wire contract.
+pub(super) const STEPS_MAX_COUNT: usize = 8;
+/// Running jobs of a flow: part of the wire contract.
+pub(super) const RUNNING_MAX_COUNT: usize = 4;
+/// Jobs that commit at once if they move no bytes. They share their writes to the log.
+pub(super) const COMMITTING_MAX_COUNT: usize = 64;
+/// Unfinished jobs of a flow, which are in memory. Further files are found later.
+pub(super) const JOBS_MAX_COUNT: usize = 10_000;
+/// Entries of a remote listing, which is in memory.
+pub(super) const LISTING_MAX_COUNT: usize = 100_000;
+/// Jobs in a page, and files in a preview.
+pub(super) const PAGE_COUNT: usize = 1000;
+/// Results that an event names, and bytes of their paths.
+pub(super) const NAMED_RESULTS_MAX: (usize, usize) = (100, 16 << 10);
+/// Longest description, name template or reason.
+pub(super) const TEXT_MAX_BYTES: usize = 1024;
+/// Longest end of a marker's name.
+pub(super) const MARKER_MAX_BYTES: usize = 32;
+/// Longest time for which a remote file must stay unchanged.
+pub(super) const SETTLE_MAX_S: u32 = 24 * 60 * 60;
+/// Time from the first failure of a job to its last attempt, as for webhooks.
+pub(super) const RETRIES_MS: i64 = 3 * DAY_MS;
+/// Absence after which a file that was taken is forgotten.
+pub(super) const FORGET_AFTER_MS: i64 = 7 * DAY_MS;
+/// Pauses between the attempts of a job, and between those of a listing.
+pub(super) const JOB_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(900));
+/// Pauses of a flow whose jobs fail in a row, so that a dead partner gets one request at a time.
+pub(super) const FLOW_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+
+/// Returns a pause in milliseconds.
+pub(super) fn pause_ms(backoff: &Backoff, failures: u32) -> i64 {
+    i64::try_from(backoff.delay_after(failures).as_millis()).unwrap_or(DAY_MS)
+}

@@ -1,0 +1,212 @@
+//! Checked settings of a flow: the files that it takes, and the paths of their results.
+
+use filegrid_base::error::Error;
+use filegrid_common::registry::Resource;
+use filegrid_files::events::EventFilter;
+use filegrid_jobs::rows;
+use filegrid_tree::TreePath;
+
+use super::limits::{MARKER_MAX_BYTES, SETTLE_MAX_S, STEPS_MAX_COUNT, TEXT_MAX_BYTES};
+use super::names::NameTemplate;
+use super::settings::{FlowSettings, SourceFate};
+use crate::cron::CronSchedule;
+use crate::object_key::is_internal;
+use crate::retention::parse_zone;
+
+/// Checked settings of a flow. Local paths are those of the tree, and remote ones begin at the target.
+#[derive(Debug, Clone)]
+pub(super) struct FlowPlan {
+    pub(super) settings: FlowSettings,
+    pub(super) root: TreePath,
+    pub(super) from: TreePath,
+    pub(super) to: TreePath,
+    /// Directory for sources that are moved.
+    pub(super) done: Option<TreePath>,
+    pub(super) failed: Option<TreePath>,
+    pub(super) schedule: Option<CronSchedule>,
+    template: NameTemplate,
+    filter: EventFilter,
+}
+
+fn refusal(field: &str, cause: impl std::fmt::Display) -> Error {
+    Error::BadRequest(format!("{field}: {cause}"))
+}
+
+/// Returns a path as a [`Partner`](filegrid_targets::Partner) takes it.
+pub(super) fn remote_path(path: &TreePath) -> &str {
+    path.as_str().trim_start_matches('/')
+}
+
+/// Refuses fields that contradict each other or exceed a limit.
+fn check_fields(settings: &FlowSettings) -> Result<(), Error> {
+    let FlowSettings { from, to, .. } = settings;
+    if from.target.is_some() && to.target.is_some() {
+        return Err(refusal(
+            "to",
+            "only one of from and to may have a target; chain two flows",
+        ));
+    }
+    if from.target.is_some() && settings.schedule.is_none() {
+        return Err(refusal(
+            "schedule",
+            "a remote source needs one, such as \"*/5 * * * *\"",
+        ));
+    }
+    if (settings.after == SourceFate::Move) != settings.done_path.is_some() {
+        return Err(refusal(
+            "donePath",
+            "must be set if after is \"move\", and only then",
+        ));
+    }
+    if settings.steps.len() > STEPS_MAX_COUNT {
+        return Err(refusal(
+            "steps",
+            format_args!("a flow has at most {STEPS_MAX_COUNT}"),
+        ));
+    }
+    if settings.settle_seconds > SETTLE_MAX_S {
+        return Err(refusal(
+            "settleSeconds",
+            format_args!("must be at most {SETTLE_MAX_S}"),
+        ));
+    }
+    if settings.description.len() > TEXT_MAX_BYTES {
+        return Err(refusal(
+            "description",
+            format_args!("longer than {TEXT_MAX_BYTES} bytes"),
+        ));
+    }
+    for (field, marker) in [("from.marker", &from.marker), ("to.marker", &to.marker)] {
+        let is_valid = |marker: &String| {
+            (1..=MARKER_MAX_BYTES).contains(&marker.len())
+                && !marker.contains(|one: char| one.is_control() || matches!(one, '/' | '\\'))
+        };
+        if !marker.iter().all(is_valid) {
+            let expected = "expected the end of a name, such as \".done\", with at most";
+            return Err(refusal(
+                field,
+                format_args!("{expected} {MARKER_MAX_BYTES} bytes"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl FlowPlan {
+    /// Checks the settings of a flow with this root.
+    pub(super) fn new(root: &TreePath, settings: FlowSettings) -> Result<Self, Error> {
+        check_fields(&settings)?;
+        let parse = |field: &str, text: &str, is_local: bool| {
+            let path = TreePath::parse(text).map_err(|error| refusal(field, error))?;
+            if !is_local && is_internal(remote_path(&path)) {
+                return Err(refusal(field, "filegrid keeps archives and backups there"));
+            }
+            Ok(if is_local { root.join(&path) } else { path })
+        };
+        let optional = |field, text: &Option<String>, is_local| {
+            text.as_ref().map(|text| parse(field, text, is_local)).transpose()
+        };
+        let is_local = settings.from.target.is_none();
+        let zone = parse_zone(&settings.time_zone).map_err(Error::BadRequest)?;
+        let schedule = settings.schedule.as_ref();
+        let plan = Self {
+            root: root.clone(),
+            from: parse("from.path", &settings.from.path, is_local)?,
+            to: parse("to.path", &settings.to.path, settings.to.target.is_none())?,
+            done: optional("donePath", &settings.done_path, is_local)?,
+            failed: optional("failedPath", &settings.failed_path, true)?,
+            schedule: schedule
+                .map(|text| CronSchedule::parse(text, &settings.time_zone))
+                .transpose()?,
+            template: NameTemplate::parse(&settings.name, zone).map_err(|cause| refusal("name", cause))?,
+            filter: EventFilter::matching(&TreePath::root(), &settings.r#match, settings.exclude.as_deref())?,
+            settings,
+        };
+        if plan.beside_sources().any(|directory| *directory == plan.from) {
+            return Err(refusal("from.path", "must differ from donePath and failedPath"));
+        }
+        Ok(plan)
+    }
+
+    /// Reads the settings of a stored flow.
+    pub(super) fn of(resource: &Resource) -> Result<Self, Error> {
+        Self::new(
+            &TreePath::from_walk(&resource.root),
+            rows::decode(resource.settings.as_bytes())?,
+        )
+    }
+
+    pub(super) fn is_fetching(&self) -> bool {
+        self.settings.from.target.is_some()
+    }
+
+    /// Returns the directories that receive sources on the side of `from`.
+    fn beside_sources(&self) -> impl Iterator<Item = &TreePath> {
+        self.done
+            .iter()
+            .chain(self.failed.iter().filter(|_| !self.is_fetching()))
+    }
+
+    /// Returns true if a path on the side of `from` is searched for sources.
+    ///
+    /// Directories below `from` that receive sources are not.
+    pub(super) fn searches(&self, path: &TreePath) -> bool {
+        let hides = |directory: &TreePath| directory.starts_with(&self.from) && path.starts_with(directory);
+        path.starts_with(&self.from) && !self.beside_sources().any(hides)
+    }
+
+    /// Returns the path of a source. `below` begins at `from`, with a slash.
+    pub(super) fn source_path(&self, below: &str) -> TreePath {
+        self.from.join(&TreePath::from_walk(below))
+    }
+
+    /// Returns true if the flow takes a file with this path below `from`, once it is complete.
+    pub(super) fn takes(&self, below: &str, is_placeholder: bool) -> bool {
+        let (path, marker) = (self.source_path(below), self.settings.from.marker.as_deref());
+        self.filter.shows_file(below, is_placeholder)
+            && marker.is_none_or(|marker| !below.ends_with(marker))
+            && self.searches(&path)
+            && !(self.is_fetching() && is_internal(remote_path(&path)))
+    }
+
+    /// Returns the path of a source's marker, if the flow waits for one.
+    pub(super) fn marker_of(&self, source: &TreePath) -> Option<TreePath> {
+        let marker = self.settings.from.marker.as_ref()?;
+        Some(TreePath::from_walk(&format!("{source}{marker}")))
+    }
+
+    /// Returns the path of the result with a name, for the source with a path below `from`.
+    pub(super) fn result_path(
+        &self,
+        below: &str,
+        name: &str,
+        job: &str,
+        time_ms: i64,
+    ) -> Result<TreePath, String> {
+        let directory = below.rsplit_once('/').map_or("", |(directory, _)| directory);
+        let file = format!("{directory}/{name}");
+        let path = self
+            .to
+            .join(&self.template.render(file.trim_start_matches('/'), job, time_ms)?);
+        path.check_limits().map_err(|error| error.to_string())?;
+        match self.settings.target() {
+            None if self.searches(&path) => Err("the flow would take this result again".to_owned()),
+            _ if self.settings.to.target.is_some() && is_internal(remote_path(&path)) => {
+                Err("filegrid keeps archives and backups at this path".to_owned())
+            }
+            _ => Ok(path),
+        }
+    }
+
+    /// Returns a path as the users of the flow see it.
+    pub(super) fn shown(&self, path: &TreePath, is_local: bool) -> String {
+        let below = path.strip_prefix(&self.root).filter(|_| is_local);
+        below.as_ref().unwrap_or(path).to_string()
+    }
+
+    /// Returns the path of a source as the users of the flow see it.
+    pub(super) fn shown_source(&self, below: &str) -> String {
+        let from = self.shown(&self.from, !self.is_fetching());
+        format!("{}{below}", from.trim_end_matches('/'))
+    }
+}

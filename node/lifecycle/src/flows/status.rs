@@ -1,0 +1,165 @@
+//! A flow and its jobs as clients see them. Times are in Unix milliseconds.
+
+use filegrid_base::page::Page;
+use filegrid_tree::TreePath;
+use serde::Serialize;
+
+use super::job::FlowJobState;
+use super::limits::PAGE_COUNT;
+use super::plan::FlowPlan;
+use super::queue::JobQueue;
+use super::search::{Candidate, Findings};
+use super::stored_job::message;
+
+/// State of a flow that other threads read.
+#[derive(Debug, Default)]
+pub(super) struct FlowBoard {
+    pub(super) queue: JobQueue,
+    pub(super) stopped_reason: Option<String>,
+    pub(super) last_run_at: Option<i64>,
+    pub(super) next_run_at: Option<i64>,
+    /// Failure of the last search.
+    pub(super) last_error: Option<String>,
+}
+
+/// State of a flow.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlowStatus {
+    stopped_reason: Option<String>,
+    last_run_at: Option<i64>,
+    next_run_at: Option<i64>,
+    last_error: Option<String>,
+    waiting: u64,
+    running: u64,
+    pub(super) failed: u64,
+    pub(super) uncertain: u64,
+}
+
+/// An unfinished job.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlowJobItem {
+    id: String,
+    state: FlowJobState,
+    path: String,
+    size: u64,
+    created_at: i64,
+    attempts: u32,
+    next_attempt_at: Option<i64>,
+    step: Option<String>,
+    reason: Option<String>,
+    message: Option<String>,
+    /// Path of the source in `failedPath`.
+    moved_to: Option<String>,
+}
+
+impl FlowBoard {
+    pub(super) fn new(queue: JobQueue, stopped_reason: Option<String>) -> Self {
+        Self {
+            queue,
+            stopped_reason,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn status(&self) -> FlowStatus {
+        let mut status = FlowStatus {
+            stopped_reason: self.stopped_reason.clone(),
+            last_run_at: self.last_run_at,
+            next_run_at: self.next_run_at,
+            last_error: self.last_error.clone(),
+            ..FlowStatus::default()
+        };
+        for (_, _, state) in self.queue.after(0) {
+            *match state {
+                FlowJobState::Waiting => &mut status.waiting,
+                FlowJobState::Running => &mut status.running,
+                FlowJobState::Failed => &mut status.failed,
+                FlowJobState::Uncertain => &mut status.uncertain,
+            } += 1;
+        }
+        status
+    }
+
+    /// Returns the jobs after a position, in the order of their arrival.
+    pub(super) fn jobs(
+        &self,
+        plan: &FlowPlan,
+        wanted: Option<FlowJobState>,
+        after: u64,
+    ) -> Page<FlowJobItem> {
+        let mut jobs = self
+            .queue
+            .after(after)
+            .filter(|(_, _, state)| wanted.is_none_or(|wanted| wanted == *state));
+        let mut last = after;
+        let items = jobs.by_ref().take(PAGE_COUNT).map(|(id, job, state)| {
+            last = job.order;
+            let (path, (step, reason)) = (plan.shown_source(&job.path), job.failure.clone().unzip());
+            FlowJobItem {
+                id: id.to_string(),
+                state,
+                message: message(&path, job),
+                path,
+                size: job.size,
+                created_at: job.created_at,
+                attempts: job.attempts,
+                next_attempt_at: job.retry_at,
+                step,
+                reason,
+                moved_to: job
+                    .moved_to
+                    .as_ref()
+                    .map(|path| plan.shown(&TreePath::from_walk(path), true)),
+            }
+        });
+        let items = items.collect();
+        Page {
+            items,
+            cursor: jobs.next().map(|_| last.to_string()),
+        }
+    }
+}
+
+/// Files that a flow would take.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FlowPreview {
+    items: Vec<PreviewItem>,
+    has_more: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct PreviewItem {
+    path: String,
+    size: u64,
+    /// Path of the result; `None` if that depends on the content.
+    result: Option<String>,
+    /// Reason why the result cannot be named.
+    error: Option<String>,
+}
+
+impl FlowPreview {
+    pub(super) fn new(plan: &FlowPlan, found: &Findings) -> Self {
+        let describe = |Candidate { id, job, .. }: &Candidate| {
+            let mut steps = plan.settings.steps.iter();
+            let name = steps.try_fold(job.name().to_owned(), |name, step| step.result_name(&name));
+            let path = name.map(|name| plan.result_path(&job.path, &name, &id.to_string(), job.created_at));
+            PreviewItem {
+                path: plan.shown_source(&job.path),
+                size: job.size,
+                result: path
+                    .iter()
+                    .flatten()
+                    .map(|path| plan.shown(path, plan.settings.to.target.is_none()))
+                    .next(),
+                error: path.and_then(Result::err),
+            }
+        };
+        Self {
+            items: found.candidates.iter().take(PAGE_COUNT).map(describe).collect(),
+            has_more: found.has_more || found.candidates.len() > PAGE_COUNT,
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! A job with its row: the commits that change it, and its events.
+
+use std::time::Duration;
+
+use filegrid_base::history::ActivityKind;
+use filegrid_base::{clock, metrics};
+use filegrid_files::hide_root_in_text;
+use filegrid_jobs::rows;
+use filegrid_store::{JobRecord, StagedFiles, StoreError};
+use filegrid_tree::{Command, Condition, View};
+use serde_json::{Value, json};
+
+use super::delivery::{Delivery, DeliveryJournal};
+use super::failure::Interruption;
+use super::flow::Flow;
+use super::job::{FileFacts, FlowJob, FlowJobState, JOB_ROW, JobId, ResultList, TAKEN_ROW};
+use super::limits::{JOB_BACKOFF, RETRIES_MS, TEXT_MAX_BYTES, pause_ms};
+
+/// Pause before the store gets a job's row again that it has refused.
+const SAVE_RETRY: Duration = Duration::from_millis(500);
+
+/// Time that a request to give a job up waits for the removal of its temporary files.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Reason of a job whose source was replaced or deleted.
+pub(super) const SUPERSEDED: &str = "superseded";
+/// Reason of a job that a person has given up.
+const GIVEN_UP: &str = "given up";
+
+/// Changes of files that are committed together with the state of a job.
+#[derive(Default)]
+pub(super) struct FileChanges {
+    pub(super) commands: Vec<Command>,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) staged: StagedFiles,
+    /// Record of the event; empty for none.
+    pub(super) event: Vec<u8>,
+}
+
+/// State of a job after a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Next {
+    /// It is unfinished.
+    Open,
+    /// It has ended, and its source is gone.
+    Removed,
+    /// It has ended, and its source must not be taken again.
+    Taken,
+}
+
+/// A job with the row that it has in the store.
+pub(super) struct StoredJob<'a> {
+    pub(super) flow: &'a Flow<'a>,
+    pub(super) id: JobId,
+    pub(super) job: FlowJob,
+    /// Value of the row.
+    stored: Option<Vec<u8>>,
+}
+
+/// Returns the value of a row.
+fn value_of(view: &dyn View, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    let mut value = None;
+    view.get(key, &mut |bytes| value = Some(bytes.to_vec()))?;
+    Ok(value)
+}
+
+/// Returns the sentence about a failed job: the file, the step, the reason, and what to do.
+pub(super) fn message(source: &str, job: &FlowJob) -> Option<String> {
+    let (step, reason) = job.failure.as_ref()?;
+    let advice = match job.state {
+        FlowJobState::Waiting | FlowJobState::Running => "the flow tries again by itself",
+        FlowJobState::Failed if reason == SUPERSEDED => {
+            "the file was replaced or deleted, so nothing is left to do"
+        }
+        FlowJobState::Failed if reason == GIVEN_UP => "a user has decided that",
+        FlowJobState::Failed => "remove the cause and retry the job, or give it up",
+        FlowJobState::Uncertain => {
+            "ask the partner, then give the job up if the file has arrived, or else retry it"
+        }
+    };
+    Some(format!(
+        "cannot finish the step {step} for {source}: {reason}; {advice}"
+    ))
+}
+
+impl<'a> StoredJob<'a> {
+    /// Reads the row of a job that the queue has as `known`. Returns `None` if the job has ended.
+    pub(super) fn open(flow: &'a Flow<'a>, id: JobId, known: FlowJob) -> Result<Option<Self>, Interruption> {
+        let view = flow.context.client.view();
+        if value_of(view.as_ref(), &id.row(flow.key, TAKEN_ROW))?.is_some() {
+            return Ok(None);
+        }
+        let stored = value_of(view.as_ref(), &id.row(flow.key, JOB_ROW))?;
+        let job = match &stored {
+            // Only the queue follows renames.
+            Some(row) => FlowJob {
+                path: known.path,
+                ..rows::decode(row)?
+            },
+            None => known,
+        };
+        Ok(Some(Self {
+            flow,
+            id,
+            job,
+            stored,
+        }))
+    }
+
+    /// Commits changes of files together with the job.
+    pub(super) async fn commit(&mut self, changes: FileChanges, next: Next) -> Result<(), Interruption> {
+        let flow = self.flow;
+        let value = (next == Next::Open)
+            .then(|| rows::encode(&self.job))
+            .transpose()?;
+        let (job_row, taken_row) = (self.id.row(flow.key, JOB_ROW), self.id.row(flow.key, TAKEN_ROW));
+        let mut record = JobRecord::default();
+        record.expected = vec![(job_row.clone(), self.stored.clone()), (taken_row.clone(), None)];
+        record
+            .rows
+            .extend((value != self.stored).then(|| (job_row, value.clone())));
+        record
+            .rows
+            .extend((next == Next::Taken).then(|| (taken_row, Some(0_i64.to_le_bytes().to_vec()))));
+        record.activities = changes.event;
+        let mut source = flow.change_source();
+        source.conditions = changes.conditions;
+        let client = &flow.context.client;
+        client
+            .commit_job(
+                flow.key.association,
+                source,
+                changes.commands,
+                changes.staged,
+                record,
+            )
+            .await?;
+        self.stored = value;
+        Ok(())
+    }
+
+    /// Commits the job without changes of files. Waits while the store takes no changes.
+    ///
+    /// The row has what this attempt has learnt about a partner, which no later one could find out.
+    pub(super) async fn save(&mut self, event: Vec<u8>, next: Next) -> Result<(), Interruption> {
+        loop {
+            let changes = FileChanges {
+                event: event.clone(),
+                ..FileChanges::default()
+            };
+            match self.commit(changes, next).await {
+                Err(Interruption::Temporary(_)) => tokio::time::sleep(SAVE_RETRY).await,
+                saved => return saved,
+            }
+        }
+    }
+
+    /// Notes a failed attempt. `state` is the one that follows, unless the retries are used up.
+    pub(super) fn note_failure(&mut self, step: &str, reason: String, state: FlowJobState) {
+        let (job, now_ms) = (&mut self.job, clock::now_ms());
+        let mut reason = hide_root_in_text(reason, &self.flow.plan.root);
+        reason.truncate(reason.floor_char_boundary(TEXT_MAX_BYTES));
+        job.failure = Some((step.to_owned(), reason));
+        job.attempts += 1;
+        let is_over = now_ms - *job.first_failed_at.get_or_insert(now_ms) >= RETRIES_MS;
+        let has_intent = job
+            .delivery
+            .as_ref()
+            .is_some_and(|delivery| delivery.has_intent());
+        job.state = match state {
+            FlowJobState::Waiting if !is_over => FlowJobState::Waiting,
+            _ if has_intent || state == FlowJobState::Uncertain => FlowJobState::Uncertain,
+            _ => FlowJobState::Failed,
+        };
+        job.retry_at =
+            (job.state == FlowJobState::Waiting).then(|| now_ms + pause_ms(&JOB_BACKOFF, job.attempts));
+    }
+
+    /// Returns the source for an event, without checksums.
+    pub(super) fn source_facts(&self) -> FileFacts {
+        FileFacts::new(
+            self.flow.plan.shown_source(&self.job.path),
+            self.job.size,
+            None,
+            None,
+        )
+    }
+
+    fn facts(&self, source: &FileFacts, results: &ResultList) -> Value {
+        let mut facts = json!(results);
+        facts["job"] = self.id.to_string().into();
+        facts["source"] = json!(source);
+        facts["target"] = json!(self.flow.plan.settings.target());
+        facts
+    }
+
+    pub(super) fn success_event(&self, source: &FileFacts, results: &ResultList) -> Vec<u8> {
+        self.flow
+            .event(ActivityKind::FlowSucceeded, self.facts(source, results))
+    }
+
+    /// Returns the event of a job that is failed or uncertain; nothing for one that waits.
+    pub(super) fn failure_event(&self) -> Vec<u8> {
+        let (kind, (step, reason)) = match (self.job.state, &self.job.failure) {
+            (FlowJobState::Failed, Some(failure)) => (ActivityKind::FlowFailed, failure),
+            (FlowJobState::Uncertain, Some(failure)) => (ActivityKind::FlowUncertain, failure),
+            _ => return Vec::new(),
+        };
+        let (source, none) = (self.source_facts(), ResultList::default());
+        let mut facts = self.facts(
+            &source,
+            self.job.delivery.as_ref().map_or(&none, |sent| &sent.results),
+        );
+        facts["step"] = step.as_str().into();
+        facts["reason"] = reason.as_str().into();
+        facts["message"] = message(&source.path, &self.job).into();
+        self.flow.event(kind, facts)
+    }
+
+    /// Counts the stored state of a job that has not succeeded.
+    pub(super) fn count_failure(&self) {
+        let counters = metrics::mine();
+        counters
+            .flow_jobs_failed
+            .add(u64::from(self.job.state == FlowJobState::Failed));
+        counters
+            .flow_jobs_uncertain
+            .add(u64::from(self.job.state == FlowJobState::Uncertain));
+    }
+
+    /// Ends the job for a person. Its source stays, and is not taken again.
+    pub(super) async fn give_up(mut self) -> Result<(), Interruption> {
+        let mut event = Vec::new();
+        if self.job.state != FlowJobState::Failed {
+            self.job.state = FlowJobState::Failed;
+            self.job.failure = Some(("end".to_owned(), GIVEN_UP.to_owned()));
+            event = self.failure_event();
+        }
+        // Who moves a file back from `failedPath` wants another job.
+        let has_left = self.job.moved_to.is_some() && !self.flow.plan.is_fetching();
+        let next = if has_left { Next::Removed } else { Next::Taken };
+        self.commit(
+            FileChanges {
+                event,
+                ..FileChanges::default()
+            },
+            next,
+        )
+        .await?;
+        // A stopped flow must not log in. The partner ignores the temporary files that stay.
+        let target = self
+            .flow
+            .plan
+            .settings
+            .to
+            .target
+            .filter(|_| self.flow.resource.enabled);
+        if let (Some(target), Some(delivery)) = (target, &mut self.job.delivery)
+            && let Ok(partner) = self.flow.partner(target)
+        {
+            let _ = tokio::time::timeout(CLEANUP_TIMEOUT, delivery.remove_round(partner.as_ref())).await;
+        }
+        Ok(())
+    }
+}
+
+impl DeliveryJournal for StoredJob<'_> {
+    async fn save(&mut self, delivery: &Delivery) -> Result<(), Interruption> {
+        self.job.delivery = Some(Box::new(delivery.clone()));
+        Self::save(self, Vec::new(), Next::Open).await
+    }
+}

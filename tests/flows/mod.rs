@@ -1,0 +1,4 @@
+//! Tests of flows, by the REST API of the program.
+
+mod flow;
+mod local;
