@@ -21,6 +21,10 @@ pub struct TargetError {
     ///
     /// The reason may concern one key, one kind of request or all, and may pass. Only further requests show that.
     pub is_refusal: bool,
+    /// True if the target has refused the credentials, or is not the server that the settings pin.
+    pub is_login: bool,
+    /// True if it is known that an object store has not received the request, or has rejected it.
+    pub has_no_effect: bool,
 }
 
 impl TargetError {
@@ -32,6 +36,8 @@ impl TargetError {
             is_target_wide: true,
             is_cold: false,
             is_refusal: false,
+            is_login: false,
+            has_no_effect: false,
         }
     }
 
@@ -40,6 +46,14 @@ impl TargetError {
         Self {
             is_permanent: true,
             ..Self::temporary(text)
+        }
+    }
+
+    /// Creates the error of a failed login: see [`Self::is_login`].
+    pub(super) fn of_login(text: impl Into<String>) -> Self {
+        Self {
+            is_login: true,
+            ..Self::of_target(text)
         }
     }
 

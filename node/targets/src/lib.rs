@@ -11,6 +11,7 @@
 //! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
 //! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
 //! | `filesystem`, `sftp_client` | objects as files, in a directory or at an SFTP server |
+//! | `partner` | the same targets as flows use them: files with their own names, and no repeated request |
 //! | `upload_rate` | the limit of the bandwidth |
 //! | `read_only` | the refusal of all changes, for a passive node |
 //! | `error` | failures in words for people |

@@ -26,7 +26,8 @@ use crate::bucket::http_client::ObjectClient;
 use crate::bucket::s3::S3Requests;
 use crate::bucket::{BucketStore, OwnRequests};
 use crate::error::TargetError;
-use crate::filesystem::{Directory, FileStore};
+use crate::filesystem::{Directory, FileStore, FileSystem};
+use crate::partner::{FilePartner, FileServer, ObjectPartner, Partner};
 use crate::read_only::ReadOnlyStore;
 use crate::settings::{
     AzureTarget, GcsTarget, S3Target, TargetCredentials, TargetKind, TargetSettings, UploadChecksum,
@@ -38,7 +39,7 @@ const PART_MIN_BYTES: u64 = 8 << 20;
 /// Parts of the largest objects. Stores accept 10,000.
 const PARTS_MAX_COUNT: u64 = 9_000;
 /// Largest object that S3 copies in one request.
-const S3_COPY_MAX_BYTES: u64 = 5 << 30;
+pub(super) const S3_COPY_MAX_BYTES: u64 = 5 << 30;
 /// Time after which a client may ask again for an object that is being restored, which takes hours.
 const RESTORE_RETRY: Duration = Duration::from_secs(3600);
 /// Objects of cold storage classes that are examined at a time. A ZIP archive may need many thousands.
@@ -56,6 +57,10 @@ pub struct OpenTarget {
     pub settings: TargetSettings,
     /// The same objects, if the target is an object store.
     bucket: Option<Arc<BucketStore>>,
+    /// The same objects as flows use them; `None` in a simulation.
+    pub(super) partner: Option<Arc<dyn Partner>>,
+    /// True on a passive node.
+    pub(super) is_read_only: bool,
     /// Host key of the SFTP server, after it was connected.
     pub(super) host_key: SeenHostKey,
     /// Limits the objects that are examined at a time.
@@ -101,6 +106,8 @@ impl OpenTarget {
                 parts: store.clone(),
                 settings,
                 bucket: None,
+                partner: None,
+                is_read_only: false,
                 host_key: SeenHostKey::default(),
                 examinations: Arc::new(Semaphore::new(EXAMINED_MAX_COUNT)),
                 simulated: Some(store),
@@ -109,12 +116,12 @@ impl OpenTarget {
         let limit = settings
             .max_bytes_per_second
             .map(|limit| Arc::new(RateLimit::new(limit, clock::monotonic())));
-        let client = ObjectClient::new(context.connector.clone(), limit.clone());
         let mut host_key = SeenHostKey::default();
-        let (store, parts, bucket): Stores = match &settings.kind {
-            TargetKind::S3(target) => bucket(open_s3(target, credentials, client)?, prefix, &settings),
-            TargetKind::Azure(target) => bucket(open_azure(target, credentials, client)?, prefix, &settings),
-            TargetKind::Gcs(target) => bucket(open_gcs(target, credentials, client)?, prefix, &settings),
+        let stores = match &settings.kind {
+            TargetKind::S3(_) | TargetKind::Azure(_) | TargetKind::Gcs(_) => {
+                let client = ObjectClient::new(context.connector.clone(), limit);
+                Stores::of_bucket(&settings, credentials, &prefix, &client)?
+            }
             TargetKind::Sftp(target) => {
                 let connector = context.connector.clone();
                 let connection = SftpConnection::new(target.clone(), credentials.clone(), connector);
@@ -122,23 +129,23 @@ impl OpenTarget {
                 let files = RemoteFiles {
                     connection: Arc::new(connection),
                     root: target.path.clone(),
-                    limit,
+                    limit: limit.clone(),
                 };
-                let store = Arc::new(FileStore::new(files, &prefix));
-                (store.clone(), store, None)
+                Stores::of_files(files, &prefix, limit)
             }
             TargetKind::Directory(target) => {
-                let files = Directory::open(&target.path, context.directories, limit)?;
-                let store = Arc::new(FileStore::new(files, &prefix));
-                (store.clone(), store, None)
+                let files = Directory::open(&target.path, context.directories, limit.clone())?;
+                Stores::of_files(files, &prefix, limit)
             }
         };
         Ok(Self {
             id: context.id,
-            store,
-            parts,
+            store: stores.objects,
+            parts: stores.parts,
             settings,
-            bucket,
+            bucket: stores.bucket,
+            partner: Some(stores.partner),
+            is_read_only: false,
             host_key,
             #[cfg(feature = "simulation")]
             simulated: None,
@@ -153,6 +160,7 @@ impl OpenTarget {
             store: store.clone(),
             parts: store,
             bucket: None,
+            is_read_only: true,
             ..self
         }
     }
@@ -160,8 +168,7 @@ impl OpenTarget {
     /// Returns the length of all parts but the last of an object with this size.
     #[must_use]
     pub fn part_bytes(&self, size: u64) -> u64 {
-        let least = size.div_ceil(PARTS_MAX_COUNT).next_multiple_of(1 << 20);
-        least.max(PART_MIN_BYTES)
+        part_bytes(size)
     }
 
     /// Returns true if the target can copy an object of this size by itself.
@@ -240,27 +247,76 @@ impl OpenTarget {
     }
 }
 
-/// Objects of a target, its uploads in parts, and its bucket if it has one.
-type Stores = (
-    Arc<dyn ObjectStore>,
-    Arc<dyn MultipartStore>,
-    Option<Arc<BucketStore>>,
-);
+/// Returns the length of all parts but the last of an object with this size.
+pub(super) fn part_bytes(size: u64) -> u64 {
+    let least = size.div_ceil(PARTS_MAX_COUNT).next_multiple_of(1 << 20);
+    least.max(PART_MIN_BYTES)
+}
+
+/// Interfaces to the contents of a target.
+struct Stores {
+    objects: Arc<dyn ObjectStore>,
+    parts: Arc<dyn MultipartStore>,
+    bucket: Option<Arc<BucketStore>>,
+    partner: Arc<dyn Partner>,
+}
+
+impl Stores {
+    fn of_files<F>(files: F, prefix: &Path, limit: Option<Arc<RateLimit>>) -> Self
+    where
+        F: FileSystem + FileServer + Clone,
+    {
+        let store = Arc::new(FileStore::new(files.clone(), prefix));
+        Self {
+            objects: store.clone(),
+            parts: store,
+            bucket: None,
+            partner: Arc::new(FilePartner::new(files, prefix.as_ref(), limit)),
+        }
+    }
+
+    fn of_bucket(
+        settings: &TargetSettings,
+        credentials: &TargetCredentials,
+        prefix: &Path,
+        client: &ObjectClient,
+    ) -> Result<Self, TargetError> {
+        let open = |client| match &settings.kind {
+            TargetKind::S3(target) => Ok(bucket(open_s3(target, credentials, client)?, prefix, settings)),
+            TargetKind::Azure(target) => {
+                Ok(bucket(open_azure(target, credentials, client)?, prefix, settings))
+            }
+            TargetKind::Gcs(target) => Ok(bucket(open_gcs(target, credentials, client)?, prefix, settings)),
+            _ => Err(TargetError::unsupported()),
+        };
+        let (store, writer) = (open(client.clone())?, open(client.without_retries())?);
+        let creator = match &settings.kind {
+            TargetKind::S3(target) if !target.conditional_writes => None,
+            TargetKind::S3(_) => Some(open(client.without_retries().without_replacing())?),
+            _ => Some(Arc::clone(&writer)),
+        };
+        Ok(Self {
+            objects: store.clone(),
+            parts: store.clone(),
+            partner: Arc::new(ObjectPartner::new(Arc::clone(&store), writer, creator)),
+            bucket: Some(store),
+        })
+    }
+}
 
 fn bucket<S: ObjectStore + MultipartStore>(
     (objects, requests): (S, OwnRequests),
-    prefix: Path,
+    prefix: &Path,
     settings: &TargetSettings,
-) -> Stores {
+) -> Arc<BucketStore> {
     let objects = Arc::new(objects);
-    let store = Arc::new(BucketStore {
+    Arc::new(BucketStore {
         objects: objects.clone(),
         parts: objects,
         requests: Arc::new(requests),
-        prefix,
+        prefix: prefix.clone(),
         storage_class: settings.storage_class.clone(),
-    });
-    (store.clone(), store.clone(), Some(store))
+    })
 }
 
 fn open_s3(
@@ -301,7 +357,7 @@ fn open_s3(
         .with_virtual_hosted_style_request(true)
         .with_unsigned_payload(is_https && checksum != UploadChecksum::Signature)
         .with_disable_bulk_delete(true)
-        .with_retry(ObjectClient::retries())
+        .with_retry(client.retries())
         .with_http_connector(client.clone());
     builder = match checksum {
         UploadChecksum::Crc64nvme => builder.with_checksum_algorithm(Checksum::CRC64NVME),
@@ -357,7 +413,7 @@ fn open_azure(
         .with_account(&target.account)
         .with_container_name(&target.container)
         .with_endpoint(endpoint.to_owned())
-        .with_retry(ObjectClient::retries())
+        .with_retry(client.retries())
         .with_http_connector(client.clone())
         .build()?;
     let requests = AzureRequests {
@@ -396,7 +452,7 @@ fn open_gcs(
     let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
     let objects = builder
         .with_bucket_name(&target.bucket)
-        .with_retry(ObjectClient::retries())
+        .with_retry(client.retries())
         .with_http_connector(client.clone())
         .build()
         .map_err(|_| TargetError::of_target("serviceAccountKey is wrong: its private key cannot be read"))?;

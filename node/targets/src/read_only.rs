@@ -20,10 +20,13 @@ use crate::error::into_error;
 #[derive(Debug)]
 pub(super) struct ReadOnlyStore(pub(super) Arc<dyn ObjectStore>);
 
+/// Returns the error of a change that a passive node refuses.
+pub(super) fn passive_error() -> TargetError {
+    TargetError::of_target("this node was started with --passive, and changes nothing at targets")
+}
+
 fn refuse<T>() -> Result<T> {
-    let error =
-        TargetError::of_target("this node was started with --passive, and changes nothing at targets");
-    Err(into_error("read-only", error))
+    Err(into_error("read-only", passive_error()))
 }
 
 impl fmt::Display for ReadOnlyStore {

@@ -76,7 +76,7 @@ pub struct S3Target {
     /// Checksum of uploads; `None` for the one that the store surely accepts.
     #[serde(default)]
     pub checksum: Option<UploadChecksum>,
-    /// Has no effect, as no request is conditional. Clients may send and expect it.
+    /// True if flows send `If-None-Match`, so that a delivery replaces no object. Some stores refuse that header.
     #[serde(default = "default_true")]
     pub conditional_writes: bool,
 }

@@ -71,6 +71,12 @@ impl BlockUpload {
         Self { headers, staged_at }
     }
 
+    /// Makes the last request fail if the blob exists.
+    pub(crate) fn without_replacing(mut self) -> Self {
+        self.headers.push(("if-none-match".to_owned(), "*".to_owned()));
+        self
+    }
+
     /// Returns the ID: a list of names and values in JSON.
     pub(crate) fn id(mut self) -> Result<String> {
         let staged_at = self

@@ -11,7 +11,7 @@ use filegrid_base::rate_limit::RateLimit;
 use filegrid_common::backoff::Backoff;
 use filegrid_outbound::{Connector, ReuseMark};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{HeaderValue, IF_NONE_MATCH, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::client::legacy::{self, Client};
@@ -59,7 +59,11 @@ const QUERY: &AsciiSet = &PATH.add(b'/');
 
 /// Client for the requests to one target.
 #[derive(Debug, Clone)]
-pub(crate) struct ObjectClient(HttpClient);
+pub(crate) struct ObjectClient {
+    http: HttpClient,
+    /// Repetitions of a failed request.
+    max_retries: usize,
+}
 
 impl ObjectClient {
     /// Creates a client. Its requests must be sent inside a tokio runtime.
@@ -69,22 +73,42 @@ impl ObjectClient {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_MAX_COUNT)
             .build(connector.clone());
-        Self(HttpClient::new(ObjectService {
+        let service = ObjectService {
             connector,
             client,
             limit,
-        }))
+        };
+        Self {
+            http: HttpClient::new(service),
+            max_retries: RETRIES_MAX_COUNT,
+        }
+    }
+
+    /// Returns a client with the same connections that sends each request once.
+    pub(crate) fn without_retries(&self) -> Self {
+        Self {
+            http: self.http.clone(),
+            max_retries: 0,
+        }
+    }
+
+    /// Returns a client whose uploads in parts fail at S3 if the object exists.
+    pub(crate) fn without_replacing(&self) -> Self {
+        Self {
+            http: HttpClient::new(ConditionalCompletion(self.http.clone())),
+            max_retries: self.max_retries,
+        }
     }
 
     /// Returns the settings by which `object_store` repeats requests.
-    pub(crate) fn retries() -> RetryConfig {
+    pub(crate) fn retries(&self) -> RetryConfig {
         RetryConfig {
             backoff: BackoffConfig {
                 init_backoff: RETRY_PAUSE,
                 max_backoff: RETRY_PAUSE_MAX,
                 base: f64::from(RETRY_FACTOR),
             },
-            max_retries: RETRIES_MAX_COUNT,
+            max_retries: self.max_retries,
             retry_timeout: Duration::from_secs(60),
         }
     }
@@ -92,15 +116,15 @@ impl ObjectClient {
     /// Sends an idempotent request that `object_store` cannot make, and repeats it in the same way.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX).with_factor(RETRY_FACTOR);
-        for _ in 0..RETRIES_MAX_COUNT {
-            match self.0.execute(request.clone()).await {
+        for _ in 0..self.max_retries {
+            match self.http.execute(request.clone()).await {
                 Err(error) if !matches!(error.kind(), HttpErrorKind::Unknown) => {
                     sleep(backoff.next_delay()).await
                 }
                 result => return result,
             }
         }
-        self.0.execute(request).await
+        self.http.execute(request).await
     }
 }
 
@@ -136,7 +160,25 @@ pub(crate) fn expect_success(
 
 impl HttpConnector for ObjectClient {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(self.0.clone())
+        Ok(self.http.clone())
+    }
+}
+
+/// Adds a condition to the last request of an upload in parts, for which `object_store` has no option.
+#[derive(Debug)]
+struct ConditionalCompletion(HttpClient);
+
+#[async_trait]
+impl HttpService for ConditionalCompletion {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let query = request.uri().query().unwrap_or_default();
+        if request.method() == Method::POST && query.starts_with("uploadId=") {
+            // The signature need not cover this header.
+            request
+                .headers_mut()
+                .insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        }
+        self.0.execute(request).await
     }
 }
 
@@ -223,7 +265,10 @@ fn refused(kind: RequestKind, head: Parts, body: Vec<u8>) -> Result<HttpResponse
     if refusal.is_about_object() {
         return Ok(HttpResponse::from_parts(head, body.into()));
     }
-    let error = refusal.describe();
+    let error = TargetError {
+        has_no_effect: refusal.has_no_effect(),
+        ..refusal.describe()
+    };
     // `object_store` repeats a request that has failed with the first of these kinds.
     let kind = if error.is_transient() {
         HttpErrorKind::Request
@@ -242,7 +287,10 @@ fn interrupted(error: &hyper::Error) -> HttpError {
 }
 
 fn transport_error(error: &legacy::Error) -> HttpError {
-    let cause = TargetError::from_connection(error);
+    let cause = TargetError {
+        has_no_effect: error.is_connect(),
+        ..TargetError::from_connection(error)
+    };
     let kind = if cause.is_permanent {
         HttpErrorKind::Unknown
     } else if error.is_connect() {

@@ -36,6 +36,8 @@ pub(crate) struct ListQuery {
 pub(crate) struct Page {
     pub(crate) objects: Vec<ObjectMeta>,
     pub(crate) directories: Vec<Path>,
+    /// Keys that are no paths.
+    pub(crate) invalid_keys: Vec<String>,
     /// Position of the next page; empty after the last one.
     next: String,
 }
@@ -142,8 +144,8 @@ impl Entry {
         }
     }
 
-    /// Returns the name, if requests for that path would reach exactly this key.
-    fn path(&self, is_url_encoded: bool) -> Option<Path> {
+    /// Returns the key without the encoding of the response.
+    fn decoded_key(&self, is_url_encoded: bool) -> Option<String> {
         let mut key = self.key.clone()?;
         if is_url_encoded {
             key = key.replace('+', " ");
@@ -151,6 +153,12 @@ impl Entry {
         if is_url_encoded || self.is_encoded {
             key = percent_decode_str(&key).decode_utf8().ok()?.into_owned();
         }
+        Some(key)
+    }
+
+    /// Returns the name, if requests for that path would reach exactly this key.
+    fn path(&self, is_url_encoded: bool) -> Option<Path> {
+        let key = self.decoded_key(is_url_encoded)?;
         let key = if self.is_prefix {
             key.strip_suffix('/')?
         } else {
@@ -216,7 +224,10 @@ fn parse(xml: &[u8]) -> Option<Page> {
                 e_tag: entry.e_tag,
                 version: None,
             }),
-            Some(_) | None => {}
+            Some(_) => {}
+            None => page
+                .invalid_keys
+                .extend(entry.decoded_key(is_url_encoded).or(entry.key)),
         }
     }
     let is_list = root.starts_with("List") || root == AZURE_ROOT;

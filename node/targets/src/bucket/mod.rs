@@ -62,7 +62,7 @@ impl BucketStore {
     }
 
     /// Lists a directory. The names in the result have the prefix.
-    fn pages(
+    pub(crate) fn pages(
         &self,
         directory: Option<&Path>,
         after: Option<&Path>,
@@ -89,7 +89,7 @@ impl BucketStore {
     }
 
     /// Returns the error of a request for the first byte of an object, if there is one.
-    async fn probe(&self, path: &Path) -> Option<Error> {
+    pub(crate) async fn probe(&self, path: &Path) -> Option<Error> {
         let first_byte = GetOptions::new().with_range(Some(0..1_u64));
         self.objects.get_opts(path, first_byte).await.err()
     }

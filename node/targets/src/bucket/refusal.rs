@@ -90,6 +90,15 @@ impl Refusal {
         }
     }
 
+    /// Returns true if the store has not executed the request. After most statuses from 500 on, nobody knows.
+    pub(crate) fn has_no_effect(&self) -> bool {
+        let is_busy = matches!(
+            self.code.as_str(),
+            "SlowDown" | "ServerBusy" | "XMinioServerNotInitialized"
+        );
+        matches!(self.status, 300..=499 | 501 | 507) || (self.status == 503 && is_busy)
+    }
+
     /// Describes the response.
     pub(crate) fn describe(&self) -> TargetError {
         if let Some(error) = self.of_one_request() {
@@ -105,7 +114,8 @@ impl Refusal {
                  the signature; correct it"
             ));
         }
-        self.of_whole_target().unwrap_or_else(|| self.by_status())
+        let known = self.of_credentials().or_else(|| self.of_whole_target());
+        known.unwrap_or_else(|| self.by_status())
     }
 
     /// Describes the error codes that pass or concern one object, of all kinds of stores.
@@ -146,8 +156,8 @@ impl Refusal {
         })
     }
 
-    /// Describes the error codes that every request would get.
-    fn of_whole_target(&self) -> Option<TargetError> {
+    /// Describes the error codes of wrong credentials.
+    fn of_credentials(&self) -> Option<TargetError> {
         let text = match self.code.as_str() {
             "InvalidAccessKeyId" => "the store does not know the access key ID",
             "SignatureDoesNotMatch" => "the secret access key is wrong",
@@ -162,6 +172,14 @@ impl Refusal {
                 "the store does not know the access key ID"
             }
             "AccessDenied" if self.message.contains("Invalid signature") => "the secret access key is wrong",
+            _ => return None,
+        };
+        Some(TargetError::of_login(text))
+    }
+
+    /// Describes the other error codes that every request would get.
+    fn of_whole_target(&self) -> Option<TargetError> {
+        let text = match self.code.as_str() {
             "AuthorizationFailure" | "AuthorizationSourceIPMismatch" => {
                 "the store refuses the credentials, or all requests from the address of this node"
             }
@@ -247,7 +265,7 @@ impl Refusal {
                 }
                 _ => self.wrong_region(),
             },
-            401 => TargetError::of_target(format!("the credentials are wrong{details}")),
+            401 => TargetError::of_login(format!("the credentials are wrong{details}")),
             403 => TargetError::refusal(format!("the credentials have no right to do this{details}")),
             408 | 429 | 503 => self.overloaded(),
             // Stores respond in this way to a name that no object can have.

@@ -27,9 +27,9 @@ const READ_BYTES: u64 = 1 << 20;
 const DIRECTORY_MODE: u32 = 0o750;
 
 /// Directory of the node.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Directory {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     limit: Option<Arc<RateLimit>>,
 }
 
@@ -58,7 +58,7 @@ impl Directory {
     }
 
     /// Runs an operation on a thread that may block.
-    async fn run<T: Send + 'static>(
+    pub(super) async fn run<T: Send + 'static>(
         &self,
         path: &str,
         operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
@@ -88,7 +88,7 @@ fn file_error(error: &io::Error) -> FileError {
     }
 }
 
-fn info_of(metadata: &fs::Metadata) -> FileInfo {
+pub(super) fn info_of(metadata: &fs::Metadata) -> FileInfo {
     FileInfo {
         is_directory: metadata.is_dir(),
         size: if metadata.is_dir() { 0 } else { metadata.len() },
@@ -97,7 +97,7 @@ fn info_of(metadata: &fs::Metadata) -> FileInfo {
 }
 
 /// Syncs the directory of a path, so that a change of its entries survives a power cut.
-fn sync_parent(path: &Path) -> io::Result<()> {
+pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) => File::open(parent)?.sync_all(),
         None => Ok(()),

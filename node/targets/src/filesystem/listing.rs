@@ -142,7 +142,7 @@ async fn list_sorted<F: FileSystem>(files: &F, directory: &str) -> Result<Pendin
 }
 
 /// Describes a failure to find the directory of the target.
-pub(super) fn missing_root(error: FileError) -> TargetError {
+pub(crate) fn missing_root(error: FileError) -> TargetError {
     match error {
         FileError::Failed(error) => error,
         _ => {

@@ -3,6 +3,7 @@
 mod directory;
 mod listing;
 mod objects;
+mod partner_files;
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -15,6 +16,7 @@ use object_store::{Error, PutPayload};
 use super::error::{TargetError, into_error};
 
 pub(super) use self::directory::Directory;
+pub(super) use self::listing::missing_root;
 pub(super) use self::objects::FileStore;
 
 /// Operations on files, whose paths begin at the directory of the target and have no slash there.
@@ -76,6 +78,22 @@ pub(super) struct FileInfo {
     pub(super) size: u64,
     /// Modification time in Unix milliseconds. SFTP servers keep only seconds.
     pub(super) modified_at: i64,
+}
+
+impl FileInfo {
+    /// Size of an entry that is neither a file nor a directory.
+    pub(super) const SPECIAL_SIZE: u64 = u64::MAX;
+
+    /// Returns true for a regular file.
+    pub(super) fn is_file(&self) -> bool {
+        !self.is_directory && self.size != Self::SPECIAL_SIZE
+    }
+
+    /// Returns the size of a regular file.
+    pub(super) fn file_size(&self) -> Result<u64, TargetError> {
+        let other = || TargetError::of_object("the name belongs to a directory or a special file");
+        self.is_file().then_some(self.size).ok_or_else(other)
+    }
 }
 
 /// Failure of an operation on files.

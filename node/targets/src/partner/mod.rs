@@ -3,13 +3,25 @@
 //! Unlike the objects of mirrors, these files keep their names, get no modification time, and their directories are
 //! never removed. No request is repeated: only the caller knows if a repetition could deliver a file twice.
 
+mod content;
+mod file_server;
+mod listing;
+mod names;
+mod objects;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
+use crate::filesystem::FileError;
+use crate::read_only::passive_error;
 use crate::{OpenTarget, TargetError};
+
+pub(crate) use self::file_server::{Entries, FilePartner, FileServer};
+pub(crate) use self::listing::ListingBudget;
+pub(crate) use self::objects::ObjectPartner;
 
 /// Content of a file, in order.
 pub type ByteStream = BoxStream<'static, Result<Bytes, PartnerError>>;
@@ -52,7 +64,8 @@ pub trait Partner: Send + Sync {
     ///
     /// # Errors
     ///
-    /// [`PartnerError::Exists`] if `to` exists and `may_replace` is false.
+    /// [`PartnerError::Missing`] only if `from` does not exist. Otherwise [`PartnerError::Exists`] if `to` exists and
+    /// `may_replace` is false.
     async fn rename(&self, from: &str, to: &str, may_replace: bool) -> Result<(), PartnerError>;
 
     /// Deletes a file.
@@ -115,6 +128,44 @@ pub enum PartnerError {
     Failed(TargetError),
 }
 
+impl PartnerError {
+    /// Converts the failure of a request that has certainly changed no file.
+    pub(crate) fn not_done(error: TargetError) -> Self {
+        if error.is_login {
+            Self::Login(error.text)
+        } else {
+            Self::NotDone(error)
+        }
+    }
+
+    /// Works like [`Self::not_done`] for an operation on files.
+    pub(crate) fn without_effect(error: FileError) -> Self {
+        match error {
+            FileError::Missing => Self::Missing,
+            FileError::Exists => Self::Exists,
+            FileError::Failed(error) => Self::not_done(error),
+        }
+    }
+
+    /// Converts the failure of a single request that changes a file. Only a refusal is known to have no effect.
+    pub(crate) fn of_change(error: FileError) -> Self {
+        match error {
+            FileError::Failed(error) if !error.is_refusal => Self::Failed(error),
+            error => Self::without_effect(error),
+        }
+    }
+
+    /// Converts the failure of a later step, after an earlier one has changed a file.
+    pub(crate) fn into_failed(self) -> Self {
+        match self {
+            Self::NotDone(error) | Self::Failed(error) => Self::Failed(error),
+            Self::Missing | Self::Exists | Self::Login(_) => {
+                Self::Failed(TargetError::of_request(self.to_string()))
+            }
+        }
+    }
+}
+
 impl OpenTarget {
     /// Returns the files of the target.
     ///
@@ -122,6 +173,9 @@ impl OpenTarget {
     ///
     /// If the node is passive.
     pub fn partner(&self) -> Result<Arc<dyn Partner>, TargetError> {
-        Err(TargetError::unsupported())
+        if self.is_read_only {
+            return Err(passive_error());
+        }
+        self.partner.clone().ok_or_else(TargetError::unsupported)
     }
 }

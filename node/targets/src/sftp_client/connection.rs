@@ -166,7 +166,7 @@ impl SftpConnection {
     fn unknown_key(&self) -> TargetError {
         let seen = self.seen.lock();
         let seen = seen.as_deref().unwrap_or("a certificate");
-        TargetError::of_target(match self.target.host_key {
+        TargetError::of_login(match self.target.host_key {
             None => format!(
                 "hostKey is not set; the server has {seen}: compare it with its operator, then set it"
             ),
@@ -179,7 +179,7 @@ impl SftpConnection {
         if let Some(key) = &self.credentials.private_key {
             let (key, passphrase) = (key.clone(), self.credentials.passphrase.clone());
             let key = spawn_blocking(move || decrypt_private_key(&key, passphrase.as_deref())).await;
-            let wrong = || TargetError::of_target("the private key cannot be read: check its passphrase");
+            let wrong = || TargetError::of_login("the private key cannot be read: check its passphrase");
             let key = key.ok().flatten().ok_or_else(wrong)?;
             is_in = log_in_with_key(handle, &self.target.username, key).await?;
         }
@@ -190,7 +190,7 @@ impl SftpConnection {
             is_in = log_in_with_password(handle, &self.target.username, password).await?;
         }
         if !is_in {
-            return Err(TargetError::of_target(
+            return Err(TargetError::of_login(
                 "the SFTP server refuses the user name or the credentials",
             ));
         }

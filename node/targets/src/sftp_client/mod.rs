@@ -2,6 +2,7 @@
 
 mod connection;
 pub(super) mod keys;
+mod partner_files;
 mod remote_files;
 mod reply;
 mod requests;

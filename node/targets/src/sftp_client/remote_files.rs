@@ -18,22 +18,23 @@ use crate::filesystem::{FileError, FileInfo, FileSystem, FileWrite};
 use crate::upload_rate;
 
 /// Reads or writes of one file that wait for their replies.
-const TRANSFERS_MAX_COUNT: usize = 32;
+pub(super) const TRANSFERS_MAX_COUNT: usize = 32;
 /// Memory for the entries of a directory: some millions. A customer may run the server.
 const LISTED_MAX_BYTES: usize = 256 << 20;
 /// Flags of OPEN (§6.3).
 const READ: u32 = 1;
-const WRITE: u32 = 2;
-const CREATE: u32 = 8;
-const EXCLUSIVE: u32 = 0x20;
+pub(super) const WRITE: u32 = 2;
+pub(super) const CREATE: u32 = 8;
+pub(super) const TRUNCATE: u32 = 0x10;
+pub(super) const EXCLUSIVE: u32 = 0x20;
 /// Flag of the times in attributes (§5).
 const TIMES: u32 = 8;
 /// Extensions of OpenSSH.
-const REPLACING_RENAME: &str = "posix-rename@openssh.com";
+pub(super) const REPLACING_RENAME: &str = "posix-rename@openssh.com";
 const FSYNC: &str = "fsync@openssh.com";
 
 /// Files of an SFTP server, below the directory of the target.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct RemoteFiles {
     pub(crate) connection: Arc<SftpConnection>,
     /// Path of the directory; empty for the home directory of the account.
@@ -43,7 +44,7 @@ pub(crate) struct RemoteFiles {
 
 impl RemoteFiles {
     /// Returns the path of a file at the server.
-    fn path(&self, path: &str) -> Vec<u8> {
+    pub(super) fn path(&self, path: &str) -> Vec<u8> {
         let root = self.root.trim_end_matches('/');
         let full = match (self.root.is_empty(), path) {
             (true, "") => ".".to_owned(),
@@ -68,7 +69,12 @@ impl RemoteFiles {
         expect_done(request.await?)
     }
 
-    async fn send_rename(&self, session: &OpenSession, from: &str, to: &str) -> Result<(), FileError> {
+    pub(super) async fn send_rename(
+        &self,
+        session: &OpenSession,
+        from: &str,
+        to: &str,
+    ) -> Result<(), FileError> {
         let (from, to) = (self.path(from), self.path(to));
         let request = session.requests.request(Request::Rename, |packet| {
             put_string(packet, &from);
@@ -76,9 +82,24 @@ impl RemoteFiles {
         });
         expect_done(request.await?)
     }
+
+    pub(super) async fn send_replacing_rename(
+        &self,
+        session: &OpenSession,
+        from: &str,
+        to: &str,
+    ) -> Result<(), FileError> {
+        let (from, to) = (self.path(from), self.path(to));
+        let request = session.requests.request(Request::Extended, |packet| {
+            put_string(packet, REPLACING_RENAME.as_bytes());
+            put_string(packet, &from);
+            put_string(packet, &to);
+        });
+        expect_done(request.await?)
+    }
 }
 
-fn expect_done(reply: Reply) -> Result<(), FileError> {
+pub(super) fn expect_done(reply: Reply) -> Result<(), FileError> {
     match reply {
         Reply::Done => Ok(()),
         _ => Err(malformed().into()),
@@ -86,7 +107,7 @@ fn expect_done(reply: Reply) -> Result<(), FileError> {
 }
 
 /// Open file or directory, which is closed when it is dropped.
-struct OpenHandle {
+pub(super) struct OpenHandle {
     session: Arc<OpenSession>,
     handle: Bytes,
     is_open: bool,
@@ -94,7 +115,11 @@ struct OpenHandle {
 
 impl OpenHandle {
     /// Opens a file with these flags, or a directory without any.
-    async fn open(session: Arc<OpenSession>, path: &[u8], flags: Option<u32>) -> Result<Self, FileError> {
+    pub(super) async fn open(
+        session: Arc<OpenSession>,
+        path: &[u8],
+        flags: Option<u32>,
+    ) -> Result<Self, FileError> {
         let kind = flags.map_or(Request::OpenDirectory, |_| Request::Open);
         let request = session.requests.request(kind, |packet| {
             put_string(packet, path);
@@ -114,7 +139,11 @@ impl OpenHandle {
         }
     }
 
-    async fn request(&self, kind: Request, fill: impl FnOnce(&mut Vec<u8>)) -> Result<Reply, FileError> {
+    pub(super) async fn request(
+        &self,
+        kind: Request,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<Reply, FileError> {
         let fill = |packet: &mut Vec<u8>| {
             put_string(packet, &self.handle);
             fill(packet);
@@ -123,12 +152,12 @@ impl OpenHandle {
     }
 
     /// Closes the file. Only then some servers report that their disk is full.
-    async fn close(mut self) -> Result<(), FileError> {
+    pub(super) async fn close(mut self) -> Result<(), FileError> {
         self.is_open = false;
         expect_done(self.request(Request::Close, |_| {}).await?)
     }
 
-    async fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), FileError> {
+    pub(super) async fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), FileError> {
         let write = self.request(Request::Write, |packet| {
             packet.reserve_exact(bytes.len() + 12);
             put_u64(packet, offset);
@@ -183,14 +212,25 @@ impl OpenHandle {
             Ok(Reply::Done) => Some(i64::from(seconds) * 1000),
             _ => None,
         };
-        if self.session.requests.supports(FSYNC) {
-            let sync = self.session.requests.request(Request::Extended, |packet| {
-                put_string(packet, FSYNC.as_bytes());
-                put_string(packet, &self.handle);
-            });
-            expect_done(sync.await?)?;
-        }
+        self.sync().await?;
         Ok(time)
+    }
+
+    /// Makes the file durable, if the server supports that.
+    pub(super) async fn sync(&self) -> Result<(), FileError> {
+        if !self.session.requests.supports(FSYNC) {
+            return Ok(());
+        }
+        let sync = self.session.requests.request(Request::Extended, |packet| {
+            put_string(packet, FSYNC.as_bytes());
+            put_string(packet, &self.handle);
+        });
+        expect_done(sync.await?)
+    }
+
+    /// Returns the longest data of a write.
+    pub(super) fn data_max_bytes(&self) -> usize {
+        usize::try_from(self.session.requests.data_max_bytes).unwrap_or(usize::MAX)
     }
 }
 
@@ -280,7 +320,7 @@ impl FileSystem for RemoteFiles {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         loop {
             match directory.request(Request::ReadDirectory, |_| {}).await? {
-                Reply::Names(names) => {
+                Reply::Names(names, _) => {
                     bytes += size_of_val(names.as_slice());
                     bytes += names.iter().map(|(name, _)| name.len()).sum::<usize>();
                     if bytes > LISTED_MAX_BYTES {
@@ -298,13 +338,7 @@ impl FileSystem for RemoteFiles {
     async fn rename(&self, from: &str, to: &str, may_replace: bool) -> Result<(), FileError> {
         let session = self.connection.session().await?;
         if may_replace && session.requests.supports(REPLACING_RENAME) {
-            let (from, to) = (self.path(from), self.path(to));
-            let request = session.requests.request(Request::Extended, |packet| {
-                put_string(packet, REPLACING_RENAME.as_bytes());
-                put_string(packet, &from);
-                put_string(packet, &to);
-            });
-            return expect_done(request.await?);
+            return self.send_replacing_rename(&session, from, to).await;
         }
         let renamed = self.send_rename(&session, from, to).await;
         // Without the extension a rename replaces nothing, and reports any error.

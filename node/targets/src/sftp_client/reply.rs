@@ -35,8 +35,8 @@ pub(super) enum Reply {
     End,
     Handle(Bytes),
     Data(Bytes),
-    /// Entries of a directory.
-    Names(Vec<(String, FileInfo)>),
+    /// Entries of a directory, and the names of those that are not UTF-8.
+    Names(Vec<(String, FileInfo)>, Vec<String>),
     Attributes(FileInfo),
     /// Reply to an extension.
     Extended(Bytes),
@@ -60,7 +60,7 @@ impl Reply {
             101 => return read_status(&mut fields),
             102 => Self::Handle(body.slice(fields.range()?)),
             103 => Self::Data(body.slice(fields.range()?)),
-            104 => Self::Names(read_names(&mut fields)?),
+            104 => read_names(&mut fields)?,
             105 => Self::Attributes(read_attributes(&mut fields)?.0),
             201 => Self::Extended(body.clone()),
             _ => return Err(TruncatedPacket),
@@ -85,27 +85,27 @@ fn read_status(fields: &mut FieldReader<'_>) -> Result<Result<Reply, FileError>,
     })
 }
 
-fn read_names(fields: &mut FieldReader<'_>) -> Result<Vec<(String, FileInfo)>, TruncatedPacket> {
-    let mut names = Vec::new();
+fn read_names(fields: &mut FieldReader<'_>) -> Result<Reply, TruncatedPacket> {
+    let (mut names, mut unreadable) = (Vec::new(), Vec::new());
     for _ in 0..fields.u32()? {
-        let name = std::str::from_utf8(fields.string()?);
+        let name = fields.string()?;
         let line = fields.string()?;
         let (mut info, has_type) = read_attributes(fields)?;
         // The line is that of `ls -l`.
         info.is_directory |= !has_type && line.first() == Some(&b'd');
-        if let Ok(name) = name
-            && !matches!(name, "." | "..")
-            && info.size != u64::MAX
-        {
-            names.push((name.to_owned(), info));
+        match std::str::from_utf8(name) {
+            _ if info.size == FileInfo::SPECIAL_SIZE => {}
+            Ok("." | "..") => {}
+            Ok(name) => names.push((name.to_owned(), info)),
+            Err(_) => unreadable.push(String::from_utf8_lossy(name).into_owned()),
         }
     }
-    Ok(names)
+    Ok(Reply::Names(names, unreadable))
 }
 
 /// Reads attributes (§5). Returns true if they include the type of the file.
 ///
-/// An entry that is neither a file nor a directory has the size `u64::MAX`.
+/// An entry that is neither a file nor a directory has the size [`FileInfo::SPECIAL_SIZE`].
 fn read_attributes(fields: &mut FieldReader<'_>) -> Result<(FileInfo, bool), TruncatedPacket> {
     let flags = fields.u32()?;
     let mut info = FileInfo::default();
@@ -119,7 +119,7 @@ fn read_attributes(fields: &mut FieldReader<'_>) -> Result<(FileInfo, bool), Tru
         match fields.u32()? & TYPE_MASK {
             DIRECTORY => (info.is_directory, info.size) = (true, 0),
             REGULAR_FILE | 0 => {}
-            _ => info.size = u64::MAX,
+            _ => info.size = FileInfo::SPECIAL_SIZE,
         }
     }
     if flags & TIMES != 0 {
@@ -159,7 +159,7 @@ mod tests {
             put_u32(&mut packet, 1);
             put_u32(&mut packet, 2);
         }
-        let Ok(Reply::Names(names)) = Reply::parse(104, &packet.into(), 0) else {
+        let Ok(Reply::Names(names, _)) = Reply::parse(104, &packet.into(), 0) else {
             panic!("the listing was refused");
         };
         let info = |is_directory, size| FileInfo {

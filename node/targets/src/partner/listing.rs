@@ -1,0 +1,81 @@
+//! Limits of a listing. A customer may run the server, which could send entries without end.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{PartnerError, PartnerListing};
+use crate::TargetError;
+
+/// Memory for the names and paths of a listing: 100,000 entries with 600 bytes each.
+const LISTING_MAX_BYTES: usize = 64 << 20;
+/// Charge for a reply, so that a server cannot send empty ones without end.
+const REPLY_BYTES: usize = 128;
+/// Levels of a listing. A server that shows links as directories may have a loop.
+const DEPTH_MAX_COUNT: usize = 64;
+/// Timeout of a listing with all its requests.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Entries and bytes that a listing has used.
+pub(crate) struct ListingBudget {
+    max_entries: usize,
+    entries: usize,
+    bytes: usize,
+}
+
+impl ListingBudget {
+    pub(crate) fn new(max_entries: usize) -> Self {
+        Self {
+            max_entries,
+            entries: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Counts an entry.
+    pub(crate) fn add_entry(&mut self, name: &str) -> Result<(), TargetError> {
+        self.entries += 1;
+        if self.entries > self.max_entries {
+            return Err(TargetError::of_object(format!(
+                "the directory has more than {} entries; move old files out of it",
+                self.max_entries
+            )));
+        }
+        self.add_bytes(name.len())
+    }
+
+    /// Counts a reply of the server, or a line that is no entry.
+    pub(crate) fn add_reply(&mut self) -> Result<(), TargetError> {
+        self.add_bytes(REPLY_BYTES)
+    }
+
+    /// Counts the path that an entry has in the result.
+    pub(super) fn add_path(&mut self, path: &str) -> Result<(), TargetError> {
+        if path.matches('/').count() >= DEPTH_MAX_COUNT {
+            return Err(TargetError::of_object(format!(
+                "the directory has more than {DEPTH_MAX_COUNT} levels; look for a link that forms a loop"
+            )));
+        }
+        self.add_bytes(path.len())
+    }
+
+    fn add_bytes(&mut self, bytes: usize) -> Result<(), TargetError> {
+        self.bytes += bytes;
+        if self.bytes > LISTING_MAX_BYTES {
+            return Err(TargetError::of_object(format!(
+                "the listing of the directory is longer than {} MiB; move old files out of it",
+                LISTING_MAX_BYTES >> 20
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Fails a listing that takes too long.
+pub(super) async fn with_listing_timeout(
+    listing: impl Future<Output = Result<PartnerListing, PartnerError>>,
+) -> Result<PartnerListing, PartnerError> {
+    let late = || TargetError::temporary("the server does not finish the listing in time");
+    let listed = timeout(LISTING_TIMEOUT, listing).await;
+    listed.unwrap_or_else(|_| Err(PartnerError::NotDone(late())))
+}

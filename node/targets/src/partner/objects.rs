@@ -1,0 +1,325 @@
+//! Partner that is an object store.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use object_store::multipart::{MultipartStore as _, PartId};
+use object_store::path::Path;
+use object_store::{
+    Attribute, Attributes, Error, GetOptions, MultipartId, ObjectMeta, ObjectStore as _, ObjectStoreExt as _,
+    PutMode, PutMultipartOptions, PutOptions, PutPayload,
+};
+
+use super::content::with_length;
+use super::listing::{ListingBudget, with_listing_timeout};
+use super::names::{NameLocks, check_path};
+use super::{ByteStream, Partner, PartnerError, PartnerFile, PartnerListing, PartnerWrite};
+use crate::TargetError;
+use crate::bucket::BucketStore;
+use crate::bucket::azure::BlockUpload;
+use crate::open_target::{S3_COPY_MAX_BYTES, part_bytes};
+
+/// Metadata with [`PartnerWrite::job`].
+const JOB_ATTRIBUTE: &str = "filegrid-job";
+/// Parts of one object that are in memory.
+const PARTS_IN_FLIGHT_COUNT: usize = 2;
+
+/// Objects of a bucket as the files of a partner.
+pub(crate) struct ObjectPartner {
+    /// Client that repeats failed requests, and therefore only reads.
+    reader: Arc<BucketStore>,
+    /// Client that sends each request once.
+    writer: Arc<BucketStore>,
+    /// Like `writer`, but its uploads in parts replace nothing at S3. `None` if the store has no conditional writes.
+    creator: Option<Arc<BucketStore>>,
+    locks: NameLocks,
+}
+
+fn location(path: &str) -> Result<Path, PartnerError> {
+    check_path(path)?;
+    // `Path::from` would percent-encode the name.
+    Path::parse(path).map_err(|error| unchanged(error.into()))
+}
+
+/// Converts the error of a request that has changed no object.
+fn unchanged(error: Error) -> PartnerError {
+    match error {
+        Error::NotFound { .. } => PartnerError::Missing,
+        error => PartnerError::not_done(error.into()),
+    }
+}
+
+/// Converts the error of a request that publishes or deletes an object.
+fn outcome(error: Error) -> PartnerError {
+    if let Error::AlreadyExists { .. } | Error::Precondition { .. } = error {
+        return PartnerError::Exists;
+    }
+    match TargetError::from(error) {
+        error if error.has_no_effect => PartnerError::not_done(error),
+        error => PartnerError::Failed(error),
+    }
+}
+
+/// Listings have milliseconds where `HEAD` has seconds, and Azure quotes the tag only in the latter.
+fn file_of(meta: &ObjectMeta) -> PartnerFile {
+    PartnerFile {
+        size: meta.size,
+        modified_at: meta.last_modified.timestamp() * 1000,
+        tag: meta.e_tag.as_ref().map(|tag| tag.trim_matches('"').to_owned()),
+        job: None,
+    }
+}
+
+/// Divides content into parts of one length, and a shorter last one.
+fn into_parts(content: ByteStream, length: u64) -> BoxStream<'static, Result<PutPayload, PartnerError>> {
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    let start = (content.fuse(), Bytes::new());
+    let parts = stream::try_unfold(start, move |(mut content, mut rest)| async move {
+        let (mut chunks, mut missing) = (Vec::new(), length);
+        while missing > 0 {
+            if rest.is_empty() {
+                let Some(next) = content.try_next().await? else {
+                    break;
+                };
+                rest = next;
+            }
+            let chunk = rest.split_to(missing.min(rest.len()));
+            missing -= chunk.len();
+            chunks.push(chunk);
+        }
+        Ok((missing < length).then(|| (PutPayload::from_iter(chunks), (content, rest))))
+    });
+    parts.boxed()
+}
+
+impl ObjectPartner {
+    pub(crate) fn new(
+        reader: Arc<BucketStore>,
+        writer: Arc<BucketStore>,
+        creator: Option<Arc<BucketStore>>,
+    ) -> Self {
+        Self {
+            reader,
+            writer,
+            creator,
+            locks: NameLocks::default(),
+        }
+    }
+
+    async fn list_pages(&self, directory: &Path, max_entries: usize) -> Result<PartnerListing, TargetError> {
+        let (mut listing, mut budget) = (PartnerListing::default(), ListingBudget::new(max_entries));
+        let prefix = match self.reader.full_path(directory) {
+            path if path.is_root() => String::new(),
+            path => format!("{path}/"),
+        };
+        let mut pages = self.reader.pages(Some(directory), None, true);
+        while let Some(page) = pages.try_next().await? {
+            budget.add_reply()?;
+            for object in &page.objects {
+                if let Some(path) = object.location.as_ref().strip_prefix(&prefix) {
+                    budget.add_entry(path)?;
+                    listing.files.push((path.to_owned(), file_of(object)));
+                }
+            }
+            for key in &page.invalid_keys {
+                budget.add_entry(key)?;
+                // Consoles store a directory as an empty object with a slash at its end.
+                let path = key.strip_prefix(&prefix).filter(|_| !key.ends_with('/'));
+                listing.invalid_names.extend(path.map(str::to_owned));
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Fails if an object exists. Some stores ignore the condition of a write.
+    async fn check_absent(&self, location: &Path) -> Result<(), PartnerError> {
+        match self.reader.head(location).await.map_err(unchanged) {
+            Ok(_) => Err(PartnerError::Exists),
+            Err(PartnerError::Missing) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Works like [`Self::check_absent`], but accepts credentials that may only write.
+    async fn check_writable(&self, location: &Path, may_replace: bool) -> Result<(), PartnerError> {
+        if may_replace {
+            return Ok(());
+        }
+        match self.check_absent(location).await {
+            Err(PartnerError::NotDone(error)) if error.is_refusal => Ok(()),
+            checked => checked,
+        }
+    }
+
+    async fn put(&self, location: &Path, write: PartnerWrite<'_>) -> Result<(), PartnerError> {
+        let job = (Attribute::Metadata(JOB_ATTRIBUTE.into()), write.job.to_owned());
+        let attributes = Attributes::from_iter([job]);
+        let content = with_length(write.content, write.size);
+        let part_bytes = part_bytes(write.size);
+        if write.size > part_bytes {
+            let parts = into_parts(content, part_bytes);
+            return self
+                .put_parts(location, attributes, parts, write.may_replace)
+                .await;
+        }
+        let chunks: Vec<Bytes> = content.try_collect().await?;
+        self.check_writable(location, write.may_replace).await?;
+        let is_conditional = !write.may_replace && self.creator.is_some();
+        let options = PutOptions {
+            mode: if is_conditional {
+                PutMode::Create
+            } else {
+                PutMode::Overwrite
+            },
+            attributes,
+            ..PutOptions::default()
+        };
+        let put = self
+            .writer
+            .put_opts(location, PutPayload::from_iter(chunks), options);
+        put.await.map(drop).map_err(outcome)
+    }
+
+    async fn put_parts(
+        &self,
+        location: &Path,
+        attributes: Attributes,
+        parts: BoxStream<'static, Result<PutPayload, PartnerError>>,
+        may_replace: bool,
+    ) -> Result<(), PartnerError> {
+        let invisible = |error: Error| PartnerError::not_done(error.into());
+        self.check_writable(location, may_replace).await?;
+        let options = PutMultipartOptions {
+            attributes,
+            ..PutMultipartOptions::default()
+        };
+        let id = self.writer.create_multipart_opts(location, options).await;
+        let id = &id.map_err(invisible)?;
+        let uploads = parts.enumerate().map(|(index, part)| async move {
+            let uploaded = self.writer.put_part(location, id, index, part?).await;
+            uploaded.map_err(invisible)
+        });
+        let completed = match uploads.buffered(PARTS_IN_FLIGHT_COUNT).try_collect().await {
+            Ok(parts) => self.complete(location, id, parts, may_replace).await,
+            Err(error) => Err(error),
+        };
+        if completed.is_err() {
+            // If this fails too, the parts remain for a lifecycle rule of the bucket.
+            let _ = self.writer.abort_multipart(location, id).await;
+        }
+        completed
+    }
+
+    async fn complete(
+        &self,
+        location: &Path,
+        id: &MultipartId,
+        parts: Vec<PartId>,
+        may_replace: bool,
+    ) -> Result<(), PartnerError> {
+        // The upload of the parts may have taken hours.
+        self.check_writable(location, may_replace).await?;
+        let (store, id) = match self.creator.as_ref().filter(|_| !may_replace) {
+            Some(creator) if creator.azure().is_some() => {
+                let id = BlockUpload::parse(id).and_then(|upload| upload.without_replacing().id());
+                (creator, id.map_err(unchanged)?)
+            }
+            Some(creator) => (creator, id.clone()),
+            None => (&self.writer, id.clone()),
+        };
+        let completed = store.complete_multipart(location, &id, parts).await;
+        completed.map(drop).map_err(outcome)
+    }
+}
+
+#[async_trait]
+impl Partner for ObjectPartner {
+    fn is_object_store(&self) -> bool {
+        true
+    }
+
+    async fn list(&self, directory: &str, max_entries: usize) -> Result<PartnerListing, PartnerError> {
+        let directory = location(directory)?;
+        let listing = self.list_pages(&directory, max_entries);
+        with_listing_timeout(async { listing.await.map_err(PartnerError::not_done) }).await
+    }
+
+    async fn stat(&self, path: &str) -> Result<PartnerFile, PartnerError> {
+        let location = location(path)?;
+        let found = self.reader.get_opts(&location, GetOptions::new().with_head(true));
+        match found.await.map_err(unchanged) {
+            Ok(found) => {
+                let job = found.attributes.get(&Attribute::Metadata(JOB_ATTRIBUTE.into()));
+                Ok(PartnerFile {
+                    job: job.map(|job| job.to_string()),
+                    ..file_of(&found.meta)
+                })
+            }
+            // The response to `HEAD` is the same if the whole bucket is missing.
+            Err(PartnerError::Missing) => {
+                let appeared = || TargetError::of_request("the object has just been created");
+                let cause = self.reader.probe(&self.reader.full_path(&location)).await;
+                Err(cause.map_or_else(|| PartnerError::NotDone(appeared()), unchanged))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn has_directory(&self, path: &str) -> Result<bool, PartnerError> {
+        check_path(path).map(|()| true)
+    }
+
+    async fn read(&self, path: &str) -> Result<ByteStream, PartnerError> {
+        let found = self.reader.get(&location(path)?).await.map_err(unchanged)?;
+        let size = found.meta.size;
+        let content = found
+            .into_stream()
+            .map_err(|error| PartnerError::not_done(error.into()));
+        Ok(with_length(content.boxed(), size))
+    }
+
+    async fn create_directories(&self, path: &str) -> Result<(), PartnerError> {
+        check_path(path)
+    }
+
+    async fn write(&self, write: PartnerWrite<'_>) -> Result<(), PartnerError> {
+        let location = location(write.path)?;
+        let _lock = self.locks.lock(write.path).await;
+        self.put(&location, write).await
+    }
+
+    async fn rename(&self, from: &str, to: &str, may_replace: bool) -> Result<(), PartnerError> {
+        let (source, destination) = (location(from)?, location(to)?);
+        let _lock = self.locks.lock(to).await;
+        let file = self.stat(from).await?;
+        if !may_replace {
+            self.check_absent(&destination).await?;
+        }
+        if from == to {
+            return Ok(());
+        }
+        if file.size <= S3_COPY_MAX_BYTES {
+            self.writer.copy(&source, &destination).await.map_err(outcome)?;
+        } else {
+            let write = PartnerWrite {
+                path: to,
+                size: file.size,
+                content: self.read(from).await?,
+                job: file.job.as_deref().unwrap_or_default(),
+                may_replace,
+            };
+            self.put(&destination, write).await?;
+        }
+        self.remove(from).await.map_err(PartnerError::into_failed)
+    }
+
+    async fn remove(&self, path: &str) -> Result<(), PartnerError> {
+        match self.writer.delete(&location(path)?).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(outcome(error)),
+        }
+    }
+}
