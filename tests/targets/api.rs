@@ -75,7 +75,7 @@ fn wrong_fields_are_named() {
     let node = node();
     for (changes, expected) in [
         (json!({"name": ""}), "name"),
-        (json!({"kind": "ftp"}), "azure"),
+        (json!({"kind": "gopher"}), "azure"),
         (json!({"endpoint": "s3.example.com"}), "endpoint"),
         (
             json!({"endpoint": "https://files.s3.example.com"}),

@@ -50,6 +50,7 @@ struct Settings {
     allowed: AllowedNetworks,
     proxy: Option<HttpProxy>,
     tls: TlsConnector,
+    roots: Arc<RootCertStore>,
 }
 
 impl Connector {
@@ -69,17 +70,19 @@ impl Connector {
         if let Some(path) = ca {
             add_certificates(&mut roots, path)?;
         }
+        let roots = Arc::new(roots);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
+            .with_root_certificates(Arc::clone(&roots))
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let settings = Settings {
             allowed,
             proxy,
             tls: TlsConnector::from(Arc::new(config)),
+            roots,
         };
         Ok(Self {
             settings: Arc::new(settings),
@@ -107,6 +110,18 @@ impl Connector {
             settings: Arc::new(settings),
             lookups: Arc::clone(&self.lookups),
         }
+    }
+
+    /// Returns the authorities of the system and of the operator, for protocols that make their own handshakes.
+    #[must_use]
+    pub fn trusted_roots(&self) -> Arc<RootCertStore> {
+        Arc::clone(&self.settings.roots)
+    }
+
+    /// Returns true if connections go through a proxy, whose address is then that of their peer.
+    #[must_use]
+    pub fn has_proxy(&self) -> bool {
+        self.settings.proxy.is_some()
     }
 
     /// Returns the value of `Proxy-Authorization` for a request that the proxy reads.

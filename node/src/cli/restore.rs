@@ -105,7 +105,11 @@ fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String>
     let connector = connector.map_err(|error| format!("outbound_ca: {error}"))?;
     let directories = match &settings.kind {
         TargetKind::Directory(target) => vec![PathBuf::from(&target.path)],
-        TargetKind::S3(_) | TargetKind::Azure(_) | TargetKind::Gcs(_) | TargetKind::Sftp(_) => Vec::new(),
+        TargetKind::S3(_)
+        | TargetKind::Azure(_)
+        | TargetKind::Gcs(_)
+        | TargetKind::Sftp(_)
+        | TargetKind::Ftp(_) => Vec::new(),
     };
     Targets::open_unregistered(settings, &credentials, connector, &directories)
         .map_err(|error| format!("cannot use the target: {error}"))

@@ -23,7 +23,7 @@ pub struct TargetError {
     pub is_refusal: bool,
     /// True if the target has refused the credentials, or is not the server that the settings pin.
     pub is_login: bool,
-    /// True if it is known that an object store has not received the request, or has rejected it.
+    /// True if it is known that the target has not received the request, or has rejected it.
     pub has_no_effect: bool,
 }
 
@@ -134,7 +134,8 @@ impl TargetError {
         }
     }
 
-    fn from_tls(error: &rustls::Error) -> Self {
+    /// Describes a failed handshake.
+    pub(super) fn from_tls(error: &rustls::Error) -> Self {
         let rustls::Error::InvalidCertificate(cause) = error else {
             let hint = "check the port, or use http:// if the store has no TLS";
             return Self::of_target(format!("cannot establish TLS: {error}; {hint}"));

@@ -11,6 +11,7 @@
 //! | `open_target`, `reader`, `trial` | a target ready for requests; reading archived files; the test for users |
 //! | `bucket` | S3, Azure and Google: HTTP client, lists, and the requests that `object_store` does not make |
 //! | `filesystem`, `sftp_client` | objects as files, in a directory or at an SFTP server |
+//! | `ftp_client` | files at an FTP server, only for flows |
 //! | `partner` | the same targets as flows use them: files with their own names, and no repeated request |
 //! | `upload_rate` | the limit of the bandwidth |
 //! | `read_only` | the refusal of all changes, for a passive node |
@@ -19,6 +20,7 @@
 mod bucket;
 mod error;
 mod filesystem;
+mod ftp_client;
 mod open_target;
 mod partner;
 mod place;
@@ -54,8 +56,8 @@ pub use self::partner::{ByteStream, Partner, PartnerError, PartnerFile, PartnerL
 pub use self::place::ObjectPlace;
 pub use self::reader::{FileAccess, TargetReader};
 pub use self::settings::{
-    AzureTarget, DirectoryTarget, GcsTarget, S3Target, SftpTarget, TargetCredentials, TargetKind,
-    TargetSettings, UploadChecksum,
+    AzureTarget, DirectoryTarget, FtpTarget, FtpTls, GcsTarget, S3Target, SftpTarget, TargetCredentials,
+    TargetKind, TargetSettings, UploadChecksum,
 };
 #[cfg(feature = "simulation")]
 pub use self::simulated::{SimulatedStore, refusal, simulate_stores};

@@ -27,8 +27,9 @@ use crate::bucket::s3::S3Requests;
 use crate::bucket::{BucketStore, OwnRequests};
 use crate::error::TargetError;
 use crate::filesystem::{Directory, FileStore, FileSystem};
+use crate::ftp_client::FtpFiles;
 use crate::partner::{FilePartner, FileServer, ObjectPartner, Partner};
-use crate::read_only::ReadOnlyStore;
+use crate::read_only::{ReadOnlyStore, passive_error};
 use crate::settings::{
     AzureTarget, GcsTarget, S3Target, TargetCredentials, TargetKind, TargetSettings, UploadChecksum,
 };
@@ -133,6 +134,11 @@ impl OpenTarget {
                 };
                 Stores::of_files(files, &prefix, limit)
             }
+            TargetKind::Ftp(target) => {
+                let password = credentials.password.clone().unwrap_or_default();
+                let files = FtpFiles::new(target.clone(), password, context.connector.clone());
+                Stores::without_objects(Arc::new(FilePartner::new(files, prefix.as_ref(), limit)))
+            }
             TargetKind::Directory(target) => {
                 let files = Directory::open(&target.path, context.directories, limit.clone())?;
                 Stores::of_files(files, &prefix, limit)
@@ -155,7 +161,10 @@ impl OpenTarget {
 
     /// Removes every way to change something at the target.
     pub(super) fn into_read_only(self) -> Self {
-        let store = Arc::new(ReadOnlyStore(self.store));
+        let store = Arc::new(ReadOnlyStore {
+            objects: Some(self.store),
+            refusal: passive_error(),
+        });
         Self {
             store: store.clone(),
             parts: store,
@@ -178,7 +187,7 @@ impl OpenTarget {
             // A copy would get the default storage class.
             TargetKind::S3(_) => size <= S3_COPY_MAX_BYTES && self.settings.storage_class.is_none(),
             TargetKind::Azure(_) | TargetKind::Gcs(_) => self.settings.storage_class.is_none(),
-            TargetKind::Sftp(_) => false,
+            TargetKind::Sftp(_) | TargetKind::Ftp(_) => false,
             TargetKind::Directory(_) => true,
         }
     }
@@ -192,7 +201,10 @@ impl OpenTarget {
     /// Returns true if objects have metadata.
     #[must_use]
     pub fn has_metadata(&self) -> bool {
-        !matches!(self.settings.kind, TargetKind::Sftp(_) | TargetKind::Directory(_))
+        !matches!(
+            self.settings.kind,
+            TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_)
+        )
     }
 
     /// Returns true if new objects must be restored before they can be read.
@@ -201,7 +213,7 @@ impl OpenTarget {
             TargetKind::S3(_) => &["GLACIER", "DEEP_ARCHIVE"],
             TargetKind::Azure(_) => &["Archive"],
             // The class `ARCHIVE` of Google is readable at once.
-            TargetKind::Gcs(_) | TargetKind::Sftp(_) | TargetKind::Directory(_) => &[],
+            TargetKind::Gcs(_) | TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_) => &[],
         };
         let class = self.settings.storage_class.as_deref().unwrap_or_default();
         cold.iter().any(|cold| cold.eq_ignore_ascii_case(class))
@@ -272,6 +284,19 @@ impl Stores {
             parts: store,
             bucket: None,
             partner: Arc::new(FilePartner::new(files, prefix.as_ref(), limit)),
+        }
+    }
+
+    fn without_objects(partner: Arc<dyn Partner>) -> Self {
+        let store = Arc::new(ReadOnlyStore {
+            objects: None,
+            refusal: TargetError::of_target("only flows can use an FTP server"),
+        });
+        Self {
+            objects: store.clone(),
+            parts: store,
+            bucket: None,
+            partner,
         }
     }
 

@@ -33,11 +33,9 @@ impl ObjectPlace {
                 let public = format!("{}.blob.core.windows.net", target.account);
                 at_endpoint(target.endpoint.as_deref(), &public, &target.container)
             }
-            TargetKind::Sftp(target) => {
-                // Many servers give each account a root of its own.
-                let server = format!("{}@{}:{}", target.username, host_of(&target.host), target.port);
-                let home = if target.path.starts_with('/') { "" } else { "~/" };
-                (server, format!("{home}{}", target.path))
+            TargetKind::Sftp(target) => at_account(&target.username, &target.host, target.port, &target.path),
+            TargetKind::Ftp(target) => {
+                at_account(&target.username, &target.host, target.port(), &target.path)
             }
             TargetKind::Directory(target) => (String::new(), target.path.clone()),
         };
@@ -88,6 +86,15 @@ impl ObjectPlace {
     pub fn may_overlap(&self, other: &Self) -> bool {
         self.names.starts_with(&other.names) || other.names.starts_with(&self.names)
     }
+}
+
+/// Returns the server and the path of a directory. Many servers give each account a root of its own.
+fn at_account(username: &str, host: &str, port: u16, path: &str) -> (String, String) {
+    let home = if path.starts_with('/') { "" } else { "~/" };
+    (
+        format!("{username}@{}:{port}", host_of(host)),
+        format!("{home}{path}"),
+    )
 }
 
 /// Returns the server and the path of a bucket.

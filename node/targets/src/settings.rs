@@ -6,6 +6,7 @@ use object_store::signer::Url;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::ftp_client::parse_pin;
 use crate::open_target::bucket_endpoint;
 use crate::sftp_client::keys::{ExpectedHostKey, parse_private_key};
 
@@ -19,6 +20,8 @@ const ADDRESS_MAX_BYTES: usize = 512;
 const WORD_MAX_BYTES: usize = 4096;
 /// Lowest limit of the bandwidth. A slower upload would count as dead.
 const BYTES_PER_SECOND_MIN: u64 = 10_000;
+/// Highest limit of the connections to an FTP server. Four flows with four jobs each use that many.
+const FTP_CONNECTIONS_MAX_COUNT: u8 = 16;
 /// Region of stores that have none.
 const DEFAULT_REGION: &str = "us-east-1";
 
@@ -54,6 +57,8 @@ pub enum TargetKind {
     Gcs(GcsTarget),
     /// An SFTP server.
     Sftp(SftpTarget),
+    /// An FTP server, which only flows can use.
+    Ftp(FtpTarget),
     /// A directory of the node.
     Directory(DirectoryTarget),
 }
@@ -138,6 +143,44 @@ pub struct SftpTarget {
     pub path: String,
 }
 
+/// Directory of an FTP server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FtpTarget {
+    /// Name or address of the server.
+    pub host: String,
+    /// Port of the server; `None` for the usual one of `tls`.
+    #[serde(default)]
+    pub port: Option<u16>,
+    /// Name of the account.
+    pub username: String,
+    /// Directory below which all files are. A relative path begins at the home directory of the account.
+    #[serde(default)]
+    pub path: String,
+    /// Protection of the connections.
+    #[serde(default)]
+    pub tls: FtpTls,
+    /// The only certificate that is accepted, in PEM or as its SHA-256 fingerprint. `None` trusts authorities.
+    #[serde(default)]
+    pub certificate: Option<String>,
+    /// Limit of the control connections of one association.
+    #[serde(default = "default_connections")]
+    pub max_connections: u8,
+}
+
+/// Protection of the control and data connections of FTP.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FtpTls {
+    /// TLS after the command `AUTH TLS` (RFC 4217).
+    #[default]
+    Explicit,
+    /// TLS from the first byte.
+    Implicit,
+    /// No TLS: password and files are readable on the network.
+    None,
+}
+
 /// Directory of the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -161,7 +204,7 @@ pub struct TargetCredentials {
     /// Google: content of the JSON file with the key of a service account.
     #[serde(deserialize_with = "text_or_json")]
     pub service_account_key: Option<String>,
-    /// SFTP: password of the account.
+    /// SFTP and FTP: password of the account.
     pub password: Option<String>,
     /// SFTP: private key of the account in PEM or OpenSSH format.
     pub private_key: Option<String>,
@@ -175,6 +218,10 @@ fn default_region() -> String {
 
 fn default_true() -> bool {
     true
+}
+
+fn default_connections() -> u8 {
+    2
 }
 
 fn default_port() -> u16 {
@@ -214,7 +261,10 @@ impl TargetSettings {
             ));
         }
         if let Some(class) = &self.storage_class {
-            if matches!(self.kind, TargetKind::Sftp(_) | TargetKind::Directory(_)) {
+            if matches!(
+                self.kind,
+                TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_)
+            ) {
                 return Err("storageClass: only object stores have storage classes".to_owned());
             }
             check_word("storageClass", class)?;
@@ -224,6 +274,7 @@ impl TargetSettings {
             TargetKind::Azure(target) => target.check(credentials, is_operators),
             TargetKind::Gcs(target) => target.check(credentials, is_operators),
             TargetKind::Sftp(target) => target.check(credentials),
+            TargetKind::Ftp(target) => target.check(credentials),
             TargetKind::Directory(target) if is_operators => target.check(),
             TargetKind::Directory(_) => {
                 Err("kind: only the operator can use a directory of the node".to_owned())
@@ -248,6 +299,13 @@ impl TargetSettings {
                 };
                 let expected = SftpTarget {
                     host_key,
+                    ..old.clone()
+                };
+                *new == expected
+            }
+            (TargetKind::Ftp(new), TargetKind::Ftp(old)) => {
+                let expected = FtpTarget {
+                    max_connections: new.max_connections,
                     ..old.clone()
                 };
                 *new == expected
@@ -331,16 +389,7 @@ impl GcsTarget {
 
 impl SftpTarget {
     fn check(&self, credentials: &TargetCredentials) -> Result<(), String> {
-        let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
-        if self.host.is_empty() || !self.host.bytes().all(is_host) {
-            return Err("host: expected a name or an address, without a port".to_owned());
-        }
-        if self.username.is_empty() {
-            return Err("username: missing".to_owned());
-        }
-        if self.path.split('/').any(|name| name == "..") || self.path.contains('\0') {
-            return Err("path: expected a path without ..".to_owned());
-        }
+        check_account(&self.host, &self.username, &self.path)?;
         if let Some(key) = &self.host_key
             && ExpectedHostKey::parse(key).is_none()
         {
@@ -356,6 +405,61 @@ impl SftpTarget {
             (None, None) => Err("password: send a password or a privateKey".to_owned()),
         }
     }
+}
+
+impl FtpTarget {
+    /// Returns the port of the control connection.
+    pub(crate) fn port(&self) -> u16 {
+        self.port.unwrap_or(match self.tls {
+            FtpTls::Implicit => 990,
+            FtpTls::Explicit | FtpTls::None => 21,
+        })
+    }
+
+    fn check(&self, credentials: &TargetCredentials) -> Result<(), String> {
+        check_account(&self.host, &self.username, &self.path)?;
+        let password = credentials.password.as_ref().ok_or("password: missing")?;
+        for (field, text) in [
+            ("username", &self.username),
+            ("password", password),
+            ("path", &self.path),
+        ] {
+            if text.len() > WORD_MAX_BYTES || text.contains(char::is_control) {
+                return Err(format!(
+                    "{field}: too long, or has a line break or another control character"
+                ));
+            }
+        }
+        if !(1..=FTP_CONNECTIONS_MAX_COUNT).contains(&self.max_connections) {
+            return Err(format!(
+                "maxConnections: expected 1 to {FTP_CONNECTIONS_MAX_COUNT}"
+            ));
+        }
+        match &self.certificate {
+            Some(_) if self.tls == FtpTls::None => {
+                Err("certificate: a server without TLS has none; remove it, or change tls".to_owned())
+            }
+            Some(pin) if parse_pin(pin).is_none() => {
+                Err("certificate: expected a certificate in PEM, or its SHA-256 fingerprint".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Checks the fields that SFTP and FTP have in common.
+fn check_account(host: &str, username: &str, path: &str) -> Result<(), String> {
+    let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
+    if host.is_empty() || !host.bytes().all(is_host) {
+        return Err("host: expected a name or an address, without a port".to_owned());
+    }
+    if username.is_empty() {
+        return Err("username: missing".to_owned());
+    }
+    if path.split('/').any(|name| name == "..") || path.contains('\0') {
+        return Err("path: expected a path without ..".to_owned());
+    }
+    Ok(())
 }
 
 impl DirectoryTarget {

@@ -1,4 +1,4 @@
-//! Test of a target for users: writes, reads, lists and deletes an object.
+//! Test of a target for users: writes, reads, lists and deletes an object, or only lists.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,14 +7,15 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
 use filegrid_tree::AssociationId;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, ObjectStoreExt as _, PutOptions};
 use serde::Serialize;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::{OpenTarget, TargetError, Targets};
+use crate::partner::ListingBudget;
+use crate::{OpenTarget, Partner, PartnerError, PartnerWrite, TargetError, TargetKind, Targets};
 
 /// Content of the object.
 const CONTENT: &str = "filegrid writes this object to test the storage target, and deletes it.\n";
@@ -38,6 +39,8 @@ pub struct TargetTest {
 impl Targets {
     /// Tests a target with the rights of an association. The nil association is the operator.
     ///
+    /// Without `may_write` the test only lists, since a partner might process any file.
+    ///
     /// # Errors
     ///
     /// [`Error::TooManyRequests`] during another test of the association, [`Error::Unavailable`] while the node starts.
@@ -45,6 +48,7 @@ impl Targets {
         self: &Arc<Self>,
         association: AssociationId,
         resource: Arc<Resource>,
+        may_write: bool,
     ) -> Result<TargetTest, Error> {
         let running = RunningTest::begin(self, association)?;
         let begun = clock::monotonic();
@@ -56,7 +60,7 @@ impl Targets {
                 Ok(target) => target,
                 Err(error) => return (Some(error.text), None),
             };
-            let result = timeout(TIMEOUT, try_requests(&target)).await;
+            let result = timeout(TIMEOUT, try_target(&target, may_write)).await;
             let result = result.unwrap_or_else(|_| Err("the target does not respond in time".to_owned()));
             let host_key = target.host_key.lock();
             (result.err(), host_key.clone())
@@ -99,7 +103,66 @@ impl Drop for RunningTest {
     }
 }
 
-/// Writes, reads, lists and deletes an object. Returns the first failure in words.
+/// Returns the first failure in words.
+async fn try_target(target: &OpenTarget, may_write: bool) -> Result<(), String> {
+    if !may_write {
+        // A passive node may list too.
+        let partner = target.partner.as_ref();
+        return try_listing(&**partner.ok_or_else(|| TargetError::unsupported().text)?).await;
+    }
+    if let TargetKind::Ftp(_) = target.settings.kind {
+        let partner = target.partner().map_err(|error| error.text)?;
+        try_file(&*partner).await?;
+        return try_listing(&*partner).await;
+    }
+    try_requests(target).await
+}
+
+/// Lists up to the first entry.
+async fn try_listing(partner: &dyn Partner) -> Result<(), String> {
+    match partner.list("", 0).await {
+        // The first upload creates the directory of the prefix.
+        Ok(_) | Err(PartnerError::Missing) => Ok(()),
+        Err(PartnerError::NotDone(error)) if error == ListingBudget::too_many(0) => Ok(()),
+        Err(error) => Err(format!("cannot list the directory: {error}")),
+    }
+}
+
+/// Writes, reads and deletes a file.
+async fn try_file(partner: &dyn Partner) -> Result<(), String> {
+    let path = format!("filegrid-test-{}.txt", Uuid::new_v4().simple());
+    let write = PartnerWrite {
+        path: &path,
+        size: CONTENT.len() as u64,
+        content: stream::iter([Ok(CONTENT.into())]).boxed(),
+        job: "",
+        may_replace: false,
+    };
+    let written = async {
+        partner.create_directories("").await?;
+        partner.write(write).await
+    };
+    written
+        .await
+        .map_err(|error| format!("cannot write a file: {error}"))?;
+    let read = async {
+        let (mut chunks, mut bytes) = (partner.read(&path).await?, Vec::new());
+        while bytes.len() <= CONTENT.len()
+            && let Some(chunk) = chunks.try_next().await?
+        {
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok::<_, PartnerError>(bytes)
+    };
+    let read = read.await;
+    let deleted = partner.remove(&path).await;
+    if read.map_err(|error| format!("cannot read a file: {error}"))? != CONTENT.as_bytes() {
+        return Err("the target returns another content than was written".to_owned());
+    }
+    deleted.map_err(|error| format!("cannot delete a file: {error}"))
+}
+
+/// Writes, reads, lists and deletes an object.
 async fn try_requests(target: &OpenTarget) -> Result<(), String> {
     // A directory of its own keeps the listing short.
     let directory = Path::from(format!("filegrid-test-{}", Uuid::new_v4().simple()));

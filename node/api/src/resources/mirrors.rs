@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::json::{Fields, write_fields};
 use super::kind::{NoCredentials, OperatorRole, ResourceSettings, SettingsContext};
+use super::targets::check_stores_objects;
 use crate::limits::MISSING_OBJECTS_PAGE_COUNT;
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Route, RouteRules};
@@ -61,6 +62,7 @@ impl ResourceSettings for MirrorSettings {
     }
 
     fn check(&self, context: &SettingsContext<'_, NoCredentials>) -> Result<(), Error> {
+        check_stores_objects(context, self.target)?;
         MirroredFiles::with_settings(context.association, context.id, context.root, self)?;
         match find_overlap(context.registry, context.association, context.id, self) {
             None => Ok(()),

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::json::settings_of;
 use super::kind::{NoCredentials, ResourceSettings, SettingsContext};
+use super::targets::check_stores_objects;
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Route, RouteRules};
 use crate::{Api, Engines, internal, require_all, strip_roots};
@@ -49,6 +50,9 @@ impl ResourceSettings for RetentionSettings {
 
     fn check(&self, context: &SettingsContext<'_, NoCredentials>) -> Result<(), Error> {
         self.check_fields(context.root)?;
+        if let Some(target) = self.target {
+            check_stores_objects(context, target)?;
+        }
         let old = context.registry.resource(context.association, context.id);
         let old = old.and_then(|old| settings_of::<Self>(old).ok());
         self.check_new_paths(old.as_ref())

@@ -11,12 +11,16 @@ use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
 use filegrid_lifecycle::check_target_change;
-use filegrid_targets::{ObjectPlace, TargetCredentials, TargetSettings};
+use filegrid_targets::{ObjectPlace, TargetCredentials, TargetKind, TargetSettings};
 use filegrid_tree::AssociationId;
+use serde::Deserialize;
 use serde_json::Value;
+use uuid::Uuid;
 
+use super::json::settings_of;
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::admin::Admin;
+use crate::request::body;
 use crate::response::to_json;
 use crate::router::{Route, RouteRules};
 use crate::{Api, Engines, unavailable};
@@ -56,7 +60,19 @@ impl ResourceSettings for TargetSettings {
     fn check(&self, context: &SettingsContext<'_, TargetCredentials>) -> Result<(), Error> {
         let is_operators = context.association.is_nil();
         self.check_fields(context.credentials, is_operators)
-            .map_err(Error::BadRequest)
+            .map_err(Error::BadRequest)?;
+        if !matches!(self.kind, TargetKind::Ftp(_)) {
+            return Ok(());
+        }
+        let stores_objects = |kind| matches!(kind, ResourceKind::Mirror | ResourceKind::Retention);
+        let mut resources = context.registry.resources();
+        if resources.any(|user| stores_objects(user.kind) && user.uses.contains(&context.id)) {
+            return Err(Error::BadRequest(
+                "kind: only flows can use an FTP server, but a mirror or retention rule uses this target"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
     }
 
     /// Refuses a deletion, or a new address, by which archived files would be lost.
@@ -95,13 +111,40 @@ impl ResourceSettings for TargetSettings {
     }
 }
 
+/// Refuses a target that cannot keep the objects of a mirror or an archive.
+pub(super) fn check_stores_objects<C>(context: &SettingsContext<'_, C>, target: Uuid) -> Result<(), Error> {
+    // The registry refuses a target that does not exist.
+    let target = context.registry.usable_resource(context.association, target);
+    match target.and_then(|target| settings_of::<TargetSettings>(target).ok()) {
+        Some(settings) if matches!(settings.kind, TargetKind::Ftp(_)) => Err(Error::BadRequest(
+            "target: only flows can use an FTP server; choose a target of another kind".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Body of a test.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TestRequest {
+    #[serde(default, deserialize_with = "body::flag")]
+    write: Option<bool>,
+}
+
+/// Returns true unless the request forbids the test to write.
+async fn may_write(exchange: &mut Exchange) -> Result<bool, Error> {
+    let request: TestRequest = body::read(exchange).await?;
+    Ok(request.write.unwrap_or(true))
+}
+
 /// Tests a target, which may be one of the operator.
 async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
     let resources = api.resources(&principal);
     let target = resources.find::<TargetSettings>(exchange.parameter(0))?;
     let is_shared = target.association.is_nil();
     let association = principal.association;
-    let mut result = api.engines.targets.test(association, target).await?;
+    let may_write = may_write(exchange).await?;
+    let mut result = api.engines.targets.test(association, target, may_write).await?;
     if is_shared {
         // It would identify the operator's server.
         result.host_key = None;
@@ -112,7 +155,12 @@ async fn test(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) -> R
 /// Tests a target as the operator sees it, without the directory of an association.
 async fn test_for_operator(admin: &Admin, exchange: &mut Exchange) -> Result<(), Error> {
     let target = admin.resources().find::<TargetSettings>(exchange.parameter(0))?;
-    let result = admin.engines.targets.test(AssociationId::NIL, target).await?;
+    let may_write = may_write(exchange).await?;
+    let result = admin
+        .engines
+        .targets
+        .test(AssociationId::NIL, target, may_write)
+        .await?;
     admin.json_of(exchange, &result).await
 }
 

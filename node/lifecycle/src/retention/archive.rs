@@ -239,7 +239,7 @@ fn verifies_uploads(target: &OpenTarget) -> bool {
     match &target.settings.kind {
         TargetKind::S3(S3Target { checksum, .. }) => *checksum != Some(UploadChecksum::None),
         TargetKind::Azure(_) | TargetKind::Gcs(_) => true,
-        TargetKind::Sftp(_) | TargetKind::Directory(_) => false,
+        TargetKind::Sftp(_) | TargetKind::Ftp(_) | TargetKind::Directory(_) => false,
     }
 }
 

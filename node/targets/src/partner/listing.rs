@@ -1,5 +1,6 @@
 //! Limits of a listing. A customer may run the server, which could send entries without end.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -21,6 +22,8 @@ pub(crate) struct ListingBudget {
     max_entries: usize,
     entries: usize,
     bytes: usize,
+    /// Identities of the directories that were found, where the server reports them.
+    directories: HashSet<String>,
 }
 
 impl ListingBudget {
@@ -29,6 +32,7 @@ impl ListingBudget {
             max_entries,
             entries: 0,
             bytes: 0,
+            directories: HashSet::new(),
         }
     }
 
@@ -36,12 +40,21 @@ impl ListingBudget {
     pub(crate) fn add_entry(&mut self, name: &str) -> Result<(), TargetError> {
         self.entries += 1;
         if self.entries > self.max_entries {
-            return Err(TargetError::of_object(format!(
-                "the directory has more than {} entries; move old files out of it",
-                self.max_entries
-            )));
+            return Err(Self::too_many(self.max_entries));
         }
         self.add_bytes(name.len())
+    }
+
+    /// Returns the error of a listing with more than `max_entries`.
+    pub(crate) fn too_many(max_entries: usize) -> TargetError {
+        TargetError::of_object(format!(
+            "the directory has more than {max_entries} entries; move old files out of it"
+        ))
+    }
+
+    /// Notes the identity of a directory. Returns false if the listing has it already under another name.
+    pub(crate) fn visit(&mut self, identity: &str) -> bool {
+        self.directories.insert(identity.to_owned())
     }
 
     /// Counts a reply of the server, or a line that is no entry.
@@ -59,7 +72,8 @@ impl ListingBudget {
         self.add_bytes(path.len())
     }
 
-    fn add_bytes(&mut self, bytes: usize) -> Result<(), TargetError> {
+    /// Counts further bytes of the listing.
+    pub(crate) fn add_bytes(&mut self, bytes: usize) -> Result<(), TargetError> {
         self.bytes += bytes;
         if self.bytes > LISTING_MAX_BYTES {
             return Err(TargetError::of_object(format!(

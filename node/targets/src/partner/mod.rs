@@ -19,6 +19,7 @@ use crate::filesystem::FileError;
 use crate::read_only::passive_error;
 use crate::{OpenTarget, TargetError};
 
+pub(crate) use self::content::with_length;
 pub(crate) use self::file_server::{Entries, FilePartner, FileServer};
 pub(crate) use self::listing::ListingBudget;
 pub(crate) use self::objects::ObjectPartner;
