@@ -221,6 +221,15 @@ groups:
           description: They are newer than the data of the node, or belong to another mirror. Ask the owner to decide.
           runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/mirrors.md#conflicts
 
+      - alert: FilegridFlowJobsBlocked
+        expr: filegrid_flow_jobs_blocked > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} jobs of flows on {{ $labels.instance }} wait for a decision"
+          description: Find the flow with "filegridctl flow list", and ask its owner to retry the jobs or give them up.
+          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/flows.md#failures
+
       - alert: FilegridCertificateExpires
         expr: filegrid_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

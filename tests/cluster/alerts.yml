@@ -33,6 +33,7 @@ tests:
       - {series: 'filegrid_mirror_lag_milliseconds{instance="a"}', values: 1000x1500}
       - {series: 'filegrid_mirror_held_deletes{instance="a"}', values: 0x1500}
       - {series: 'filegrid_mirror_conflicts{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_flow_jobs_blocked{instance="a"}', values: 0x1500}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 5e6x1500}
     promql_expr_test:
       - expr: ALERTS
@@ -69,6 +70,7 @@ tests:
       - {series: 'filegrid_mirror_lag_milliseconds{instance="a"}', values: 0+60000x200}
       - {series: 'filegrid_mirror_held_deletes{instance="a"}', values: 0x190 200x10}
       - {series: 'filegrid_mirror_conflicts{instance="a"}', values: 0x190 200x10}
+      - {series: 'filegrid_flow_jobs_blocked{instance="a"}', values: 0x190 2x10}
       - {series: 'filegrid_certificate_expiry_timestamp_seconds{instance="a",file="c"}', values: 1e6x200}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -83,6 +85,7 @@ tests:
           - {labels: '{alertname="FilegridDown"}', value: 1}
           - {labels: '{alertname="FilegridEntriesLost"}', value: 1}
           - {labels: '{alertname="FilegridFilesDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridFlowJobsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridHistoryDropped"}', value: 1}
           - {labels: '{alertname="FilegridLoginsBlocked"}', value: 1}
           - {labels: '{alertname="FilegridMirrorBacklog"}', value: 1}

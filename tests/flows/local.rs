@@ -268,7 +268,7 @@ fn a_schedule_waits_and_a_preview_changes_nothing() {
 fn a_full_quota_makes_jobs_wait() {
     let server = Server::start();
     server.put("/in/a.txt", &[1; 600]);
-    set_limits(&server, None, &json!({"quotaBytes": 1000}));
+    set_limits(&server, None, &json!({"maxBytes": 1000}));
     let flow = Flow::create(&server, routing(json!({})));
     poll(|| {
         flow.jobs(&server, "")

@@ -95,11 +95,6 @@ const OF_JOBS: &str = "
     GET /admin/webhooks/{id}
     GET /admin/webhooks/{id}/deliveries
     POST /admin/webhooks/{id}/deliveries/{delivery}/retry
-    GET POST /flows
-    GET PATCH DELETE /flows/{id}
-    POST /flows/{id}/preview
-    POST /flows/{id}/run
-    GET /flows/{id}/jobs
     DELETE /flows/{id}/jobs/{job}
     POST /flows/{id}/jobs/{job}/retry
     GET /admin/flows

@@ -4,7 +4,7 @@
 //! too few cells does not compile.
 
 use super::way::Way;
-use super::ways::{browser, dav, ftp, link, operator, rest, scp, sftp, share};
+use super::ways::{browser, dav, flow, ftp, link, operator, rest, scp, sftp, share};
 
 /// Promise of the server, in the order of the cells of a row. Each has its test in `promises`.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +44,7 @@ pub(crate) struct Row {
 const X: Plan = Plan::Test;
 const FIXED: Plan = Plan::Skip("it keeps only buffers of a fixed size, whatever the client sends");
 const FORM: Plan = Plan::Skip("the tool cannot be paused, and sends forms, which have their own row");
+const JOB: Plan = Plan::Skip("a job has no client; `flows` tests the events that record its work");
 const NOADD: Plan = Plan::Skip("it adds neither bytes nor entries");
 const NOIF: Plan = Plan::Skip("the protocol has no condition for it");
 const NOLOG: Plan = Plan::Skip("FTP and SFTP sessions log their transfers and changes, not each lookup");
@@ -146,6 +147,8 @@ pub(crate) const TABLE: &[Row] = rows! {
     sftp::RMDIR         X    X      X     X      NOADD FIXED STEP  STEP  NOIF   X     NOTIM X     STEP  X     X     X;
     scp::SINK           X    X      X     X      X     FIXED X     X     NOIF   X     X     X     X     X     X     X;
     scp::SOURCE         X    X      X     X      NOADD FIXED X     X     READ   X     X     X     X     X     X     X;
+
+    flow::ROUTE         X    X      X     X      X     FIXED STEP  STEP  X      X     X     X     STEP  JOB   JOB   X;
 
     operator::IMPORT    OPER OPER   OPER  FORM   FORM  FORM  FORM  FORM  NOIF   X     X     X     X     X     X     X;
     operator::LIST_BIN  OPER OPER   OPER  OPER   NOADD FIXED PAGED STEP  READ   X     NOTIM X     STEP  X     X     X;

@@ -24,6 +24,7 @@ pub(crate) const SCOPES: &[&str] = &[
     "event.read",
     "link.create",
     "share.manage",
+    "flow.manage",
 ];
 
 /// Hashing the password of each account would take longer than all cells together.

@@ -68,6 +68,7 @@ pages! {
     errors: "errors.md",
     events: "events.md",
     expectations: "expectations.md",
+    flows: "flows.md",
     ftpaccounts: "ftpaccounts.md",
     history: "history.md",
     jwks: "jwks.md",

@@ -129,6 +129,9 @@ enum Topic {
     /// Show the expectations of all associations: files that are due by a deadline.
     #[command(subcommand)]
     Expectation(Expectation),
+    /// Show the flows of all associations.
+    #[command(subcommand)]
+    Flow(Flow),
     /// List recent failed logins and operations on all nodes.
     Failures,
     /// Manage the people and programs that may use the operator's API and the console.
@@ -255,6 +258,12 @@ enum Expectation {
 }
 
 #[derive(Debug, Subcommand)]
+enum Flow {
+    /// List the flows of all associations, with the numbers of their unfinished jobs.
+    List,
+}
+
+#[derive(Debug, Subcommand)]
 enum Session {
     /// List the sessions of accounts, and the requests that run for long.
     List,
@@ -365,6 +374,7 @@ impl Cli {
             Topic::Session(Session::End { id }) => self.admin_client()?.end_session(id),
             Topic::History(command) => command.run(&self.admin_client()?, self.json),
             Topic::Expectation(Expectation::List) => self.admin_client()?.list_expectations(),
+            Topic::Flow(Flow::List) => self.admin_client()?.list_flows(),
             Topic::Failures => self.admin_client()?.list_failures(),
             Topic::Operator(command) => command.run(&self.admin_client()?),
         }

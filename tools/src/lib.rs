@@ -8,6 +8,7 @@ pub mod bin;
 pub mod cli;
 pub mod client;
 pub mod cluster;
+mod flows;
 pub mod fsck;
 mod groups;
 mod history;

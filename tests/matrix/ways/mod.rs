@@ -2,6 +2,7 @@
 
 pub(crate) mod browser;
 pub(crate) mod dav;
+pub(crate) mod flow;
 pub(crate) mod ftp;
 pub(crate) mod http;
 pub(crate) mod link;

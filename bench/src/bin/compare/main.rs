@@ -18,6 +18,7 @@ mod metric;
 mod neighbours;
 mod network;
 mod page;
+mod process_status;
 mod proposals;
 mod report;
 mod results;

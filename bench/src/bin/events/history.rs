@@ -55,7 +55,7 @@ pub(crate) fn measure(environment: &Environment, events: usize) -> Result<String
             wait_until_idle(node.pid())?;
             let count = ((step + 1) * rounds * USER_COUNT * REQUEST_FILES * 2) as u64;
             let [tree, copy] = ["tree", "tree.copy"].map(|name| disk_bytes(&node.data().join(name)) / count);
-            let line = format!("| {count} | {} | {tree} | {copy} |", anonymous_mib(node.pid())?);
+            let line = format!("| {count} | {} | {tree} | {copy} |", node.anonymous_mib()?);
             print_progress(&line);
             // Writing to a String cannot fail.
             let _ = writeln!(text, "{line}");
@@ -142,13 +142,4 @@ fn disk_bytes(path: &Path) -> u64 {
     let own = path.metadata().map_or(0, |metadata| metadata.blocks() * 512);
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     own + entries.map(|entry| disk_bytes(&entry.path())).sum::<u64>()
-}
-
-fn anonymous_mib(pid: u32) -> Result<u64, String> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let size = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    let kibibytes = size.and_then(|size| size.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    Ok(kibibytes
-        .ok_or("cannot read the memory of the node")?
-        .div_ceil(1024))
 }

@@ -3,12 +3,14 @@
 //! Run `cargo build --profile dist -p filegrid -p filegrid-bench`, then `target/dist/events`, as root for
 //! published results. It takes about three minutes.
 //!
-//! `target/dist/events --mirrors` measures mirrors instead, `--scaling` pages and purges, and `--history` searches.
+//! `target/dist/events --mirrors` measures mirrors instead, `--scaling` pages and purges, `--history` searches, and
+//! `--flows` jobs of flows.
 //!
 //! The node, its clients and the receivers of the webhooks share the machine. Each measurement has a new node with an
 //! empty directory.
 
 mod cost;
+mod flows;
 mod history;
 mod latency;
 #[allow(dead_code, reason = "`compare` uses the rest")]
@@ -25,6 +27,8 @@ mod principal;
 #[allow(dead_code, reason = "`compare` uses the rest")]
 #[path = "../compare/servers/process.rs"]
 mod process;
+#[path = "../compare/process_status.rs"]
+mod process_status;
 mod rates;
 mod receiver;
 mod scaling;
@@ -53,13 +57,17 @@ struct Options {
     /// Measure a history with this number of events
     #[arg(long, num_args = 0..=1, default_missing_value = "10000000", conflicts_with_all = ["mirrors", "scaling"])]
     history: Option<usize>,
+    /// Measure flows, with a large file of this size in MiB; needs curl, gpg, zip and unzip
+    #[arg(long, num_args = 0..=1, default_missing_value = "10240")]
+    #[arg(conflicts_with_all = ["mirrors", "scaling", "history"])]
+    flows: Option<usize>,
     /// Smaller number of entries for --scaling; the other one is ten times as large
     #[arg(long, default_value_t = 10_000)]
     entries: usize,
     /// Program of the nodes; by default filegrid beside this program
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Rounds of the uploads with and without webhooks, of the mirrors, and of --scaling
+    /// Rounds of the uploads with and without webhooks, of the mirrors, of the flows, and of --scaling
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Directory for the data of the nodes, on the disk to measure; the data is deleted at the end
@@ -95,6 +103,8 @@ fn main() -> Result<(), String> {
         vec![mirrors::measure(&environment, options.rounds)?]
     } else if let Some(events) = options.history {
         vec![history::measure(&environment, events)?]
+    } else if let Some(large_mib) = options.flows {
+        vec![flows::measure(&environment, options.rounds, large_mib)?]
     } else if options.scaling {
         let table;
         (table, excessive) = scaling::measure(&environment, options.rounds, options.entries)?;

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::principal::{ApiClient, Principal, text};
 use crate::print_progress;
 use crate::process::Process;
+use crate::process_status::mebibytes;
 
 /// Environment of the nodes.
 pub(crate) struct Environment {
@@ -130,6 +131,12 @@ impl Node {
     /// Returns the directory of its data.
     pub(crate) fn data(&self) -> PathBuf {
         self.directory.path().join("data")
+    }
+
+    /// Returns the anonymous memory of the process in MiB.
+    pub(crate) fn anonymous_mib(&self) -> Result<u64, String> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
+        mebibytes(&status, "RssAnon:").ok_or_else(|| "cannot read the memory of the node".to_owned())
     }
 
     /// Returns the process ID.

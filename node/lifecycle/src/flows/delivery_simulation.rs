@@ -23,7 +23,7 @@ use super::settings::IfExists;
 enum Fault {
     KillBefore,
     KillAfter,
-    /// The partner refuses the request, or cannot be reached.
+    /// The partner cannot be reached.
     Refusal,
     LostRequest,
     LostReply,
@@ -73,7 +73,10 @@ impl Site {
         match fault {
             None => result.unwrap(),
             Some(Fault::KillBefore | Fault::KillAfter) => std::future::pending().await,
-            Some(Fault::Refusal) => Err(PartnerError::NotDone(TargetError::of_request("refused"))),
+            Some(Fault::Refusal) => Err(PartnerError::NotDone(TargetError {
+                is_target_wide: true,
+                ..TargetError::of_request("down")
+            })),
             Some(Fault::LostRequest | Fault::LostReply) => {
                 Err(PartnerError::Failed(TargetError::of_request("lost")))
             }

@@ -32,8 +32,15 @@ impl NameTemplate {
         }
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, after)) = rest.split_once('{') {
-            let (variable, after) = after.split_once('}').ok_or("a { is not closed")?;
             parts.push(Part::Text(before.to_owned()));
+            if let Some(after) = after.strip_prefix('{') {
+                parts.push(Part::Text("{".to_owned()));
+                rest = after;
+                continue;
+            }
+            let (variable, after) = after
+                .split_once('}')
+                .ok_or("a { is not closed; write {{ for the character")?;
             parts.push(match (variable, variable.strip_prefix("time:")) {
                 ("dir", _) => Part::Directory,
                 ("name", _) => Part::Name,
@@ -122,6 +129,7 @@ mod tests {
             ("{dir}/{name}", "a.csv", "/a.csv"),
             ("{dir}/{name}", "x/y/{job}.csv", "/x/y/{job}.csv"),
             ("{stem}-{job}{ext}", "x/a.tar.gz", "/a.tar-7.gz"),
+            ("{{{name}}", "a", "/{a}"),
             ("{stem}_{ext}", ".profile", "/.profile_"),
             ("{time:%Y/%m%d-%H}/{name}", "a", "/1970/0101-09/a"),
         ] {
