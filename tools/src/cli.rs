@@ -9,6 +9,7 @@ mod import;
 mod limits;
 mod named_operator;
 mod node;
+mod secrets_key;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -30,7 +31,9 @@ use self::history::History;
 use self::import::Import;
 use self::named_operator::NamedOperator;
 use self::node::Node;
+use self::secrets_key::SecretsKey;
 use crate::admin_client::AdminClient;
+use crate::apply::ApplyOptions;
 use crate::client::OperatorClient;
 use crate::nodes::parse_node;
 use crate::output::CommandOutput;
@@ -112,6 +115,12 @@ enum Topic {
     /// Restore what users have deleted, or remove it for good.
     #[command(subcommand)]
     Bin(Bin),
+    /// Make accounts, targets, flows and other objects equal to a document.
+    /// Logs in as an API user: set FILEGRIDCTL_ASSOCIATION_KEY, FILEGRIDCTL_ACCESS_KEY and FILEGRIDCTL_SECRET_KEY.
+    Apply(ApplyOptions),
+    /// Replace the key that encrypts the secrets of the cluster.
+    #[command(subcommand)]
+    SecretsKey(SecretsKey),
     /// Import accounts and files of other servers.
     #[command(subcommand)]
     Import(Import),
@@ -357,6 +366,8 @@ impl Cli {
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
+            Topic::Apply(options) => options.run(self.config.as_deref()),
+            Topic::SecretsKey(command) => command.run(&self.admin_client()?),
             Topic::Import(command) => command.run(&self.admin_client()?),
             Topic::Webhook(command) => webhook(&self.admin_client()?, command),
             Topic::Mirror(Mirror::List) => self.admin_client()?.list_mirrors(),

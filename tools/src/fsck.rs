@@ -85,6 +85,6 @@ fn report(logs: &[(&ProducerInfo, u64)]) -> CommandOutput {
     CommandOutput {
         text,
         json: json!({ "alike": !failed, "logs": shown }),
-        failed,
+        status: u8::from(failed),
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod admin_client;
+mod apply;
 pub mod association;
 pub mod backup;
 pub mod bin;

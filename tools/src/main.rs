@@ -26,9 +26,7 @@ fn main() -> ExitCode {
             } else {
                 print!("{}", escape_lines(&report.text));
             }
-            if report.failed {
-                return ExitCode::FAILURE;
-            }
+            ExitCode::from(report.status)
         }
         Err(why) => {
             if cli.json {
@@ -37,8 +35,7 @@ fn main() -> ExitCode {
             } else {
                 eprintln!("filegridctl: {}", escape_lines(&why));
             }
-            return ExitCode::FAILURE;
+            ExitCode::FAILURE
         }
     }
-    ExitCode::SUCCESS
 }

@@ -9,16 +9,19 @@ pub struct CommandOutput {
     pub text: String,
     /// Value that `--json` prints instead, on one line.
     pub json: Value,
-    /// True if the command found a fault; the program then exits with 1.
-    pub failed: bool,
+    /// Exit status of the program: 1 if the command has found a fault.
+    pub status: u8,
 }
 
 impl CommandOutput {
     /// Creates the output of a successful command.
     #[must_use]
     pub fn new(text: String, json: Value) -> Self {
-        let failed = false;
-        Self { text, json, failed }
+        Self {
+            text,
+            json,
+            status: 0,
+        }
     }
 }
 

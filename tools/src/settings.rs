@@ -13,8 +13,14 @@ use ureq::tls::TlsConfig;
 
 use crate::tls;
 
-/// Keys for the operator's API. No node may get them in its configuration.
-pub(crate) const ADMIN_KEYS: [&str; 2] = ["admin", "operator_token"];
+/// Keys for the operator's API and the REST API. No node may get them in its configuration.
+pub(crate) const ADMIN_KEYS: [&str; 5] = [
+    "admin",
+    "operator_token",
+    "association_key",
+    "access_key",
+    "secret_key",
+];
 
 /// Start of the names of environment variables.
 const VARIABLE_PREFIX: &str = "FILEGRIDCTL_";
@@ -34,6 +40,9 @@ struct Raw {
     secret_file: String,
     admin: String,
     operator_token: String,
+    association_key: String,
+    access_key: String,
+    secret_key: String,
 }
 
 impl Default for Raw {
@@ -47,6 +56,9 @@ impl Default for Raw {
             secret_file: String::new(),
             admin: "127.0.0.1:8081".to_owned(),
             operator_token: String::new(),
+            association_key: String::new(),
+            access_key: String::new(),
+            secret_key: String::new(),
         }
     }
 }
@@ -103,6 +115,27 @@ pub fn load_admin(
         token,
         token_file,
     })
+}
+
+/// Reads the keys of an API user, and returns them as the body of a login.
+pub(crate) fn load_user_keys(
+    file: Option<&Path>,
+    variables: impl Iterator<Item = (String, String)>,
+) -> Result<serde_json::Value, String> {
+    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, VARIABLE_PREFIX)?;
+    let keys = [
+        ("association_key", "AssociationKey", raw.association_key),
+        ("access_key", "AccessKey", raw.access_key),
+        ("secret_key", "SecretKey", raw.secret_key),
+    ];
+    let fields = keys.into_iter().map(|(setting, field, value)| {
+        if value.is_empty() {
+            let variable = setting.to_ascii_uppercase();
+            return Err(format!("{setting}: it is missing; set it or {VARIABLE_PREFIX}{variable} to the {field} of an API user"));
+        }
+        Ok((field, value))
+    });
+    fields.collect()
 }
 
 /// Returns true if the configuration names a certificate or a secret for the members.

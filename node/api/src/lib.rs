@@ -9,6 +9,7 @@
 mod accounts;
 mod admin;
 mod changes;
+mod configurations;
 mod download;
 mod events;
 mod health;

@@ -72,6 +72,8 @@ pub(crate) const ACCOUNT_RESOURCES_MAX_COUNT: usize = 1000;
 pub(crate) const SHARED_PATHS_MAX_COUNT: usize = 100_000;
 /// Paths of all share links of one account: a tenth of all, so that others have room.
 pub(crate) const ACCOUNT_SHARED_PATHS_MAX_COUNT: usize = SHARED_PATHS_MAX_COUNT / 10;
+/// Longest document of a configuration, part of the API contract.
+pub(crate) const CONFIGURATION_MAX_BYTES: usize = 1 << 20;
 
 /// Events on a page of the history, unless the client requests another number.
 pub(crate) const HISTORY_PAGE_COUNT: usize = 100;

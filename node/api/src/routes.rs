@@ -8,7 +8,7 @@ use filegrid_http::exchange::Exchange;
 
 use crate::events::HISTORY_QUERY;
 use crate::router::{GET, Query, Relay, Route, RouteRules};
-use crate::{Api, resources, webhooks};
+use crate::{Api, configurations, resources, webhooks};
 
 /// Routes for clients. The router tries them in this order, so uploads and downloads are first.
 pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
@@ -20,6 +20,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route<Api>>> = LazyLock::new(|| {
         accounts(),
         webhooks::routes(),
         resources::client_routes(),
+        configurations::routes(),
         visitors(),
     ];
     subjects.into_iter().flatten().collect()

@@ -45,10 +45,7 @@ pub async fn publish_check_value(registrar: &RegistryWriter, now_s: u64) -> Resu
 /// A message that names the file to copy, if the registry has sealed secrets and the node can unseal none.
 pub fn check_secrets_key(registry: &Registry, secrets: &SecretBox) -> Result<Option<String>, String> {
     let keys = registry.keys().iter().map(|key| key.pkcs8.as_str());
-    let webhooks = registry.webhooks().flat_map(|webhook| &webhook.secrets);
-    let webhooks = webhooks.map(|secret| secret.sealed.as_str());
-    let resources = registry.resources().map(|resource| resource.sealed.as_str());
-    let all = keys.clone().chain(webhooks).chain(resources);
+    let all = registry.sealed_texts().map(|(_, text)| text);
     let (own, foreign): (Vec<_>, Vec<_>) = all
         .filter(|text| is_sealed(text))
         .partition(|text| secrets.has_key_of(text));

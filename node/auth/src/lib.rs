@@ -28,6 +28,7 @@ mod hash_pool;
 mod imported_passwords;
 mod jwt;
 mod key_agreement;
+mod key_replacement;
 pub mod limits;
 mod login;
 mod login_history;
@@ -61,6 +62,10 @@ pub use self::bootstrap::{BootstrapCredentials, first_registry};
 pub use self::creator::{CreatedObject, is_inside, missing_right, stopped_reason};
 pub use self::jwt::{Authenticator, Principal, missing_scope, rights_of_creator};
 pub use self::key_agreement::{check_secrets_key, publish_check_value};
+pub use self::key_replacement::{
+    SecretsKeyUse, announce_secrets_keys, choose_secrets_key, has_secrets_key, reseal_batch,
+    secrets_key_uses, share_of_token, share_token,
+};
 pub use self::login::{AccessToken, Credentials, Login};
 pub use self::login_history::{LoginAttempt, LoginMethod, LoginName};
 pub use self::login_throttle::LoginThrottle;
@@ -71,7 +76,7 @@ pub use self::registry_file::has_registry;
 pub use self::registry_file::read_data;
 pub use self::registry_inbox::{InboxEntry, RequestState, request_change, waiting as waiting_changes};
 pub use self::registry_writer::{RegistryBackend, RegistryWriter};
-pub use self::secret_box::{SecretBox, resource_context};
+pub use self::secret_box::{SecretBox, configuration_context, resource_context};
 pub use self::signed_link::{LINK_PATH, LinkId, LinkMethod, SHARE_PATH, SignedLink, missing_link};
 pub use self::signing_keys::check_signing;
 pub use self::user_limits::{BinSettings, UserLimits};

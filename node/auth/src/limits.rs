@@ -57,3 +57,9 @@ pub(crate) const BASIC_LOGINS_INTERVAL_MS: i64 = 3_600_000;
 pub(crate) const REPEATED_LOGINS_MAX_COUNT: usize = 10_000;
 /// Bytes of a login name that the history keeps.
 pub(crate) const LOGIN_NAME_SHOWN_BYTES: usize = 256;
+/// Time within which all nodes follow the choice of a secrets key: a minute, and the difference of their clocks.
+pub(crate) const SECRETS_KEY_SWITCH_MS: i64 = 120_000;
+/// Longest lifetime of a signed link, and that of an upload by tus after its last byte.
+pub(crate) const SEALED_URL_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;
+/// Old and new texts in one command that seals secrets again: a shard seals them in a few milliseconds.
+pub(crate) const RESEAL_BATCH_MAX_BYTES: usize = 64 << 10;

@@ -1,7 +1,7 @@
 //! Encryption of the secrets in the registry, such as signing keys.
 //!
 //! The key is in a file of its own, so that neither the registry nor a backup of the cluster reveals a secret. All
-//! nodes of a cluster need the same file.
+//! nodes of a cluster need the same file. While the key is [replaced](super::key_replacement), it has one key a line.
 //!
 //! # Layout
 //!
@@ -25,8 +25,10 @@ use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use filegrid_base::error::Error;
-use filegrid_common::registry::Row;
+use filegrid_common::registry::{Registry, Row, RowKey};
 use filegrid_common::{atomic_file, credentials};
+use filegrid_tree::AssociationId;
+use parking_lot::RwLock;
 use uuid::Uuid;
 
 use super::signing_keys;
@@ -36,13 +38,29 @@ const PREFIX: &str = "v1.";
 /// Length of a key in bytes.
 const KEY_BYTES: usize = 32;
 
+/// Context in which the registry has the derived keys for the URLs of share links.
+const ID_KEY_CONTEXT: &str = "id-key";
+
 /// Seals secrets for the registry, and unseals them.
 pub struct SecretBox {
     path: PathBuf,
-    current: SecretsKey,
-    /// Key from before this node joined its cluster.
-    former: Option<SecretsKey>,
+    /// File with the key from before this node joined its cluster. It may be missing.
+    former_path: Option<PathBuf>,
+    ring: RwLock<KeyRing>,
 }
+
+/// Keys that a node has read.
+struct KeyRing {
+    /// Key that seals, one of `keys`.
+    current: Arc<SecretsKey>,
+    /// Keys in the file that all nodes share.
+    keys: Vec<Arc<SecretsKey>>,
+    /// Keys in the former file.
+    former: Vec<Arc<SecretsKey>>,
+}
+
+/// Derived key that encrypts the IDs of one kind of object.
+pub(super) struct IdKey([u8; KEY_BYTES]);
 
 /// Key of a file.
 struct SecretsKey {
@@ -70,15 +88,71 @@ impl SecretBox {
     ///
     /// See [`SecretBox::open`].
     pub fn open_with_former(path: &Path, former: &Path) -> Result<Arc<Self>, String> {
-        Self::create(path, SecretsKey::read(former)?)
+        Self::create(path, Some(former))
     }
 
-    fn create(path: &Path, former: Option<SecretsKey>) -> Result<Arc<Self>, String> {
+    fn create(path: &Path, former: Option<&Path>) -> Result<Arc<Self>, String> {
+        let ring = match KeyRing::read(path, former)? {
+            Some(ring) => ring,
+            None => {
+                let failed =
+                    |error: &dyn std::fmt::Display| format!("cannot create {}: {error}", path.display());
+                let text = credentials::new_secrets_key()?;
+                atomic_file::create(path, text.as_bytes()).map_err(|error| failed(&error))?;
+                // Another node may have created the file first.
+                KeyRing::read(path, former)?.ok_or_else(|| failed(&"it was removed"))?
+            }
+        };
         Ok(Arc::new(Self {
             path: path.to_owned(),
-            current: SecretsKey::open(path)?,
-            former,
+            former_path: former.map(Path::to_owned),
+            ring: RwLock::new(ring),
         }))
+    }
+
+    /// Reads the files again, which blocks. If the file is missing, the keys stay as they are.
+    ///
+    /// # Errors
+    ///
+    /// A message for the operator, if a file is invalid or has lost a key that is in use. The keys stay then too.
+    pub fn reload(&self, registry: &Registry) -> Result<(), String> {
+        let Some(mut new) = KeyRing::read(&self.path, self.former_path.as_deref())? else {
+            return Ok(());
+        };
+        let (current, known) = (self.key_id(), self.ring.read().all());
+        let is_used = |id: &str| {
+            id == current
+                || registry
+                    .sealed_texts()
+                    .any(|(_, text)| key_id_of(text) == Some(id))
+        };
+        if let Some(lost) = known
+            .iter()
+            .find(|key| new.find(&key.id).is_none() && is_used(&key.id))
+        {
+            return Err(format!(
+                "cannot use the new content of {}: it lacks the key {}, which is still in use; add that key again",
+                self.path.display(),
+                lost.id
+            ));
+        }
+        new.choose(&current);
+        new.follow(registry);
+        *self.ring.write() = new;
+        Ok(())
+    }
+
+    /// Seals with the key that the registry names from now on, if the file has it.
+    pub fn follow(&self, registry: &Registry) {
+        self.ring.write().follow(registry);
+    }
+
+    fn current(&self) -> Arc<SecretsKey> {
+        Arc::clone(&self.ring.read().current)
+    }
+
+    fn find(&self, id: &str) -> Option<Arc<SecretsKey>> {
+        self.ring.read().find(id).cloned()
     }
 
     /// Encrypts a secret. `context` names the object that it belongs to, such as `signing-key/ID`.
@@ -88,7 +162,7 @@ impl SecretBox {
     /// [`Error::Internal`] if the cipher fails.
     pub fn seal(&self, context: &str, secret: &[u8]) -> Result<String, Error> {
         let mut bytes = secret.to_vec();
-        let key = &self.current;
+        let key = self.current();
         let nonce = key
             .cipher
             .seal_in_place_append_tag(Aad::from(context), &mut bytes)
@@ -111,14 +185,7 @@ impl SecretBox {
     pub(super) fn decrypt(&self, context: &str, sealed: &str) -> Result<Vec<u8>, String> {
         let damaged = || format!("cannot unseal {context}: it is damaged, or belongs to another object");
         let (id, text) = split(sealed).ok_or_else(damaged)?;
-        let former = self.former.as_ref().filter(|key| key.id == id);
-        let key = match former {
-            Some(key) => key,
-            None => {
-                self.check_key(context, sealed)?;
-                &self.current
-            }
-        };
+        let key = self.find(id).ok_or_else(|| self.missing_key(context, id))?;
         let mut bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
         let (nonce, secret) = bytes.split_at_mut_checked(NONCE_LEN).ok_or_else(damaged)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| damaged())?;
@@ -128,22 +195,31 @@ impl SecretBox {
 
     /// Returns the ID of the key that this box seals with: 8 hexadecimal digits.
     #[must_use]
-    pub fn key_id(&self) -> &str {
-        &self.current.id
+    pub fn key_id(&self) -> String {
+        self.current().id.clone()
+    }
+
+    /// Returns the IDs of the keys in the file that all nodes share.
+    #[must_use]
+    pub fn key_ids(&self) -> Vec<String> {
+        self.ring.read().keys.iter().map(|key| key.id.clone()).collect()
     }
 
     /// Returns a cipher with a key of its own for a file. The caller must never repeat a nonce.
     ///
-    /// `purpose` is the kind of the file, and `salt` a random number that the file contains.
+    /// `key_id` names the secrets key, `purpose` is the kind of the file, and `salt` a random number that the file contains.
     ///
     /// # Errors
     ///
-    /// [`Error::Internal`] if the cipher fails.
-    pub fn file_cipher(&self, purpose: &str, salt: &[u8; 32]) -> Result<LessSafeKey, Error> {
+    /// [`Error::Internal`] if the key is missing, or the cipher fails.
+    pub fn file_cipher(&self, key_id: &str, purpose: &str, salt: &[u8; 32]) -> Result<LessSafeKey, Error> {
         let failed = |_| Error::Internal(format!("cannot derive the key of a {purpose}"));
         let mut key = [0; KEY_BYTES];
         let info = [purpose.as_bytes(), salt.as_slice()];
-        let derived = self.current.derivation.expand(&info, HKDF_SHA256);
+        let base = self
+            .find(key_id)
+            .ok_or_else(|| Error::Internal(self.missing_key(purpose, key_id)))?;
+        let derived = base.derivation.expand(&info, HKDF_SHA256);
         derived
             .and_then(|derived| derived.fill(&mut key))
             .map_err(failed)?;
@@ -159,78 +235,157 @@ impl SecretBox {
     ///
     /// [`Error::Internal`] if the cipher fails.
     pub fn encrypt_id(&self, purpose: &str, id: Uuid) -> Result<String, Error> {
-        let mut block = *id.as_bytes();
-        let encrypted = self.current.id_key(purpose).and_then(|key| {
-            let key = EncryptingKey::ecb(key).ok()?;
-            key.encrypt(&mut block).ok()
-        });
-        match encrypted {
-            Some(_) => Ok(URL_SAFE_NO_PAD.encode(block)),
-            None => Err(Error::Internal(format!("cannot encrypt the ID of a {purpose}"))),
-        }
+        let key = self.current().id_key(purpose);
+        key.ok_or_else(|| Error::Internal(format!("cannot derive the key of a {purpose}")))?
+            .encrypt(id)
     }
 
     /// Returns the IDs that a text can mean: one for each key. Any text of this length means some.
     pub fn decrypt_id(&self, purpose: &str, text: &str) -> impl Iterator<Item = Uuid> {
-        let block: Option<[u8; 16]> = URL_SAFE_NO_PAD
-            .decode(text)
-            .ok()
-            .and_then(|bytes| bytes.try_into().ok());
-        let keys = [Some(&self.current), self.former.as_ref()].into_iter().flatten();
-        keys.filter_map(move |key| {
-            let mut block = block?;
-            let key = DecryptingKey::ecb(key.id_key(purpose)?).ok()?;
-            key.decrypt(&mut block, DecryptionContext::None).ok()?;
-            Some(Uuid::from_bytes(block))
-        })
+        let keys = self.ring.read().all().into_iter();
+        keys.filter_map(move |key| key.id_key(purpose)?.decrypt(text))
     }
 
-    /// Seals the secrets in a row of the registry again if the former key has sealed them.
+    /// Returns the key for the IDs of a kind of object that a secrets key yields.
+    pub(super) fn id_key(&self, key_id: &str, purpose: &str) -> Option<IdKey> {
+        self.find(key_id)?.id_key(purpose)
+    }
+
+    pub(super) fn seal_id_key(&self, key: &IdKey) -> Result<String, Error> {
+        self.seal(ID_KEY_CONTEXT, &key.0)
+    }
+
+    pub(super) fn unseal_id_key(&self, sealed: &str) -> Option<IdKey> {
+        self.decrypt(ID_KEY_CONTEXT, sealed)
+            .ok()?
+            .try_into()
+            .ok()
+            .map(IdKey)
+    }
+
+    /// Seals the secrets in a row of the registry again if another key of this node has sealed them.
     ///
     /// A node that ran alone does so with its own rows when it joins a cluster, whose nodes lack its former key.
     pub fn reseal(&self, mut row: Row) -> Row {
-        if let Row::Key(key) = &mut row {
-            self.reseal_text(&signing_keys::context(&key.kid), &mut key.pkcs8);
-        }
-        if let Row::Webhook(webhook) = &mut row {
-            let context = format!("webhook/{}", webhook.id);
-            for secret in &mut webhook.secrets {
-                self.reseal_text(&context, &mut secret.sealed);
+        let key = row.key();
+        for sealed in row.sealed_texts() {
+            if let Some(again) = self.resealed(|| context_of(&key), sealed) {
+                *sealed = again;
             }
-        }
-        if let Row::Resource(resource) = &mut row {
-            self.reseal_text(&resource_context(resource.id), &mut resource.sealed);
         }
         row
     }
 
-    fn reseal_text(&self, context: &str, sealed: &mut String) {
-        if self.check_key(context, sealed).is_err()
-            && let Ok(secret) = self.unseal(context, sealed)
-            && let Ok(again) = self.seal(context, &secret)
-        {
-            *sealed = again;
-        }
+    /// Returns a text as the current key seals it; `None` if that has sealed it, or this node cannot unseal it.
+    pub(super) fn resealed(&self, context: impl FnOnce() -> String, sealed: &str) -> Option<String> {
+        key_id_of(sealed).filter(|id| *id != self.current().id)?;
+        let context = context();
+        self.seal(&context, &self.decrypt(&context, sealed).ok()?).ok()
     }
 
-    /// Returns true if a secret is sealed with the key that this node seals with, or with its former one.
+    /// Returns true if a secret is sealed with a key in the file of this node, or with its former one.
     pub(super) fn has_key_of(&self, sealed: &str) -> bool {
-        let mut keys = std::iter::once(&self.current).chain(&self.former);
-        split(sealed).is_some_and(|(id, _)| keys.any(|key| key.id == id))
+        key_id_of(sealed).is_some_and(|id| self.find(id).is_some())
     }
 
-    /// Checks that a secret is sealed with the key that this node seals with.
+    /// Checks that a secret is sealed with a key in the file that all nodes share.
     pub(super) fn check_key(&self, context: &str, sealed: &str) -> Result<(), String> {
-        let (path, own) = (self.path.display(), &self.current.id);
-        match split(sealed) {
-            Some((id, _)) if id != own => Err(format!(
-                "cannot unseal {context}: it is sealed with the key {id}, and {path} has the key {own}; copy the file \
-                 secrets.key of a node with the key {id} to a new path, and set secrets_key to it; keep your own \
-                 file as DATA/secrets.key, so that its secrets stay readable"
-            )),
+        match key_id_of(sealed) {
+            Some(id) if !self.key_ids().iter().any(|own| own == id) => Err(self.missing_key(context, id)),
             _ => Ok(()),
         }
     }
+
+    fn missing_key(&self, context: &str, id: &str) -> String {
+        let (path, own) = (self.path.display(), self.key_ids().join(", "));
+        format!(
+            "cannot unseal {context}: it is sealed with the key {id}, and {path} has the key {own}; copy the file \
+             secrets.key of a node with the key {id} to a new path, and set secrets_key to it; keep your own \
+             file as DATA/secrets.key, so that its secrets stay readable"
+        )
+    }
+}
+
+impl KeyRing {
+    /// Reads the files; `None` if that in `path` does not exist.
+    fn read(path: &Path, former: Option<&Path>) -> Result<Option<Self>, String> {
+        let former = former.map(SecretsKey::read).transpose()?.unwrap_or_default();
+        let keys = SecretsKey::read(path)?;
+        Ok(keys.first().cloned().map(|current| Self {
+            current,
+            keys,
+            former,
+        }))
+    }
+
+    fn all(&self) -> Vec<Arc<SecretsKey>> {
+        self.keys.iter().chain(&self.former).cloned().collect()
+    }
+
+    fn find(&self, id: &str) -> Option<&Arc<SecretsKey>> {
+        self.keys.iter().chain(&self.former).find(|key| key.id == id)
+    }
+
+    /// Makes a key the current one. Returns false if the shared file lacks it.
+    fn choose(&mut self, id: &str) -> bool {
+        let found = self.keys.iter().find(|key| key.id == id);
+        found.map(|key| self.current = Arc::clone(key)).is_some()
+    }
+
+    /// Takes the operator's choice, or else the key of the signing keys. The order of the lines so does not matter.
+    fn follow(&mut self, registry: &Registry) {
+        let chosen = registry.secrets_key().map(|choice| choice.current.as_str());
+        let in_use = registry
+            .keys()
+            .iter()
+            .rev()
+            .filter_map(|key| key_id_of(&key.pkcs8));
+        chosen.into_iter().chain(in_use).any(|id| self.choose(id));
+    }
+}
+
+impl IdKey {
+    // One block with a random ID needs no further mode than ECB: nothing in it repeats.
+    pub(super) fn encrypt(&self, id: Uuid) -> Result<String, Error> {
+        let mut block = *id.as_bytes();
+        let key = UnboundCipherKey::new(&AES_256, &self.0).and_then(EncryptingKey::ecb);
+        key.and_then(|key| key.encrypt(&mut block))
+            .map_err(|_| Error::Internal("cannot encrypt an ID: the cipher has failed".to_owned()))?;
+        Ok(URL_SAFE_NO_PAD.encode(block))
+    }
+
+    pub(super) fn decrypt(&self, text: &str) -> Option<Uuid> {
+        let mut block: [u8; 16] = URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?;
+        let key = UnboundCipherKey::new(&AES_256, &self.0)
+            .and_then(DecryptingKey::ecb)
+            .ok()?;
+        key.decrypt(&mut block, DecryptionContext::None).ok()?;
+        Some(Uuid::from_bytes(block))
+    }
+}
+
+/// Returns the context of the [sealed texts](Row::sealed_texts) of a row.
+pub(super) fn context_of(row: &RowKey) -> String {
+    match row {
+        RowKey::Key(kid) => signing_keys::context(kid),
+        RowKey::Webhook(_, id) => format!("webhook/{id}"),
+        RowKey::Resource(_, id) => resource_context(*id),
+        RowKey::Configuration(association, name) => configuration_context(*association, name),
+        RowKey::SecretsKey => ID_KEY_CONTEXT.to_owned(),
+        // Nothing is sealed in this context.
+        _ => String::new(),
+    }
+}
+
+/// Returns the context in which the key for the digests of a configuration is encrypted.
+#[must_use]
+pub fn configuration_context(association: AssociationId, name: &str) -> String {
+    format!("configuration/{association}/{name}")
+}
+
+/// Returns the ID of the key that has sealed a text; `None` if it is not sealed.
+pub(super) fn key_id_of(sealed: &str) -> Option<&str> {
+    split(sealed).map(|(id, _)| id)
 }
 
 /// Returns the context in which the credentials of a storage target or another resource are encrypted.
@@ -250,23 +405,11 @@ fn split(sealed: &str) -> Option<(&str, &str)> {
 }
 
 impl SecretsKey {
-    /// Reads a key file, or creates it.
-    fn open(path: &Path) -> Result<Self, String> {
-        if let Some(key) = Self::read(path)? {
-            return Ok(key);
-        }
-        let failed = |error: &dyn std::fmt::Display| format!("cannot create {}: {error}", path.display());
-        let text = credentials::new_secrets_key()?;
-        atomic_file::create(path, text.as_bytes()).map_err(|error| failed(&error))?;
-        // Another node may have created the file first.
-        Self::read(path)?.ok_or_else(|| failed(&"it was removed"))
-    }
-
-    /// Reads a key file; `None` if it does not exist.
-    fn read(path: &Path) -> Result<Option<Self>, String> {
+    /// Reads the keys of a file; none if it does not exist.
+    fn read(path: &Path) -> Result<Vec<Arc<Self>>, String> {
         let unusable = |why: &dyn std::fmt::Display| format!("cannot use {}: {why}", path.display());
         let text = match filegrid_common::text_file::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             text => text.map_err(|error| unusable(&error))?,
         };
         let mode = std::fs::metadata(path).map_err(|error| unusable(&error))?;
@@ -276,31 +419,36 @@ impl SecretsKey {
                 "all users can read it (mode {mode:o}); run chmod 600"
             )));
         }
-        let key = parse(&text).ok_or_else(|| unusable(&"expected a key of 64 hexadecimal digits"))?;
-        let cipher = RandomizedNonceKey::new(&AES_256_GCM, &key);
-        let hash = digest(&SHA256, &key);
+        let keys = text
+            .split_whitespace()
+            .map(|line| Self::new(&parse(line)?).map(Arc::new));
+        let keys: Option<Vec<_>> = keys.collect();
+        keys.filter(|keys| !keys.is_empty())
+            .ok_or_else(|| unusable(&"expected a key of 64 hexadecimal digits on each line"))
+    }
+
+    fn new(key: &[u8; KEY_BYTES]) -> Option<Self> {
+        let hash = digest(&SHA256, key);
         let id = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}"));
-        Ok(Some(Self {
+        Some(Self {
             id: id.collect(),
-            cipher: cipher.map_err(|_| unusable(&"the cipher refuses the key"))?,
-            derivation: Salt::none(HKDF_SHA256).extract(&key),
-        }))
+            cipher: RandomizedNonceKey::new(&AES_256_GCM, key).ok()?,
+            derivation: Salt::none(HKDF_SHA256).extract(key),
+        })
     }
 
     /// Returns the key for the IDs of a kind of object; `None` if the cipher fails.
-    fn id_key(&self, purpose: &str) -> Option<UnboundCipherKey> {
+    fn id_key(&self, purpose: &str) -> Option<IdKey> {
         let mut key = [0; KEY_BYTES];
         let info = [b"id/".as_slice(), purpose.as_bytes()];
         let derived = self.derivation.expand(&info, HKDF_SHA256).ok()?;
         derived.fill(&mut key).ok()?;
-        // One block with a random ID needs no further mode: nothing in it repeats.
-        UnboundCipherKey::new(&AES_256, &key).ok()
+        Some(IdKey(key))
     }
 }
 
-/// Parses the text of a key file.
+/// Parses a line of a key file.
 fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
-    let text = text.trim();
     // `from_str_radix` alone would accept signs.
     if text.len() != 2 * KEY_BYTES || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;

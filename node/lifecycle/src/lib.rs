@@ -56,7 +56,7 @@ use crate::recovery::Recovery;
 use crate::retention::RetentionEngine;
 use crate::target_work::TargetWork;
 
-pub use self::target_change::check_target_change;
+pub use self::target_change::{check_planned_target_change, check_target_change};
 
 /// Runs everything that uses storage targets. All shards share it.
 pub struct Lifecycle {

@@ -63,12 +63,27 @@ pub async fn check_target_change(
     new: Option<&Resource>,
     wait: Duration,
 ) -> Result<(), Error> {
+    check_planned_target_change(context, &context.registrar.current(), old, new, wait).await
+}
+
+/// Works like [`check_target_change`] for a change that leaves the users of the target as they are in `planned`.
+///
+/// # Errors
+///
+/// See [`check_target_change`].
+pub async fn check_planned_target_change(
+    context: &LifecycleContext,
+    planned: &Registry,
+    old: &Resource,
+    new: Option<&Resource>,
+    wait: Duration,
+) -> Result<(), Error> {
     let place_of = |target: &Resource| ObjectPlace::of_target(target, target.association);
     let place = new.and_then(place_of);
     if new.is_some() && place == place_of(old) {
         return Ok(());
     }
-    check_users(&context.registrar.current(), old, new)?;
+    check_users(planned, old, new)?;
     let (owned, old, new) = (context.clone(), old.clone(), new.cloned());
     let checked = context.targets.run(async move {
         let mut result = begin_check(&owned, &old, new, place);

@@ -1,8 +1,10 @@
-//! Replaces signing keys and password hashes in the registry. One shard of the node does it.
+//! Replaces signing keys, sealed secrets and password hashes in the registry. One shard of the node does it.
+
+use std::sync::Arc;
 
 use filegrid_auth as auth;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::MetadataConfig;
 
 use super::{Background, MINUTE, SECOND};
@@ -23,6 +25,42 @@ pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
     };
     // The pause is short enough: a new key is published long before the old one is removed.
     shard.repeat("rotation of signing keys", MINUTE, step).await
+}
+
+/// Reads the file with the secrets keys again, and seals with the one that the operator has chosen.
+pub(super) async fn reload_secrets_keys(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        let (secrets, registry) = (
+            Arc::clone(&shard.context.secrets),
+            shard.context.registry.current(),
+        );
+        secrets.follow(&registry);
+        let reloaded = uring::spawn_blocking(move || secrets.reload(&registry)).await;
+        reloaded
+            .map_err(|error| Error::Internal(error.to_string()))?
+            .map_err(Error::Internal)
+    };
+    shard.repeat("reload of the secrets key", SECOND, step).await
+}
+
+/// Announces the secrets keys of this node, and seals secrets again after the operator has chosen another one.
+pub(super) async fn reseal_secrets(shard: &Background) -> Result<(), Error> {
+    let (registrar, mut sealed_at) = (&shard.context.registrar, None);
+    let mut earlier_ids = registrar.secrets().key_ids();
+    let step = async move || {
+        // The nodes of other groups in this process read the same file, and get a pause to do so.
+        let ids = registrar.secrets().key_ids();
+        if std::mem::replace(&mut earlier_ids, ids.clone()) == ids {
+            auth::announce_secrets_keys(registrar).await?;
+        }
+        let state = Some((registrar.current().position(), registrar.secrets().key_id(), ids));
+        if sealed_at != state {
+            while auth::reseal_batch(registrar).await? {}
+            sealed_at = state;
+        }
+        Ok(())
+    };
+    shard.repeat("replacement of the secrets key", SECOND, step).await
 }
 
 /// Submits the hashes that logins have computed to replace those of imported accounts.

@@ -88,6 +88,7 @@ pub(super) fn open_secrets(config: &Config) -> Result<Arc<SecretBox>, String> {
 
 /// Checks that this node has the secrets key of its cluster, which the first node determines.
 pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> {
+    context.secrets.follow(&context.registry.current());
     if context.cluster.is_embedded() {
         return Ok(());
     }

@@ -66,6 +66,14 @@ pub(crate) const FLOWS_MAX_COUNT: usize = 100;
 pub(crate) const FLOW_USES_MAX_COUNT: usize = 64;
 /// OpenPGP keys of an association: part of the wire contract.
 pub(crate) const PGP_KEYS_MAX_COUNT: usize = 100;
+/// Configurations of an association: part of the wire contract.
+pub(crate) const CONFIGURATIONS_MAX_COUNT: usize = 100;
+/// Objects of a configuration: part of the wire contract.
+pub const CONFIGURATION_OBJECTS_MAX_COUNT: usize = 1000;
+/// Longest name of a configuration, or of an object in it: that of an account is its `Username`.
+pub const CONFIGURATION_NAME_MAX_BYTES: usize = USERNAME_MAX_BYTES;
+/// Replaced secrets keys on which share links depend. Each request for such a link may try all of them.
+pub(crate) const REPLACED_SECRETS_KEYS_MAX_COUNT: usize = 100;
 /// API users of an association, which are in memory too.
 pub(crate) const USERS_MAX_COUNT: usize = 10_000;
 /// Webhooks of an association: part of the wire contract.

@@ -91,6 +91,9 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Audit(association, revision) => {
             (b'h', &association.as_bytes()[..], &revision.to_be_bytes()[..])
         }
+        RowKey::Configuration(association, name) => (b'i', &association.as_bytes()[..], name.as_bytes()),
+        RowKey::SecretsKey => (b'j', &[][..], &[][..]),
+        RowKey::NodeKeys(node) => (b'k', &node.to_be_bytes()[..], &[][..]),
         RowKey::Group(id) => (GROUP, &id.to_be_bytes()[..], &[][..]),
     };
     [&[REGISTRY, kind][..], first, second].concat()

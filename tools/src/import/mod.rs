@@ -506,6 +506,6 @@ fn import_output(accounts: &[ImportedAccount], suffix: &str) -> CommandOutput {
     CommandOutput {
         text,
         json: json!(accounts),
-        failed: count(ImportState::Refused) > 0,
+        status: u8::from(count(ImportState::Refused) > 0),
     }
 }

@@ -3,6 +3,7 @@
 //! An API user with a root sees and creates only accounts below it. No account so has more files than its creator.
 
 pub(crate) mod request;
+mod section;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use filegrid_auth::Principal;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_base::limits::PATH_MAX_BYTES;
-use filegrid_common::registry::{Access, Account, Edit, Limits, Registry, RegistryCommand};
+use filegrid_common::registry::{Access, Account, Edit, Limits, ObjectId, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::{AssociationId, PathError, TreePath};
 use serde::Serialize;
@@ -21,6 +22,8 @@ use crate::request::body;
 use crate::response::OK;
 use crate::response::json_array::JsonArray;
 use crate::{Api, require_all, root_prefix, sees_root, strip_root};
+
+pub(crate) use self::section::AccountSection;
 
 /// Account in a response, without its password.
 #[derive(Serialize)]
@@ -35,6 +38,9 @@ struct AccountJson<'a> {
     enabled: bool,
     /// Shortest name that works for the login.
     login: String,
+    /// Name of its configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    managed_by: Option<String>,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     details: Option<Details<'a>>,
     /// Only those that are set.
@@ -213,6 +219,9 @@ fn describe<'a>(registry: &Registry, prefix: &str, account: &'a Account) -> Acco
         description: Some(&account.description),
         enabled: account.enabled,
         login: registry.login_of(account.association, &account.username),
+        managed_by: registry
+            .manager_of(account.association, ObjectId::Account(account.id))
+            .map(str::to_owned),
         details: None,
         limits: &account.limits,
     }

@@ -57,6 +57,7 @@ pub(crate) struct AccountRequest {
     usage: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    managed_by: IgnoredAny,
 }
 
 impl AccountRequest {
@@ -66,15 +67,24 @@ impl AccountRequest {
         registrar: &RegistryWriter,
         association: AssociationId,
     ) -> Result<Edit, Error> {
+        match self.take_password()? {
+            Edit::Set(password) => registrar.hash(association, password).await.map(Edit::Set),
+            other => Ok(other),
+        }
+    }
+
+    /// Checks a new password, and returns the change with the password in the clear.
+    pub(super) fn take_password(&mut self) -> Result<Edit, Error> {
         if self.password_hash.is_some() {
             return Err(Error::BadRequest(
                 "PasswordHash: only operators can send it, for a new account".to_owned(),
             ));
         }
-        match edit_of(self.password.take()) {
-            Edit::Set(password) => hash(registrar, association, password).await.map(Edit::Set),
-            other => Ok(other),
+        let password = edit_of(self.password.take());
+        if let Edit::Set(password) = &password {
+            check_password(password)?;
         }
+        Ok(password)
     }
 
     /// Creates an account, and returns its ID.
@@ -85,8 +95,18 @@ impl AccountRequest {
         password_hash: Edit,
         author: Author,
     ) -> Result<u64, Error> {
+        let account = self.into_new(password_hash, &author)?;
+        let command = RegistryCommand::CreateAccount { association, account };
+        match registrar.submit_by(author, command).await? {
+            Outcome::Account { id } => Ok(id),
+            _ => Err(Error::Internal("a new account has no id".to_owned())),
+        }
+    }
+
+    /// Returns a new account, with defaults for the absent fields.
+    pub(super) fn into_new(self, password_hash: Edit, author: &Author) -> Result<NewAccount, Error> {
         let change = self.into_change(password_hash)?;
-        let account = NewAccount {
+        Ok(NewAccount {
             username: change.username.ok_or_else(|| missing_field("Username"))?,
             access: change.access.ok_or_else(|| missing_field("AccessRights"))?,
             chroot: change.chroot.ok_or_else(|| missing_field("Chroot"))?,
@@ -98,12 +118,7 @@ impl AccountRequest {
             created_at: Some(clock::now_ms()),
             created_by: Some(author.name.clone()),
             limits: Limits::default().with(&change.limits),
-        };
-        let command = RegistryCommand::CreateAccount { association, account };
-        match registrar.submit_by(author, command).await? {
-            Outcome::Account { id } => Ok(id),
-            _ => Err(Error::Internal("a new account has no id".to_owned())),
-        }
+        })
     }
 
     /// Returns the new values of an existing account.
@@ -139,12 +154,7 @@ fn edit_of_keys(value: Option<Option<String>>) -> Result<Edit, Error> {
     }
 }
 
-/// Hashes the new password of an account.
-async fn hash(
-    registrar: &RegistryWriter,
-    association: AssociationId,
-    password: String,
-) -> Result<String, Error> {
+fn check_password(password: &str) -> Result<(), Error> {
     if password.len() > PASSWORD_MAX_BYTES {
         return Err(Error::BadRequest(format!(
             "Password: longer than {PASSWORD_MAX_BYTES} bytes"
@@ -156,7 +166,7 @@ async fn hash(
             "Password: holds a control character".to_owned(),
         ));
     }
-    registrar.hash(association, password).await
+    Ok(())
 }
 
 /// Returns the change for a new value. Null and an empty one remove the old value.

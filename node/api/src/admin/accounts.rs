@@ -5,7 +5,7 @@
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::imported_hash;
-use filegrid_common::registry::{Access, Account, Edit, Registry, RegistryCommand};
+use filegrid_common::registry::{Access, Account, Edit, ObjectId, Registry, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 use filegrid_tree::AssociationId;
 use serde::Serialize;
@@ -37,6 +37,9 @@ struct AccountJson<'a> {
     created_at: Option<i64>,
     /// AccessKey of an API user, or name of an operator; `None` if it was not stored yet.
     created_by: Option<&'a str>,
+    /// Name of its configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    managed_by: Option<String>,
     /// Fields that lists omit.
     #[serde(flatten)]
     details: Option<Details<'a>>,
@@ -183,6 +186,9 @@ fn describe<'a>(registry: &Registry, account: &'a Account) -> AccountJson<'a> {
         usage: None,
         created_at: account.created_at,
         created_by: account.created_by.as_deref(),
+        managed_by: registry
+            .manager_of(account.association, ObjectId::Account(account.id))
+            .map(str::to_owned),
         details: None,
     }
 }

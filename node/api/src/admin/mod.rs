@@ -13,6 +13,7 @@ mod operators;
 mod other_nodes;
 pub(crate) mod overview;
 mod routes;
+mod secrets_keys;
 mod sessions;
 mod transport;
 mod usage;

@@ -89,6 +89,8 @@ fn cluster() -> Vec<Route<Admin>> {
             .only(OPERATOR_HISTORY_QUERY)
             .open(GET, "/admin/history", Admin::read_history),
         RULES.open(GET, "/admin/failures", Admin::list_failures),
+        RULES.open(GET, "/admin/secrets-keys", Admin::list_secrets_keys),
+        RULES.open("POST", "/admin/secrets-keys/{id}/use", Admin::use_secrets_key),
         RULES.open(GET, "/admin/operators", Admin::list_operators),
         RULES.open("POST", "/admin/operators", Admin::create_operator),
         RULES.open(GET, "/admin/operators/{name}", Admin::get_operator),

@@ -34,6 +34,19 @@ struct Params {
 ///
 /// An empty body is an object without fields.
 pub(crate) async fn read_object(exchange: &mut Exchange, max_bytes: usize) -> Result<Vec<u8>, Error> {
+    let object = read_optional_object(exchange, max_bytes).await?;
+    Ok(object.unwrap_or_else(|| b"{}".to_vec()))
+}
+
+/// Works like [`read_object`], but refuses an empty body: a client that has lost its file must delete nothing.
+pub(crate) async fn read_document(exchange: &mut Exchange, max_bytes: usize) -> Result<Vec<u8>, Error> {
+    let object = read_optional_object(exchange, max_bytes).await?;
+    object.ok_or_else(|| {
+        Error::BadRequest("the body is empty; send {} for a document without objects".to_owned())
+    })
+}
+
+async fn read_optional_object(exchange: &mut Exchange, max_bytes: usize) -> Result<Option<Vec<u8>>, Error> {
     let kind = exchange
         .head()
         .header("content-type")
@@ -50,16 +63,16 @@ pub(crate) async fn read_object(exchange: &mut Exchange, max_bytes: usize) -> Re
         body.drain(..BYTE_ORDER_MARK.len());
     }
     match media.as_str() {
-        _ if body.is_empty() => Ok(b"{}".to_vec()),
+        _ if body.is_empty() => Ok(None),
         // serde would accept an array, and assign its values to the fields by their order.
-        "" | "application/json" if body.trim_ascii_start().starts_with(b"{") => Ok(body),
+        "" | "application/json" if body.trim_ascii_start().starts_with(b"{") => Ok(Some(body)),
         "" | "application/json" => Err(Error::BadRequest("the body is not a JSON object".to_owned())),
         // `curl -d` labels everything as a form.
         FORM if body.trim_ascii_start().starts_with(b"{") => Err(Error::BadRequest(
             "the body is labelled as a form, but this looks like JSON; send Content-Type: application/json"
                 .to_owned(),
         )),
-        FORM => form::to_json(&body),
+        FORM => form::to_json(&body).map(Some),
         other => Err(Error::UnsupportedMedia(format!(
             "{other} is not understood: send application/json or application/x-www-form-urlencoded"
         ))),

@@ -6,7 +6,7 @@ use filegrid_auth::{Principal, RegistryWriter, Scope, is_inside, missing_right, 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::{
-    Author, FIRST_OPERATOR, Registry, RegistryCommand, Resource, ResourceChange,
+    Author, FIRST_OPERATOR, ObjectId, Registry, RegistryCommand, Resource, ResourceChange,
 };
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
@@ -158,10 +158,23 @@ impl<'a> ResourceAccess<'a> {
         author: Author,
         request: ResourceRequest,
     ) -> Result<Resource, Error> {
+        let mut resource = self.empty::<S>(Uuid::new_v4());
+        self.apply::<S>(&mut resource, request)?;
+        let created = self
+            .registrar
+            .create_resource(author, resource.clone(), |others| {
+                check_room(self.registrar, None, &resource, others)
+            });
+        created.await?;
+        Ok(resource)
+    }
+
+    /// Returns a new resource of the caller, without settings.
+    pub(super) fn empty<S: ResourceSettings>(&self, id: Uuid) -> Resource {
         let root = self.principal.map(|user| user.root.to_string());
-        let mut resource = Resource {
+        Resource {
             association: self.association(),
-            id: Uuid::new_v4(),
+            id,
             kind: S::KIND,
             settings: "{}".to_owned(),
             sealed: String::new(),
@@ -173,15 +186,7 @@ impl<'a> ResourceAccess<'a> {
             account: self.principal.and_then(|user| user.account),
             created_at: clock::now_ms(),
             revision: 1,
-        };
-        self.apply::<S>(&mut resource, request)?;
-        let created = self
-            .registrar
-            .create_resource(author, resource.clone(), |others| {
-                check_room(self.registrar, None, &resource, others)
-            });
-        created.await?;
-        Ok(resource)
+        }
     }
 
     /// Returns a resource as it is, and as a request would change it.
@@ -198,7 +203,19 @@ impl<'a> ResourceAccess<'a> {
         let mut new = (*old).clone();
         let (is_enabled, is_redirect) = (request.enabled == Some(true), request.is_redirect);
         self.apply::<S>(&mut new, request)?;
-        if !self.is_creator(&old) && self.takes_over::<S>(&old, &new, is_enabled, is_redirect)? {
+        self.settle_creator::<S>(&old, &mut new, is_enabled, is_redirect)?;
+        Ok((old, new))
+    }
+
+    /// Makes the caller the creator of a changed resource, if it [takes it over](Self::takes_over).
+    pub(super) fn settle_creator<S: ResourceSettings>(
+        &self,
+        old: &Resource,
+        new: &mut Resource,
+        is_enabled: bool,
+        is_redirect: bool,
+    ) -> Result<(), Error> {
+        if !self.is_creator(old) && self.takes_over::<S>(old, new, is_enabled, is_redirect)? {
             // No command of the registry changes the account.
             if old.account.is_some() {
                 let name = S::KIND.name();
@@ -209,7 +226,7 @@ impl<'a> ResourceAccess<'a> {
             }
             self.name.clone_into(&mut new.created_by);
         }
-        Ok((old, new))
+        Ok(())
     }
 
     /// Returns true if a change of another user's resource makes the caller its creator.
@@ -259,20 +276,7 @@ impl<'a> ResourceAccess<'a> {
             revision: old.revision + 1,
             ..new.clone()
         };
-        let change = ResourceChange {
-            settings: Some(new.settings),
-            sealed: Some(new.sealed),
-            uses: Some(new.uses),
-            enabled: Some(new.enabled),
-            created_by: Some(new.created_by),
-            expected_revision: Some(old.revision),
-            ..ResourceChange::default()
-        };
-        let command = RegistryCommand::UpdateResource {
-            association: old.association,
-            id: old.id,
-            change,
-        };
+        let command = update_command(old, new);
         let submitted = self
             .registrar
             .submit_resource(author, command, changed.clone(), |others| {
@@ -306,6 +310,8 @@ impl<'a> ResourceAccess<'a> {
         }
         let prefix = self.principal.map_or_else(String::new, root_prefix);
         let reason = Some(&resource.disabled_reason).filter(|reason| !reason.is_empty());
+        let registry = self.registrar.current();
+        let manager = registry.manager_of(resource.association, ObjectId::Resource(resource.id));
         Ok(ResourceJson {
             computed: Fields::new(),
             id: resource.id,
@@ -315,6 +321,7 @@ impl<'a> ResourceAccess<'a> {
             root: strip_root(&prefix, &resource.root).to_owned(),
             created_at: resource.created_at,
             created_by: created_by.to_owned(),
+            managed_by: manager.map(str::to_owned),
             status: None,
         })
     }
@@ -325,7 +332,17 @@ impl<'a> ResourceAccess<'a> {
         resource: &mut Resource,
         request: ResourceRequest,
     ) -> Result<(), Error> {
-        let registry = self.registrar.current();
+        let used = resource.uses.clone();
+        let credentials = self.change::<S>(resource, request)?;
+        self.check::<S>(&self.registrar.current(), resource, credentials, &used)
+    }
+
+    /// Sets the fields of a request, without [checking](Self::check) them. Returns all credentials afterwards.
+    pub(super) fn change<S: ResourceSettings>(
+        &self,
+        resource: &mut Resource,
+        request: ResourceRequest,
+    ) -> Result<Fields, Error> {
         let mut settings: S = change_settings(&resource.settings, request.settings)?;
         settings.complete(clock::now_ms());
         self.require(settings.scopes())?;
@@ -335,20 +352,29 @@ impl<'a> ResourceAccess<'a> {
             self.require(&[Scope::FileRead])?;
         }
         let credentials = self.change_credentials(resource, request.credentials)?;
+        resource.uses = settings.uses();
+        resource.settings = serde_json::to_string(&settings).map_err(internal)?;
+        resource.enabled = request.enabled.unwrap_or(resource.enabled);
+        Ok(credentials)
+    }
+
+    /// Refuses a changed resource that cannot work in a registry. `used` are the resources that it had used.
+    pub(super) fn check<S: ResourceSettings>(
+        &self,
+        registry: &Registry,
+        resource: &Resource,
+        credentials: Fields,
+        used: &[Uuid],
+    ) -> Result<(), Error> {
         let root = TreePath::parse(&resource.root).map_err(internal)?;
-        settings.check(&SettingsContext {
+        settings_of::<S>(resource)?.check(&SettingsContext {
             id: resource.id,
             association: resource.association,
             root: &root,
             credentials: &read_fields(credentials)?,
-            registry: &registry,
+            registry,
         })?;
-        let uses = settings.uses();
-        self.check_uses(&registry, resource, &uses)?;
-        resource.uses = uses;
-        resource.settings = serde_json::to_string(&settings).map_err(internal)?;
-        resource.enabled = request.enabled.unwrap_or(resource.enabled);
-        Ok(())
+        self.check_uses(registry, resource, used)
     }
 
     /// Seals the new credentials of a resource, and returns all that it has then.
@@ -381,8 +407,8 @@ impl<'a> ResourceAccess<'a> {
     }
 
     /// Refuses new targets that the caller may not see, or that others could turn against the resource.
-    fn check_uses(&self, registry: &Registry, resource: &Resource, uses: &[Uuid]) -> Result<(), Error> {
-        for id in uses.iter().filter(|id| !resource.uses.contains(id)) {
+    fn check_uses(&self, registry: &Registry, resource: &Resource, used: &[Uuid]) -> Result<(), Error> {
+        for id in resource.uses.iter().filter(|id| !used.contains(id)) {
             let target = registry.usable_resource(resource.association, *id);
             let target = target.filter(|target| {
                 let may_see = |user| sees_root(user, &target.root);
@@ -399,6 +425,25 @@ impl<'a> ResourceAccess<'a> {
             return Err(Error::BadRequest(format!("target: the target {id} {reason}")));
         }
         Ok(())
+    }
+}
+
+/// Returns the command that turns a resource into another one, unless it has changed meanwhile.
+pub(super) fn update_command(old: &Resource, new: Resource) -> RegistryCommand {
+    let change = ResourceChange {
+        settings: Some(new.settings),
+        // Unchanged credentials may have been sealed with a new secrets key meanwhile.
+        sealed: Some(new.sealed).filter(|sealed| *sealed != old.sealed),
+        uses: Some(new.uses),
+        enabled: Some(new.enabled),
+        created_by: Some(new.created_by),
+        expected_revision: Some(old.revision),
+        ..ResourceChange::default()
+    };
+    RegistryCommand::UpdateResource {
+        association: old.association,
+        id: old.id,
+        change,
     }
 }
 

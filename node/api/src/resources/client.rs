@@ -88,13 +88,15 @@ async fn create<S: ResourceSettings>(
     principal: Rc<Principal>,
 ) -> Result<(), Error> {
     let resources = api.resources(&principal);
-    let request = resources.read_request::<S>(exchange).await?;
+    let mut request = resources.read_request::<S>(exchange).await?;
+    let generated = request.add_generated::<S>()?;
     let fields: Vec<_> = request.settings.keys().cloned().collect();
     let resource = resources.create::<S>(exchange.author(), request).await?;
     S::note_saved(&exchange.files()?, &resource, &fields).await?;
     // The engine has no status yet.
     let mut created = resources.describe::<S>(&resource)?;
     created.set_computed(S::computed_fields(api, exchange, &principal, &resource)?);
+    created.computed.extend(generated);
     api.created(exchange, &created).await
 }
 

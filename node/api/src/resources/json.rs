@@ -41,6 +41,7 @@ struct CommonFields {
     root: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    managed_by: IgnoredAny,
     status: IgnoredAny,
 }
 
@@ -60,6 +61,9 @@ pub(crate) struct ResourceJson {
     pub(super) root: String,
     pub(super) created_at: i64,
     pub(super) created_by: String,
+    /// Name of its configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) managed_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) status: Option<Value>,
 }
@@ -90,6 +94,14 @@ impl ResourceRequest {
             credentials,
             is_redirect: false,
         })
+    }
+
+    /// Adds the credentials that the server chooses for a new resource that lacks them, and returns these.
+    pub(super) fn add_generated<S: ResourceSettings>(&mut self) -> Result<Fields, Error> {
+        let mut generated = S::generate_credentials()?;
+        generated.retain(|name, _| self.credentials.get(name).is_none_or(Value::is_null));
+        self.credentials.extend(generated.clone());
+        Ok(generated)
     }
 }
 

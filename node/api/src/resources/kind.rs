@@ -45,6 +45,22 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// False if a resource ends with the rights of its creator, and nobody can take it over.
     const HAS_SUCCESSORS: bool = true;
 
+    /// False if configurations cannot have such resources. Their section is [`Self::PATH`] without the slash.
+    const IS_CONFIGURABLE: bool = true;
+
+    /// Fields with the IDs of other resources. A configuration may have their names there.
+    ///
+    /// Each is a JSON pointer in which `*` is any index, with the kind that it refers to.
+    const REFERENCES: &'static [(&'static str, ResourceKind)] = &[];
+
+    /// Field whose default in a configuration is the name of the resource there.
+    const NAME_FIELD: Option<&'static str> = None;
+
+    /// Returns credentials that the server chooses for a new resource. Only the response that creates it has them.
+    fn generate_credentials() -> Result<Fields, Error> {
+        Ok(Fields::new())
+    }
+
     /// Returns the routes for API users besides those that list, create, read, change and delete.
     fn actions(_rules: RouteRules) -> Vec<Route<Api>> {
         Vec::new()
@@ -109,6 +125,16 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
         Ok(())
     }
 
+    /// Does the same for a change by a configuration, which leaves the registry as `planned`.
+    async fn check_planned_change(
+        engines: &Engines,
+        _planned: &Registry,
+        old: &Resource,
+        new: Option<&Resource>,
+    ) -> Result<(), Error> {
+        Self::check_change(engines, old, new).await
+    }
+
     /// Does the same for a change by the operator, which concerns all nodes.
     async fn check_operator_change(
         _: &Admin,
@@ -169,7 +195,7 @@ pub(crate) struct SettingsContext<'a, C> {
     pub(crate) root: &'a TreePath,
     /// Credentials after the change.
     pub(crate) credentials: &'a C,
-    /// The registry before the change.
+    /// The registry without this change. In a configuration, it has the changes of all other objects.
     pub(crate) registry: &'a Registry,
 }
 

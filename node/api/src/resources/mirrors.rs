@@ -29,6 +29,7 @@ impl ResourceSettings for MirrorSettings {
     const PATH: &'static str = "/mirrors";
     const SCOPE: Scope = Scope::MirrorManage;
     const IS_JOB: bool = true;
+    const REFERENCES: &'static [(&'static str, ResourceKind)] = &[("/target", ResourceKind::Target)];
     const OPERATOR: OperatorRole = OperatorRole::Observer;
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {

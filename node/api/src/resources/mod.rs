@@ -16,6 +16,7 @@ mod mirrors;
 mod operator;
 mod retention;
 mod room;
+mod section;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ use filegrid_targets::TargetSettings;
 
 use crate::Api;
 use crate::admin::Admin;
+use crate::configurations::section::Section;
 use crate::router::{Route, RouteRules};
 
 pub(crate) use self::json::{Fields, ResourceRequest, settings_of, write_fields};
@@ -42,10 +44,11 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<ExpectationSettings>(),
 ];
 
-/// Functions that return the routes of a kind.
+/// Functions that return the routes of a kind, and its section in configurations.
 struct KindRoutes {
     client: fn() -> Vec<Route<Api>>,
     operator: fn(RouteRules) -> Vec<Route<Admin>>,
+    section: fn() -> Option<Box<dyn Section>>,
 }
 
 impl KindRoutes {
@@ -53,6 +56,7 @@ impl KindRoutes {
         Self {
             client: client::routes::<S>,
             operator: operator::routes::<S>,
+            section: section::of::<S>,
         }
     }
 }
@@ -60,6 +64,11 @@ impl KindRoutes {
 /// Returns the routes of all kinds for API users.
 pub(crate) fn client_routes() -> Vec<Route<Api>> {
     KINDS.iter().flat_map(|kind| (kind.client)()).collect()
+}
+
+/// Returns the sections of all kinds that configurations can have.
+pub(crate) fn resource_sections() -> impl Iterator<Item = Box<dyn Section>> {
+    KINDS.iter().filter_map(|kind| (kind.section)())
 }
 
 /// Returns the routes of all kinds for the operator.

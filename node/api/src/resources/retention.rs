@@ -23,6 +23,7 @@ impl ResourceSettings for RetentionSettings {
     const PATH: &'static str = "/retention";
     const SCOPE: Scope = Scope::RetentionManage;
     const IS_JOB: bool = true;
+    const REFERENCES: &'static [(&'static str, ResourceKind)] = &[("/target", ResourceKind::Target)];
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
         vec![

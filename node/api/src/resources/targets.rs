@@ -7,10 +7,10 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Resource, ResourceKind};
+use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
-use filegrid_lifecycle::check_target_change;
+use filegrid_lifecycle::{check_planned_target_change, check_target_change};
 use filegrid_targets::{ObjectPlace, TargetCredentials, TargetSettings};
 use filegrid_tree::AssociationId;
 use serde_json::Value;
@@ -36,6 +36,7 @@ impl ResourceSettings for TargetSettings {
     const SCOPE: Scope = Scope::TargetManage;
     const OPERATOR: OperatorRole = OperatorRole::Owner;
     const SHARED_FIELDS: &'static [&'static str] = &["name", "kind", "storageClass"];
+    const NAME_FIELD: Option<&'static str> = Some("name");
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
         vec![rules.user("POST", "/targets/{id}/test", test)]
@@ -62,6 +63,15 @@ impl ResourceSettings for TargetSettings {
     /// Refuses a deletion, or a new address, by which archived files would be lost.
     async fn check_change(engines: &Engines, old: &Resource, new: Option<&Resource>) -> Result<(), Error> {
         check_target_change(&engines.lifecycle.context, old, new, CHECK_TIMEOUT).await
+    }
+
+    async fn check_planned_change(
+        engines: &Engines,
+        planned: &Registry,
+        old: &Resource,
+        new: Option<&Resource>,
+    ) -> Result<(), Error> {
+        check_planned_target_change(&engines.lifecycle.context, planned, old, new, CHECK_TIMEOUT).await
     }
 
     /// Lets each node check the change for the files that it stores.

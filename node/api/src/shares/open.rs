@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use filegrid_auth::{SHARE_PATH, resource_context};
+use filegrid_auth::{SHARE_PATH, resource_context, share_of_token, share_token};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_common::registry::Resource;
@@ -20,23 +20,19 @@ use crate::login::session::cookie_value;
 use crate::response::secret_urls::without_token;
 use crate::{Api, internal};
 
-/// Kind of the IDs that URLs have in encrypted form.
-const PURPOSE: &str = "share link";
 /// Cookie of a visitor who has sent the password.
 const COOKIE: &str = "filegrid_share";
 
 impl Api {
     /// Returns the URL of a share link. `base` is the one at which clients reach the cluster.
-    pub(super) fn share_url(&self, base: &str, id: Uuid) -> Result<String, Error> {
-        let token = self.secrets.encrypt_id(PURPOSE, id)?;
+    pub(super) fn share_url(&self, base: &str, share: &Resource) -> Result<String, Error> {
+        let token = share_token(&self.registrar.current(), &self.secrets, share)?;
         Ok(format!("{base}{SHARE_PATH}{token}"))
     }
 
     /// Returns the share link whose secret is in the path of a request.
     pub(super) fn find_share(&self, exchange: &Exchange) -> Result<Arc<Resource>, Error> {
-        let registry = self.registrar.current();
-        let mut ids = self.secrets.decrypt_id(PURPOSE, exchange.parameter(0));
-        let found = ids.find_map(|id| registry.share(id).cloned());
+        let found = share_of_token(&self.registrar.current(), &self.secrets, exchange.parameter(0));
         found.ok_or_else(missing_share)
     }
 

@@ -48,6 +48,7 @@ impl ResourceSettings for ShareSettings {
     const PATH: &'static str = "/shares";
     const SCOPE: Scope = Scope::ShareManage;
     const HAS_SUCCESSORS: bool = false;
+    const IS_CONFIGURABLE: bool = false;
 
     /// Reads the numbers, and hashes the password.
     async fn prepare(
@@ -140,7 +141,7 @@ impl ResourceSettings for ShareSettings {
         let settings: Self = settings_of(share)?;
         // Whoever sees the URL can use it.
         let may_use = settings.scopes().iter().all(|scope| principal.scopes.has(*scope));
-        let url = may_use.then(|| api.share_url(&api.base_url(exchange)?, share.id));
+        let url = may_use.then(|| api.share_url(&api.base_url(exchange)?, share));
         let url = url.transpose()?;
         let (paths, status) = exchange.files()?.describe_share(share)?;
         write_fields(&ShareJson {

@@ -1,7 +1,7 @@
 //! JSON of webhooks: bodies of requests, and the objects in responses.
 
 use filegrid_base::error::Error;
-use filegrid_common::registry::{Edit, Webhook, WebhookChange, WebhookFormat};
+use filegrid_common::registry::{Edit, ObjectId, Registry, Webhook, WebhookChange, WebhookFormat};
 use filegrid_webhooks::WebhookStatus;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,7 @@ pub(super) struct WebhookRequest {
     disabled_reason: IgnoredAny,
     created_at: IgnoredAny,
     created_by: IgnoredAny,
+    managed_by: IgnoredAny,
     status: IgnoredAny,
     secret: IgnoredAny,
     cursor: IgnoredAny,
@@ -119,6 +120,9 @@ pub(super) struct WebhookJson<'a> {
     root: &'a str,
     created_at: i64,
     created_by: &'a str,
+    /// Name of its configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    managed_by: Option<String>,
 }
 
 impl<'a> WebhookJson<'a> {
@@ -141,7 +145,15 @@ impl<'a> WebhookJson<'a> {
             root: strip_root(prefix, &webhook.root),
             created_at: webhook.created_at,
             created_by: &webhook.created_by,
+            managed_by: None,
         }
+    }
+
+    /// Adds the configuration that manages the webhook.
+    pub(super) fn with_manager(mut self, registry: &Registry, webhook: &Webhook) -> Self {
+        let manager = registry.manager_of(webhook.association, ObjectId::Webhook(webhook.id));
+        self.managed_by = manager.map(str::to_owned);
+        self
     }
 }
 

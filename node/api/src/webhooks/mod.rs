@@ -5,6 +5,7 @@
 
 mod json;
 pub(crate) mod operator;
+mod section;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ use crate::request::{body, query};
 use crate::response::page_writer::PageWriter;
 use crate::router::{GET, Route, RouteRules};
 use crate::{Api, Engines, internal, require_all, root_prefix, sees_root};
+
+pub(crate) use self::section::WebhookSection;
 
 /// Length of a signing secret in bytes. Standard Webhooks requires 24 to 64.
 const SECRET_BYTES: usize = 32;
@@ -67,9 +70,34 @@ impl Api {
         principal.require(Scope::FileList)?;
         let request: WebhookRequest = body::read(exchange).await?;
         let values = request.into_change(|| self.base_url(exchange))?;
-        let id = Uuid::new_v4();
+        let (secret, mut webhook) = self.new_webhook(&principal, Uuid::new_v4(), values)?;
+        let create = |webhook: &Webhook| RegistryCommand::CreateWebhook {
+            webhook: webhook.clone(),
+        };
+        // A refused webhook must not let the association store events.
+        self.registrar.current().resolve(&create(&webhook))?;
+        self.engines.webhooks.check_recipients(&webhook.url)?;
+        webhook.begin = exchange.files()?.store_events().await?;
+        self.registrar
+            .submit_by(exchange.author(), create(&webhook))
+            .await?;
+        let created = NewWebhookJson {
+            webhook: WebhookJson::new(&webhook, &root_prefix(&principal)),
+            secret: &secret,
+            cursor: EventCursor::after(webhook.begin).to_string(),
+        };
+        self.created(exchange, &created).await
+    }
+
+    /// Returns the secret of a new webhook and the webhook, with defaults for the absent values.
+    fn new_webhook(
+        &self,
+        principal: &Principal,
+        id: Uuid,
+        values: WebhookChange,
+    ) -> Result<(String, Webhook), Error> {
         let (secret, sealed) = self.new_secret(id)?;
-        let mut webhook = Webhook {
+        let webhook = Webhook {
             association: principal.association,
             id,
             url: values.url.ok_or_else(missing_url)?,
@@ -91,23 +119,8 @@ impl Api {
             secrets: vec![sealed],
         };
         check_patterns(&webhook)?;
-        require_all(&principal, &needed_scopes(&webhook))?;
-        let create = |webhook: &Webhook| RegistryCommand::CreateWebhook {
-            webhook: webhook.clone(),
-        };
-        // A refused webhook must not let the association store events.
-        self.registrar.current().resolve(&create(&webhook))?;
-        self.engines.webhooks.check_recipients(&webhook.url)?;
-        webhook.begin = exchange.files()?.store_events().await?;
-        self.registrar
-            .submit_by(exchange.author(), create(&webhook))
-            .await?;
-        let created = NewWebhookJson {
-            webhook: WebhookJson::new(&webhook, &root_prefix(&principal)),
-            secret: &secret,
-            cursor: EventCursor::after(webhook.begin).to_string(),
-        };
-        self.created(exchange, &created).await
+        require_all(principal, &needed_scopes(&webhook))?;
+        Ok((secret, webhook))
     }
 
     async fn list_webhooks(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
@@ -138,15 +151,27 @@ impl Api {
         let request: WebhookRequest = body::read(exchange).await?;
         let mut change = request.into_change(|| self.base_url(exchange))?;
         let old = self.visible_webhook(exchange, &principal)?;
-        let mut changed = Webhook::clone(&old);
+        self.check_webhook_change(&principal, &old, &mut change)?;
+        self.submit_change(exchange, &old, change).await?;
+        self.get_webhook(exchange, principal).await
+    }
+
+    /// Refuses a change that cannot work or lacks rights, and adds the new creator to it.
+    fn check_webhook_change(
+        &self,
+        principal: &Principal,
+        old: &Webhook,
+        change: &mut WebhookChange,
+    ) -> Result<(), Error> {
+        let mut changed = Webhook::clone(old);
         changed.url = change.url.clone().unwrap_or(changed.url);
         changed.link_url = change.link_url.clone().unwrap_or(changed.link_url);
         changed.types = change.types.clone().unwrap_or(changed.types);
         changed.paths = change.paths.clone().unwrap_or(changed.paths);
         changed.exclude = change.exclude.clone().unwrap_or(changed.exclude);
-        require_all(&principal, &needed_scopes(&changed))?;
+        require_all(principal, &needed_scopes(&changed))?;
         if old.created_by != principal.access_key {
-            require_all(&principal, &needed_scopes(&old))?;
+            require_all(principal, &needed_scopes(old))?;
         }
         // Whoever changes the events or their receiver takes the webhook over, so that its access ends with its
         // rights. So does whoever enables one whose creator has lost them.
@@ -159,8 +184,7 @@ impl Api {
         if changed.url != old.url {
             self.engines.webhooks.check_recipients(&changed.url)?;
         }
-        self.submit_change(exchange, &changed, change).await?;
-        self.get_webhook(exchange, principal).await
+        Ok(())
     }
 
     async fn delete_webhook(&self, exchange: &mut Exchange, principal: Rc<Principal>) -> Result<(), Error> {
@@ -247,7 +271,7 @@ impl Api {
 
     fn with_status<'a>(&self, webhook: &'a Webhook, prefix: &str) -> Result<WebhookWithStatus<'a>, Error> {
         Ok(WebhookWithStatus {
-            webhook: WebhookJson::new(webhook, prefix),
+            webhook: WebhookJson::new(webhook, prefix).with_manager(&self.registrar.current(), webhook),
             status: self.engines.webhooks.status(webhook.association, webhook.id)?,
         })
     }

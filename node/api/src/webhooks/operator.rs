@@ -68,7 +68,8 @@ fn describe<'a>(
     webhook: &'a Webhook,
 ) -> Result<OverviewJson<WebhookJson<'a>, WebhookStatus>, Error> {
     let status = || admin.engines.webhooks.status(webhook.association, webhook.id);
-    admin.overview_of(webhook.association, WebhookJson::new(webhook, ""), status)
+    let described = WebhookJson::new(webhook, "").with_manager(&admin.registrar.current(), webhook);
+    admin.overview_of(webhook.association, described, status)
 }
 
 /// Returns the webhook in the path of a request.

@@ -191,7 +191,7 @@ impl Session {
         let patience = Duration::from_millis(REGISTRY_CHANGE_TIMEOUT_MS);
         let entered = timeout(patience, self.entered()).await;
         entered.map_err(|_| unavailable("it has not admitted this node yet"))?;
-        let command = self.for_oldest_version(command).await;
+        let command = self.for_oldest_version(command).await?;
         let Registered { outcome, revision } = match self
             .backend()
             .propose(&cluster_state::StoreCommand::Registry(command))
@@ -206,11 +206,12 @@ impl Session {
         Ok(outcome)
     }
 
-    /// Removes the author of a command while the cluster is being upgraded from 0.2.0.
-    async fn for_oldest_version(&self, command: RegistryCommand) -> RegistryCommand {
-        let is_known = self.is_upgraded.load(Ordering::Relaxed);
-        if let (MetadataBackend::External(client), RegistryCommand::Audited { .. }, false) =
-            (self.backend(), &command, is_known)
+    /// Removes the author of a command while the cluster is being upgraded from 0.2.0, or refuses the command.
+    async fn for_oldest_version(&self, command: RegistryCommand) -> Result<RegistryCommand, Error> {
+        let is_new = command.needs_upgraded_cluster() || matches!(command, RegistryCommand::Audited { .. });
+        if let MetadataBackend::External(client) = self.backend()
+            && is_new
+            && !self.is_upgraded.load(Ordering::Relaxed)
         {
             let has_groups = self.context().registry.current().replication().is_some();
             match if has_groups {
@@ -218,12 +219,17 @@ impl Session {
             } else {
                 has_old_process(client).await
             } {
-                Some(true) => return command.without_author(),
+                Some(true) if command.needs_upgraded_cluster() => {
+                    let reason =
+                        "a member or node still runs version 0.2.0; finish the upgrade of the cluster first";
+                    return Err(Error::Conflict(reason.to_owned()));
+                }
+                Some(true) => return Ok(command.without_author()),
                 Some(false) => self.is_upgraded.store(true, Ordering::Relaxed),
                 None => {}
             }
         }
-        command
+        Ok(command)
     }
 
     /// Proposes the changes that the command line has requested. Never returns.
@@ -306,7 +312,10 @@ fn association_of(row: &Row) -> AssociationId {
         Row::Resource(resource) => resource.association,
         Row::BareName { association, .. } | Row::Handle { association, .. } => *association,
         Row::Audit(entry) => entry.association,
+        Row::Configuration(row) => row.association,
         Row::Revision(_)
+        | Row::SecretsKey(_)
+        | Row::NodeKeys { .. }
         | Row::Chain(_)
         | Row::Key(_)
         | Row::Operator(_)

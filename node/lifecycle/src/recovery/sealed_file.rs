@@ -34,8 +34,15 @@ struct ChunkCipher {
 impl ChunkCipher {
     fn new(secrets: &SecretBox, purpose: &str, header: Vec<u8>) -> Result<Self, String> {
         let salt = header.last_chunk().ok_or("the header is too short")?;
+        let key_id = header
+            .get(MAGIC.len() + 1..)
+            .and_then(|rest| rest.get(..KEY_ID_BYTES));
         let key = secrets
-            .file_cipher(purpose, salt)
+            .file_cipher(
+                &String::from_utf8_lossy(key_id.unwrap_or_default()),
+                purpose,
+                salt,
+            )
             .map_err(|error| error.to_string())?;
         Ok(Self { key, header, next: 0 })
     }
@@ -129,11 +136,11 @@ pub(super) fn unseal<R: Read>(
         return Err("it is no encrypted backup that this version can read".to_owned());
     }
     let key_id = rest.get(..KEY_ID_BYTES).unwrap_or_default();
-    if key_id != secrets.key_id().as_bytes() {
+    if !secrets.key_ids().iter().any(|own| own.as_bytes() == key_id) {
         return Err(format!(
             "it is encrypted with the secrets key {}, and the given file has the key {}",
             String::from_utf8_lossy(key_id),
-            secrets.key_id()
+            secrets.key_ids().join(", ")
         ));
     }
     let mut cipher = ChunkCipher::new(secrets, purpose, header)?;

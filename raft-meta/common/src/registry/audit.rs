@@ -131,6 +131,10 @@ impl RegistryCommand {
             | Self::ChangeGroup { .. }
             | Self::TakeOver { .. }
             | Self::Audited { .. }
+            | Self::Configure(_)
+            | Self::ChooseSecretsKey { .. }
+            | Self::AnnounceSecretsKeys { .. }
+            | Self::Reseal { .. }
             | Self::ForgetAudit { .. } => return None,
         })
     }

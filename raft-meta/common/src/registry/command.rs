@@ -268,9 +268,42 @@ pub enum RegistryCommand {
         /// Associations, each with the revision of its last such entry.
         until: Vec<(AssociationId, u64)>,
     },
+    /// Changes a configuration and its objects together. Needs version 0.3.0.
+    Configure(Box<super::ConfigurationChange>),
+    /// Notes the secrets keys that a node has. Needs version 0.3.0.
+    AnnounceSecretsKeys {
+        /// ID of the node.
+        node: u64,
+        /// IDs of the keys in its file.
+        ids: Vec<String>,
+    },
+    /// Sets the secrets key with which nodes seal. Needs version 0.3.0.
+    ChooseSecretsKey {
+        /// Key of the choice on which this one is based. Another one is a conflict.
+        expected: Option<String>,
+        /// The new choice.
+        choice: super::SecretsKeyChoice,
+    },
+    /// Replaces sealed texts, without an event in a history. Needs version 0.3.0.
+    Reseal {
+        /// The texts. Those that have changed meanwhile are skipped.
+        texts: Vec<super::ResealedText>,
+    },
 }
 
 impl RegistryCommand {
+    /// Returns true if nodes must not send the command while a process runs 0.2.0, which would stop at it.
+    #[must_use]
+    pub fn needs_upgraded_cluster(&self) -> bool {
+        matches!(
+            self,
+            Self::Configure(_)
+                | Self::AnnounceSecretsKeys { .. }
+                | Self::ChooseSecretsKey { .. }
+                | Self::Reseal { .. }
+        )
+    }
+
     /// Returns true if no node may send the command: it decides which disks keep the files of others.
     #[must_use]
     pub fn is_for_operators_only(&self) -> bool {

@@ -8,8 +8,10 @@
 
 mod account;
 mod association;
+mod association_state;
 mod audit;
 mod command;
+mod configuration;
 mod error;
 mod group;
 mod key;
@@ -25,6 +27,7 @@ mod row;
 #[cfg(any(test, feature = "simulation"))]
 pub mod samples;
 mod scope;
+mod secrets_key;
 mod ssh_key;
 mod state;
 mod user;
@@ -35,10 +38,12 @@ mod tests;
 
 pub use self::account::{Access, Account};
 pub use self::association::{Association, HistoryLimits, Home, is_origin};
+pub use self::association_state::AssociationState;
 pub use self::audit::{AuditEntry, Author};
 pub use self::command::{
     AccountChange, AssociationChange, Edit, NewAccount, NewUser, RegistryCommand, UserChange,
 };
+pub use self::configuration::{Configuration, ConfigurationChange, ManagedObject, ObjectId};
 pub use self::error::RegistryError;
 pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, Replication};
 pub use self::key::SigningKey;
@@ -52,7 +57,8 @@ pub use self::resolve::{Outcome, ResolvedCommand};
 pub use self::resource::{Resource, ResourceChange, ResourceKind};
 pub use self::row::{Row, RowChange, RowKey};
 pub use self::scope::{Scope, Scopes};
+pub use self::secrets_key::{ReplacedKey, ResealedText, SecretsKeyChoice};
 pub use self::ssh_key::SshKey;
-pub use self::state::{AssociationState, Registry};
+pub use self::state::Registry;
 pub use self::user::ApiUser;
 pub use self::webhook::{Webhook, WebhookChange, WebhookFormat, WebhookSecret, mail_recipients};

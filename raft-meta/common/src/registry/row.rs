@@ -55,6 +55,17 @@ pub enum Row {
     Group(super::Group),
     /// Change of an object that waits for its history.
     Audit(Box<super::AuditEntry>),
+    /// Objects that a document manages.
+    Configuration(Box<super::Configuration>),
+    /// Secrets key that the operator has chosen.
+    SecretsKey(super::SecretsKeyChoice),
+    /// Secrets keys that a node has.
+    NodeKeys {
+        /// ID of the node.
+        node: u64,
+        /// IDs of the keys in its file.
+        ids: Vec<String>,
+    },
     /// Number of anti-entropy requests to a node.
     Compare {
         /// ID of the node.
@@ -103,6 +114,12 @@ pub enum RowKey {
     Group(u64),
     /// Association and revision.
     Audit(AssociationId, u64),
+    /// AssociationKey and name of the configuration.
+    Configuration(AssociationId, String),
+    /// The only [`Row::SecretsKey`].
+    SecretsKey,
+    /// ID of the node.
+    NodeKeys(u64),
 }
 
 /// The change of one row.
@@ -137,6 +154,9 @@ impl Row {
             Self::Replication(_) => RowKey::Replication,
             Self::Group(group) => RowKey::Group(group.id),
             Self::Audit(entry) => RowKey::Audit(entry.association, entry.revision),
+            Self::Configuration(row) => RowKey::Configuration(row.association, row.name.clone()),
+            Self::SecretsKey(_) => RowKey::SecretsKey,
+            Self::NodeKeys { node, .. } => RowKey::NodeKeys(*node),
             Self::Compare { node, .. } => RowKey::Compare(*node),
         }
     }

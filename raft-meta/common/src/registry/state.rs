@@ -7,9 +7,10 @@ use std::sync::Arc;
 use filegrid_tree::AssociationId;
 use uuid::Uuid;
 
+use super::association_state::{AssociationState, resource_row};
 use super::{
-    Account, ApiUser, Association, AuditEntry, Group, NamedOperator, Node, RegistryPosition, Replication,
-    Resource, ResourceKind, Row, RowChange, RowKey, SigningKey, Webhook,
+    Account, ApiUser, Association, AuditEntry, Configuration, Group, NamedOperator, Node, RegistryPosition,
+    Replication, Resource, ResourceKind, Row, RowChange, RowKey, SecretsKeyChoice, SigningKey, Webhook,
 };
 
 /// All rows of the registry, indexed. A clone shares its unchanged associations with the original.
@@ -44,18 +45,10 @@ pub struct Registry {
     groups: Arc<BTreeMap<u64, Group>>,
     /// Changes that wait for their histories, by association and revision.
     audit: Arc<BTreeMap<(AssociationId, u64), Arc<AuditEntry>>>,
-}
-
-/// An association with its users, accounts, webhooks and resources.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AssociationState {
-    association: Arc<Association>,
-    users: BTreeMap<String, Arc<ApiUser>>,
-    accounts: BTreeMap<u64, Arc<Account>>,
-    /// Account IDs by `Username`.
-    names: BTreeMap<String, u64>,
-    webhooks: BTreeMap<Uuid, Arc<Webhook>>,
-    resources: BTreeMap<Uuid, Arc<Resource>>,
+    pub(super) configurations: Arc<BTreeMap<(AssociationId, String), Arc<Configuration>>>,
+    pub(super) secrets_key: Option<Arc<SecretsKeyChoice>>,
+    /// IDs of the secrets keys that each node has announced.
+    pub(super) node_keys: Arc<BTreeMap<u64, Vec<String>>>,
 }
 
 impl Registry {
@@ -350,6 +343,11 @@ impl Registry {
         .chain(self.replication.map(Row::Replication))
         .chain(self.groups().cloned().map(Row::Group))
         .chain(self.audit().map(|entry| Row::Audit(Box::new((**entry).clone()))))
+        .chain(
+            self.configurations()
+                .map(|row| Row::Configuration(Box::new((**row).clone()))),
+        )
+        .chain(self.secrets_key_rows())
         .chain(self.compares.iter().map(|(node, number)| Row::Compare {
             node: *node,
             number: *number,
@@ -371,6 +369,21 @@ impl Registry {
             }
             RowChange::Remove(RowKey::Audit(association, revision)) => {
                 Arc::make_mut(&mut self.audit).remove(&(association, revision));
+            }
+            RowChange::Put(Row::Configuration(row)) => {
+                Arc::make_mut(&mut self.configurations)
+                    .insert((row.association, row.name.clone()), Arc::from(row));
+            }
+            RowChange::Remove(RowKey::Configuration(association, name)) => {
+                Arc::make_mut(&mut self.configurations).remove(&(association, name));
+            }
+            RowChange::Put(Row::SecretsKey(row)) => self.secrets_key = Some(Arc::new(row)),
+            RowChange::Remove(RowKey::SecretsKey) => self.secrets_key = None,
+            RowChange::Put(Row::NodeKeys { node, ids }) => {
+                drop(Arc::make_mut(&mut self.node_keys).insert(node, ids))
+            }
+            RowChange::Remove(RowKey::NodeKeys(node)) => {
+                drop(Arc::make_mut(&mut self.node_keys).remove(&node))
             }
             RowChange::Put(Row::Association(row)) => self.put_association(row),
             RowChange::Put(Row::User(row)) => self.with(row.association, |tenant| {
@@ -500,77 +513,4 @@ impl FromIterator<Row> for Registry {
         rows.into_iter().for_each(|row| registry.put(RowChange::Put(row)));
         registry
     }
-}
-
-impl AssociationState {
-    fn new(association: Arc<Association>) -> Self {
-        Self {
-            association,
-            users: BTreeMap::new(),
-            accounts: BTreeMap::new(),
-            names: BTreeMap::new(),
-            webhooks: BTreeMap::new(),
-            resources: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the association itself.
-    #[must_use]
-    pub fn association(&self) -> &Arc<Association> {
-        &self.association
-    }
-
-    /// Returns its API users, sorted by AccessKey.
-    pub fn users(&self) -> impl ExactSizeIterator<Item = &Arc<ApiUser>> {
-        self.users.values()
-    }
-
-    /// Returns its FTP accounts, sorted by ID.
-    pub fn accounts(&self) -> impl ExactSizeIterator<Item = &Arc<Account>> {
-        self.accounts.values()
-    }
-
-    /// Returns the FTP account with a `Username`.
-    #[must_use]
-    pub(crate) fn account_named(&self, username: &str) -> Option<&Arc<Account>> {
-        self.accounts.get(self.names.get(username)?)
-    }
-
-    /// Returns its webhooks, sorted by ID.
-    pub fn webhooks(&self) -> impl ExactSizeIterator<Item = &Arc<Webhook>> {
-        self.webhooks.values()
-    }
-
-    /// Returns its targets, mirrors, retention rules and share links, sorted by ID.
-    pub fn resources(&self) -> impl ExactSizeIterator<Item = &Arc<Resource>> {
-        self.resources.values()
-    }
-
-    fn rows(&self) -> impl Iterator<Item = Row> {
-        let users = self.users.values().map(|row| Row::User((**row).clone()));
-        let accounts = self.accounts.values().map(|row| Row::Account((**row).clone()));
-        let webhooks = self.webhooks.values();
-        let webhooks = webhooks.map(|row| Row::Webhook(Box::new((**row).clone())));
-        std::iter::once(Row::Association((*self.association).clone()))
-            .chain(users)
-            .chain(accounts)
-            .chain(webhooks)
-            .chain(self.resources.values().map(resource_row))
-    }
-
-    fn put_account(&mut self, row: Account) {
-        self.remove_account(row.id);
-        self.names.insert(row.username.clone(), row.id);
-        self.accounts.insert(row.id, Arc::new(row));
-    }
-
-    fn remove_account(&mut self, id: u64) {
-        if let Some(old) = self.accounts.remove(&id) {
-            self.names.remove(&old.username);
-        }
-    }
-}
-
-fn resource_row(resource: &Arc<Resource>) -> Row {
-    Row::Resource(Box::new((**resource).clone()))
 }

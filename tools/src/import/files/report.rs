@@ -171,7 +171,7 @@ impl ImportReport {
                 "onlyInFilegridPaths": &*paths, "different": self.different.get(),
                 "unverified": self.unverified.get(), "leftOutCount": left_out_count, "leftOut": &*left_out,
             }),
-            failed: left_out_count > 0,
+            status: u8::from(left_out_count > 0),
         }
     }
 

@@ -184,8 +184,10 @@ impl Registry {
         let webhooks = tenant.webhooks().map(|webhook| RowKey::Webhook(key, webhook.id));
         let resources = tenant.resources().map(|row| RowKey::Resource(key, row.id));
         let audit = self.audit_of(key).map(|entry| RowKey::Audit(key, entry.revision));
+        let configurations = self.configurations_of(key);
         let own = names
             .chain(audit)
+            .chain(configurations.map(|row| RowKey::Configuration(key, row.name.clone())))
             .chain(users)
             .chain(accounts)
             .chain(webhooks)

@@ -60,7 +60,8 @@ impl Registry {
         })
     }
 
-    fn object_row(&self, key: &RowKey) -> Option<Row> {
+    /// Returns the row of an object, or of anything else with a sealed text.
+    pub(in crate::registry) fn object_row(&self, key: &RowKey) -> Option<Row> {
         Some(match key {
             RowKey::Association(key) => {
                 Row::Association((**self.association_state(*key)?.association()).clone())
@@ -75,6 +76,11 @@ impl Registry {
             }
             RowKey::Operator => Row::Operator(self.operator_token_hash()?.to_owned()),
             RowKey::NamedOperator(name) => Row::NamedOperator(self.named_operator(name)?.clone()),
+            RowKey::Key(kid) => Row::Key((**self.keys().iter().find(|key| key.kid == *kid)?).clone()),
+            RowKey::Configuration(association, name) => {
+                Row::Configuration(Box::new((**self.configuration(*association, name)?).clone()))
+            }
+            RowKey::SecretsKey => Row::SecretsKey(self.secrets_key()?.clone()),
             _ => return None,
         })
     }

@@ -54,6 +54,12 @@ impl Registry {
                 self.has_room_for(resource)
                     && self.usable_resource(resource.association, resource.id).is_none()
             }
+            Row::Configuration(row) => {
+                self.association_state(row.association).is_some()
+                    && self.configuration(row.association, &row.name).is_none()
+            }
+            Row::SecretsKey(_) => self.secrets_key().is_none(),
+            Row::NodeKeys { node, .. } => self.secrets_keys_of(*node).is_none(),
             Row::Key(key) => {
                 self.keys().iter().all(|known| known.kid != key.kid) && self.keys().len() < KEYS_MAX_COUNT
             }

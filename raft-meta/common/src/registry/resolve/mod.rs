@@ -3,6 +3,7 @@
 mod account;
 mod association;
 mod audit;
+mod configuration;
 mod group;
 mod import;
 mod key;
@@ -10,6 +11,7 @@ mod moves;
 mod node;
 mod operator;
 mod resource;
+mod secrets_key;
 mod user;
 mod webhook;
 
@@ -54,7 +56,8 @@ impl Registry {
     /// Returns an error if the rules do not allow the command.
     pub fn resolve(&self, command: &RegistryCommand) -> Result<ResolvedCommand, RegistryError> {
         let mut applied = self.resolve_rows(command)?;
-        if !applied.rows.is_empty() {
+        // A configuration advances the revision by more than one.
+        if !applied.rows.is_empty() && !matches!(command, RegistryCommand::Configure(_)) {
             let next = self.position().after(&applied.rows);
             let position = [Row::Revision(next.revision), Row::Chain(next.chain)];
             applied.rows.extend(position.map(RowChange::Put));
@@ -147,6 +150,12 @@ impl Registry {
             } => Ok(self.take_over(*node, rows, *is_all, *if_empty)),
             RegistryCommand::Audited { author, command } => self.audited(author, command),
             RegistryCommand::ForgetAudit { until } => Ok(self.forget_audit(until)),
+            RegistryCommand::Configure(change) => self.configure(change),
+            RegistryCommand::ChooseSecretsKey { expected, choice } => {
+                self.choose_secrets_key(expected.as_deref(), choice)
+            }
+            RegistryCommand::AnnounceSecretsKeys { node, ids } => self.announce_secrets_keys(*node, ids),
+            RegistryCommand::Reseal { texts } => Ok(self.reseal(texts)),
         }
     }
 

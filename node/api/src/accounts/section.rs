@@ -1,0 +1,178 @@
+//! Accounts in configurations.
+
+use filegrid_auth::Scope;
+use filegrid_base::error::Error;
+use filegrid_common::registry::{
+    AccountChange, Edit, LimitsChange, NewAccount, ObjectId, Registry, RegistryCommand, Row,
+};
+use futures::future::LocalBoxFuture;
+use serde_json::{Value, json};
+
+use super::request::AccountRequest;
+use super::{check_rights, parse_chroot};
+use crate::configurations::section::{Draft, Section, SectionContext, WantedObject, foreign_row};
+use crate::request::json;
+use crate::resources::{Fields, write_fields};
+use crate::response::to_json;
+use crate::strip_root;
+
+const PASSWORD: &str = "password";
+/// Stands for the hash of a new password until the plan is applied: a hash takes tens of milliseconds.
+const PENDING_HASH: &str = "$pending";
+
+/// Section `accounts`. The name of an account is its default `username`.
+pub(crate) struct AccountSection;
+
+impl Section for AccountSection {
+    fn name(&self) -> &'static str {
+        "accounts"
+    }
+
+    fn read_scope(&self) -> Scope {
+        Scope::AccountGet
+    }
+
+    fn secret_fields(&self) -> &'static [&'static str] {
+        &[PASSWORD]
+    }
+
+    fn new_id(&self) -> ObjectId {
+        ObjectId::NEW_ACCOUNT
+    }
+
+    fn find_namesake(
+        &self,
+        context: &SectionContext<'_>,
+        registry: &Registry,
+        name: &str,
+        fields: &Fields,
+    ) -> Option<ObjectId> {
+        let username = fields
+            .iter()
+            .find(|(field, _)| field.eq_ignore_ascii_case("username"));
+        let username = username.and_then(|(_, value)| value.as_str()).unwrap_or(name);
+        let association = registry.association_state(context.principal.association)?;
+        Some(ObjectId::Account(association.account_named(username)?.id))
+    }
+
+    fn describe(&self, row: &Row, prefix: &str) -> Result<Fields, Error> {
+        let Row::Account(account) = row else {
+            return Err(foreign_row());
+        };
+        let mut fields = write_fields(&json!({
+            "username": account.username,
+            "accessRights": account.access,
+            "chroot": strip_root(prefix, &account.chroot),
+            "rsaKey": account.rsa_key,
+            "description": account.description,
+            "enabled": account.enabled,
+            "publishUnconfirmed": account.publish_unconfirmed,
+        }))?;
+        fields.extend(write_fields(&account.limits)?);
+        Ok(fields)
+    }
+
+    fn draft<'a>(
+        &'a self,
+        context: &'a SectionContext<'a>,
+        object: WantedObject<'a>,
+    ) -> LocalBoxFuture<'a, Result<Draft, Error>> {
+        Box::pin(async move { draft(context, object) })
+    }
+
+    fn deletion(&self, context: &SectionContext<'_>, old: &Row) -> Result<RegistryCommand, Error> {
+        let Row::Account(account) = old else {
+            return Err(foreign_row());
+        };
+        context.principal.require(Scope::AccountDelete)?;
+        let (association, id) = (account.association, account.id);
+        Ok(RegistryCommand::DeleteAccount { association, id })
+    }
+
+    fn complete<'a>(
+        &'a self,
+        context: &'a SectionContext<'a>,
+        draft: &'a mut Draft,
+    ) -> LocalBoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(Value::String(password)) = draft.credentials.remove(PASSWORD) else {
+                return Ok(());
+            };
+            let hash = context
+                .api
+                .registrar
+                .hash(context.principal.association, password)
+                .await?;
+            match &mut draft.command {
+                RegistryCommand::CreateAccount { account, .. } => account.password_hash = Some(hash),
+                RegistryCommand::UpdateAccount { change, .. } => change.password_hash = Edit::Set(hash),
+                _ => return Err(foreign_row()),
+            }
+            Ok(())
+        })
+    }
+}
+
+fn draft(context: &SectionContext<'_>, mut object: WantedObject<'_>) -> Result<Draft, Error> {
+    let (principal, association) = (context.principal, context.principal.association);
+    // Also without a change: otherwise a dry run would let a reader try passwords.
+    principal.require(object.old.map_or(Scope::AccountCreate, |_| Scope::AccountUpdate))?;
+    if object.has_new_secrets {
+        object.fields.append(&mut object.secrets);
+    }
+    let mut request: AccountRequest = json::parse("the body", &mut to_json(&object.fields)?)?;
+    request.username.get_or_insert_with(|| object.name.to_owned());
+    if let Some(access) = request.access_rights {
+        check_rights(principal, access)?;
+    }
+    request.chroot = parse_chroot(principal, request.chroot)?;
+    let mut credentials = Fields::new();
+    let password_hash = match request.take_password()? {
+        Edit::Set(password) => {
+            credentials.insert(PASSWORD.to_owned(), password.into());
+            Edit::Set(PENDING_HASH.to_owned())
+        }
+        other => other,
+    };
+    let account = request.into_new(password_hash.clone(), &context.exchange.author())?;
+    let command = match object.old {
+        None => RegistryCommand::CreateAccount { association, account },
+        Some(Row::Account(old)) => RegistryCommand::UpdateAccount {
+            association,
+            id: old.id,
+            change: replacement(account, password_hash),
+        },
+        Some(_) => return Err(foreign_row()),
+    };
+    Ok(Draft {
+        sets_secrets: object.has_new_secrets,
+        credentials,
+        ..command.into()
+    })
+}
+
+/// Returns the change that gives an account all values of a new one.
+fn replacement(account: NewAccount, password_hash: Edit) -> AccountChange {
+    fn edit<T>(value: Option<T>) -> Edit<T> {
+        value.map_or(Edit::Clear, Edit::Set)
+    }
+    let limits = account.limits;
+    AccountChange {
+        username: Some(account.username),
+        access: Some(account.access),
+        chroot: Some(account.chroot),
+        password_hash,
+        rsa_key: edit(account.rsa_key),
+        description: Some(account.description),
+        enabled: Some(account.enabled),
+        publish_unconfirmed: Some(account.publish_unconfirmed),
+        limits: LimitsChange {
+            max_bytes: edit(limits.max_bytes),
+            max_files: edit(limits.max_files),
+            max_sessions: edit(limits.max_sessions),
+            allowed_networks: Edit::Set(limits.allowed_networks),
+            upload_bytes_per_second: edit(limits.upload_bytes_per_second),
+            download_bytes_per_second: edit(limits.download_bytes_per_second),
+        },
+    }
+}
