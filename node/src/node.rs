@@ -271,7 +271,7 @@ impl Node {
         }
     }
 
-    /// Reloads the certificates, the only files that can change while the node runs.
+    /// Reloads the certificates.
     ///
     /// Also repeats a failed order of a certificate.
     pub(crate) fn reload(&self) {

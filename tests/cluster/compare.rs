@@ -390,7 +390,7 @@ fn an_operator_has_a_node_compare_now() {
         let logs = found["logs"].as_array().unwrap().iter();
         logs.map(|log| log[what].as_u64().unwrap()).sum::<u64>()
     };
-    assert!(found.failed);
+    assert_eq!(found.status, 1);
     assert_eq!((sum(&found.json, "sent"), sum(&found.json, "lost")), (1, 1));
     let list_lost = || server.operator_client().list_lost().unwrap().json;
     let lost = list_lost();
@@ -400,11 +400,11 @@ fn an_operator_has_a_node_compare_now() {
     );
     // An entry stays lost until a new one replaces it.
     let found = fsck(&[]);
-    assert!(found.failed);
+    assert_eq!(found.status, 1);
     assert_eq!((sum(&found.json, "sent"), sum(&found.json, "lost")), (0, 1));
     server.put("/ghost", b"new");
     let found = fsck(&[]);
-    assert!(!found.failed, "{}", found.text);
+    assert_eq!(found.status, 0, "{}", found.text);
     // The rows are those from before and the new file.
     assert_eq!(sum(&found.json, "rows"), before.len() as u64 + 1);
     assert_eq!(list_lost(), json!([]));

@@ -48,6 +48,8 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
     GET /admin/lost
+    GET /admin/secrets-keys
+    POST /admin/secrets-keys/{id}/use
     GET POST /admin/targets
     GET PATCH DELETE /admin/targets/{id}
     POST /admin/targets/{id}/test
@@ -101,6 +103,7 @@ const OF_JOBS: &str = "
     GET /admin/expectations/{id}
     GET /admin/mirrors
     GET /admin/mirrors/{id}
+    GET PUT DELETE /configurations/{name}
 ";
 
 #[test]

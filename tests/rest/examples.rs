@@ -60,6 +60,7 @@ pages! {
     admin: "admin.md",
     auth: "auth.md",
     bin: "bin.md",
+    configurations: "configurations.md",
     copy: "copy.md",
     delete: "delete.md",
     download_multi: "download-multi.md",

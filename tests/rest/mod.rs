@@ -3,12 +3,14 @@
 mod accounts;
 mod acme;
 mod admin;
+mod apply;
 mod archives;
 mod auth;
 mod bin;
 mod browsers;
 mod checksums;
 mod commands;
+mod configurations;
 mod connections;
 mod copies;
 mod cors;

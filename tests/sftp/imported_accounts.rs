@@ -42,7 +42,7 @@ fn import(server: &Server, arguments: &[&str]) -> Vec<Value> {
     let output = Cli::try_parse_from(all).unwrap().run().unwrap();
     let accounts = output.json.as_array().unwrap().clone();
     let has_refused = accounts.iter().any(|account| account["state"] == "refused");
-    assert_eq!(output.failed, has_refused, "{}", output.text);
+    assert_eq!(output.status, u8::from(has_refused), "{}", output.text);
     accounts
 }
 

@@ -7,8 +7,9 @@ use filegrid_common::authority_directory::AuthorityDirectory;
 use filegrid_common::rpc::Identity;
 use filegrid_harness::certificates::{files as certificates, member};
 use filegrid_harness::process::assert_success;
+use filegrid_harness::scripts::{examples, run_on};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, poll, random_bytes, until};
+use filegrid_harness::{Server, built_programs, poll, random_bytes, until};
 use serde_json::{Value, json};
 
 use crate::targets::servers::TargetServer;
@@ -110,6 +111,57 @@ fn wait_until_recovered(node: &Server, files: &[(&str, Vec<u8>)]) {
         node.log()
             .contains("the content of all recovered files is on this node again")
     });
+}
+
+#[test]
+#[ignore = "needs curl, python3, openssl"]
+fn backups_are_restored_after_the_secrets_key_was_replaced() {
+    let (s3, scripts) = (TargetServer::durable_s3(), scripts());
+    let [prepare @ .., restore] = scripts.as_slice() else {
+        panic!("the guide has no scripts")
+    };
+    let mut node = Server::start();
+    let files = upload(&node);
+    run(&node, &s3, &prepare.join("\n"));
+    let backups = |node: &Server| node.log().matches("wrote an encrypted cluster backup").count();
+    poll(|| backups(&node) > 0);
+    let (key, copy) = (
+        node.data().join("secrets.key"),
+        node.data().with_file_name("filegrid-secrets.key"),
+    );
+    let old = std::fs::read_to_string(&key).unwrap();
+    let control = format!(
+        "FILEGRIDCTL_ADMIN=127.0.0.1:{} FILEGRIDCTL_OPERATOR_TOKEN={} {}/filegridctl ",
+        node.port_of("admin"),
+        node.operator_token(),
+        built_programs::directory().display()
+    );
+    let replaced = [
+        ("/var/lib/filegrid/secrets.key", key.display().to_string()),
+        ("filegridctl ", control),
+    ];
+    run_on(&node, &examples("../operations/secrets-key.md"), &replaced);
+    let new = std::fs::read_to_string(&key).unwrap();
+    assert!(new.lines().count() == 1 && new != old);
+    // The mirror needs the credentials of its target, and a start writes a backup.
+    node.stop_in_order();
+    let earlier = backups(&node);
+    node.start_again();
+    poll(|| backups(&node) > earlier);
+    node.put("/late.txt", b"late");
+    wait_until_mirrored(&node);
+
+    // The newest backup has the new key, wherever the file has it.
+    for keys in [new.clone(), format!("{old}{new}")] {
+        lose_disk(&mut node);
+        std::fs::write(&copy, keys).unwrap();
+        run(&node, &s3, restore);
+        node.start_again();
+        wait_until_recovered(&node, &files);
+        assert_eq!(until(200, || node.get("/late.txt")).text(), "late");
+    }
+    node.allow_log("storage target");
+    node.allow_log("mirror");
 }
 
 #[test]

@@ -135,9 +135,12 @@ impl Drop for StopAtEnd<'_> {
 }
 
 /// Creates the example cluster with the last version, and an account in both associations.
-fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
+///
+/// Also returns the keys of these, and a token of each.
+fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>, Vec<String>) {
     let example = ExampleCluster::start(home, port, programs, 1);
-    for (token, node) in tokens(&example, port).iter().zip(1..) {
+    let tokens = tokens(&example, port);
+    for (token, node) in tokens.iter().zip(1..) {
         let url = format!("http://127.0.0.1:{}/ftpaccounts/create", port + 10 * node + 1);
         let account = json!({"Username": "anna", "Password": PASSWORD, "Chroot": "/", "AccessRights": "RW"});
         let created = curl(&[&url, "-H", token, "--json", &account.to_string()]);
@@ -158,7 +161,7 @@ fn create(home: &Path, port: u16, programs: &Path) -> (Cluster, Vec<String>) {
     for directory in members.chain((1..=2).map(|number| format!("node-{number}"))) {
         cluster.start(&directory, programs);
     }
-    (cluster, associations)
+    (cluster, associations, tokens)
 }
 
 #[test]
@@ -168,7 +171,9 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
     let new = built_programs::directory();
     let directory = tempfile::tempdir().unwrap();
     let port = free_ports();
-    let (mut cluster, associations) = create(directory.path(), port, &old);
+    let (mut cluster, associations, tokens) = create(directory.path(), port, &old);
+    let url = format!("http://127.0.0.1:{}/configurations/main", port + 11);
+    let configure = |token: &str| curl(&["-X", "PUT", &url, "-H", token, "--json", "{}"]);
     let clients = Clients {
         port,
         associations,
@@ -190,6 +195,9 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         // One machine after the other: the third one has no node.
         cluster.replace_member(1, new);
         cluster.replace_node(0, new, &clients);
+        // The old processes would stop at the command.
+        let refused = configure(&tokens[0]);
+        assert!(refused.contains("still runs version 0.2.0"), "{refused}");
         cluster.replace_member(2, new);
         cluster.replace_node(1, new, &clients);
         cluster.replace_member(3, new);
@@ -200,6 +208,7 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         assert!(!names.is_empty());
         clients.check_at(home, |number| number % 2, names);
     }
+    poll(|| configure(&tokens[0]).contains("\"created\""));
     cluster.ctl(&["fsck"]).unwrap();
     assert_eq!(cluster.ctl(&["lost"]).unwrap(), json!([]));
     for directory in cluster.processes.keys() {

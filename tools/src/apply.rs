@@ -1,4 +1,4 @@
-//! `filegridctl apply`: sends a document with accounts, targets, flows and other objects to the REST API.
+//! `filegridctl apply`: sends the document of a configuration to the REST API.
 //!
 //! It logs in as an API user, not as the operator: webhooks and flows act with the rights of their creator.
 
@@ -27,8 +27,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 // A doc comment would replace the help text of the command.
 #[derive(Debug, Args)]
 pub(crate) struct ApplyOptions {
-    /// Document in JSON, or in TOML if its name ends with .toml. ${VARIABLE} in its strings is replaced from the
-    /// environment; $${ stands for ${.
+    /// Document in JSON, or in TOML if its name ends with .toml.
+    /// ${VARIABLE} in its strings is replaced from the environment; $${ stands for ${.
     file: PathBuf,
     /// Show the changes, and make none. Exits with 3 if there are any.
     #[arg(long = "dry-run")]
@@ -161,7 +161,7 @@ fn read_document(file: &Path) -> Result<Value, String> {
     Ok(document)
 }
 
-/// Replaces the variables in all strings of a value. Their values are never parsed, so they need no escaping.
+/// Replaces the variables in all strings. Their values are not parsed, so they need no escaping.
 fn fill(value: &mut Value, pointer: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<(), String> {
     match value {
         Value::String(text) => {

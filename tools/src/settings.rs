@@ -131,7 +131,8 @@ pub(crate) fn load_user_keys(
     let fields = keys.into_iter().map(|(setting, field, value)| {
         if value.is_empty() {
             let variable = setting.to_ascii_uppercase();
-            return Err(format!("{setting}: it is missing; set it or {VARIABLE_PREFIX}{variable} to the {field} of an API user"));
+            let advice = format!("set it or {VARIABLE_PREFIX}{variable} to the {field} of an API user");
+            return Err(format!("{setting}: it is missing; {advice}"));
         }
         Ok((field, value))
     });

@@ -13,10 +13,13 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{
     Registry, RegistryCommand, ReplacedKey, ResealedText, Resource, ResourceKind, SecretsKeyChoice,
 };
+use filegrid_common::threads;
 
-use super::RegistryWriter;
-use super::limits::{RESEAL_BATCH_MAX_BYTES, SEALED_URL_LIFETIME_MS, SECRETS_KEY_SWITCH_MS};
+use super::limits::{
+    RESEAL_BATCH_MAX_BYTES, SEALED_URL_LIFETIME_MS, SECRETS_KEY_SWITCH_MS, SECRETS_KEY_WATCH_INTERVAL,
+};
 use super::secret_box::{IdKey, SecretBox, context_of, key_id_of};
+use super::{RegistryCache, RegistryWriter};
 
 /// Kind of the IDs that URLs of share links have in encrypted form.
 const SHARE_PURPOSE: &str = "share link";
@@ -103,7 +106,39 @@ pub fn choose_secrets_key(
     }))
 }
 
-/// Tells the cluster the keys in the file of this node, once a replacement has begun.
+/// Starts a thread that reads the key file again and follows the operator's choice, while the box exists.
+///
+/// # Errors
+///
+/// If the thread cannot be started.
+pub fn watch_secrets_keys(secrets: &Arc<SecretBox>, registry: &Arc<RegistryCache>) -> Result<(), String> {
+    secrets.follow(&registry.current());
+    let (cache, mut failures) = (Arc::downgrade(registry), 0_u32);
+    let started = threads::spawn_periodic(
+        "secrets-key",
+        secrets,
+        SECRETS_KEY_WATCH_INTERVAL,
+        move |secrets| {
+            let Some(registry) = cache.upgrade().map(|cache| cache.current()) else {
+                return;
+            };
+            secrets.follow(&registry);
+            let reloaded = secrets.reload(&registry);
+            failures = if reloaded.is_ok() {
+                0
+            } else {
+                failures.saturating_add(1)
+            };
+            // The first failure may come from a file that is being written.
+            if let (Err(error), 2) = (reloaded, failures) {
+                tracing::error!(error, "cannot reload the secrets keys");
+            }
+        },
+    );
+    started.map_err(|error| error.to_string())
+}
+
+/// Announces the keys in the file of this node to the cluster, once a replacement has begun.
 ///
 /// # Errors
 ///
@@ -127,7 +162,7 @@ pub async fn announce_secrets_keys(registrar: &RegistryWriter) -> Result<(), Err
     Ok(())
 }
 
-/// Seals a batch of texts again that another key than the chosen one has sealed. Returns false if there are none.
+/// Seals a batch of texts again with the chosen key. Returns false if all have that key.
 ///
 /// All nodes do that. The registry skips the texts that another one has replaced.
 ///
@@ -162,7 +197,7 @@ pub async fn reseal_batch(registrar: &RegistryWriter) -> Result<bool, Error> {
         .map(|_| true)
 }
 
-/// Returns the secret part of the URL of a share link. It stays the same when the secrets key is replaced.
+/// Returns the secret part of the URL of a share link, which a new secrets key does not change.
 ///
 /// # Errors
 ///

@@ -64,7 +64,7 @@ pub use self::jwt::{Authenticator, Principal, missing_scope, rights_of_creator};
 pub use self::key_agreement::{check_secrets_key, publish_check_value};
 pub use self::key_replacement::{
     SecretsKeyUse, announce_secrets_keys, choose_secrets_key, has_secrets_key, reseal_batch,
-    secrets_key_uses, share_of_token, share_token,
+    secrets_key_uses, share_of_token, share_token, watch_secrets_keys,
 };
 pub use self::login::{AccessToken, Credentials, Login};
 pub use self::login_history::{LoginAttempt, LoginMethod, LoginName};

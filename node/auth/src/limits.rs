@@ -57,7 +57,9 @@ pub(crate) const BASIC_LOGINS_INTERVAL_MS: i64 = 3_600_000;
 pub(crate) const REPEATED_LOGINS_MAX_COUNT: usize = 10_000;
 /// Bytes of a login name that the history keeps.
 pub(crate) const LOGIN_NAME_SHOWN_BYTES: usize = 256;
-/// Time within which all nodes follow the choice of a secrets key: a minute, and the difference of their clocks.
+/// Interval at which a node reads its secrets keys, which takes microseconds.
+pub(crate) const SECRETS_KEY_WATCH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+/// Time within which all nodes follow a new secrets key: a minute, and the skew of their clocks.
 pub(crate) const SECRETS_KEY_SWITCH_MS: i64 = 120_000;
 /// Longest lifetime of a signed link, and that of an upload by tus after its last byte.
 pub(crate) const SEALED_URL_LIFETIME_MS: i64 = 7 * 24 * 3_600_000;

@@ -115,7 +115,7 @@ impl SecretBox {
     /// # Errors
     ///
     /// A message for the operator, if a file is invalid or has lost a key that is in use. The keys stay then too.
-    pub fn reload(&self, registry: &Registry) -> Result<(), String> {
+    pub(super) fn reload(&self, registry: &Registry) -> Result<(), String> {
         let Some(mut new) = KeyRing::read(&self.path, self.former_path.as_deref())? else {
             return Ok(());
         };
@@ -143,7 +143,7 @@ impl SecretBox {
     }
 
     /// Seals with the key that the registry names from now on, if the file has it.
-    pub fn follow(&self, registry: &Registry) {
+    pub(super) fn follow(&self, registry: &Registry) {
         self.ring.write().follow(registry);
     }
 
@@ -207,7 +207,7 @@ impl SecretBox {
 
     /// Returns a cipher with a key of its own for a file. The caller must never repeat a nonce.
     ///
-    /// `key_id` names the secrets key, `purpose` is the kind of the file, and `salt` a random number that the file contains.
+    /// `key_id` names the secrets key, `purpose` the kind of the file, and `salt` is a random number in the file.
     ///
     /// # Errors
     ///
@@ -276,7 +276,7 @@ impl SecretBox {
         row
     }
 
-    /// Returns a text as the current key seals it; `None` if that has sealed it, or this node cannot unseal it.
+    /// Returns a text as the current key seals it; `None` if it is so already, or unreadable.
     pub(super) fn resealed(&self, context: impl FnOnce() -> String, sealed: &str) -> Option<String> {
         key_id_of(sealed).filter(|id| *id != self.current().id)?;
         let context = context();
@@ -332,7 +332,7 @@ impl KeyRing {
         found.map(|key| self.current = Arc::clone(key)).is_some()
     }
 
-    /// Takes the operator's choice, or else the key of the signing keys. The order of the lines so does not matter.
+    /// Takes the operator's choice, or else the key of the signing keys, whichever line has it.
     fn follow(&mut self, registry: &Registry) {
         let chosen = registry.secrets_key().map(|choice| choice.current.as_str());
         let in_use = registry

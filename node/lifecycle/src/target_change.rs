@@ -66,7 +66,7 @@ pub async fn check_target_change(
     check_planned_target_change(context, &context.registrar.current(), old, new, wait).await
 }
 
-/// Works like [`check_target_change`] for a change that leaves the users of the target as they are in `planned`.
+/// Works like [`check_target_change`] with the mirrors and rules that `planned` has.
 ///
 /// # Errors
 ///

@@ -1,10 +1,8 @@
-//! Replaces signing keys, sealed secrets and password hashes in the registry. One shard of the node does it.
-
-use std::sync::Arc;
+//! Replaces signing keys, sealed secrets and password hashes in the registry, on one shard.
 
 use filegrid_auth as auth;
+use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::MetadataConfig;
 
 use super::{Background, MINUTE, SECOND};
@@ -27,23 +25,7 @@ pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
     shard.repeat("rotation of signing keys", MINUTE, step).await
 }
 
-/// Reads the file with the secrets keys again, and seals with the one that the operator has chosen.
-pub(super) async fn reload_secrets_keys(shard: &Background) -> Result<(), Error> {
-    let step = async || {
-        let (secrets, registry) = (
-            Arc::clone(&shard.context.secrets),
-            shard.context.registry.current(),
-        );
-        secrets.follow(&registry);
-        let reloaded = uring::spawn_blocking(move || secrets.reload(&registry)).await;
-        reloaded
-            .map_err(|error| Error::Internal(error.to_string()))?
-            .map_err(Error::Internal)
-    };
-    shard.repeat("reload of the secrets key", SECOND, step).await
-}
-
-/// Announces the secrets keys of this node, and seals secrets again after the operator has chosen another one.
+/// Announces the secrets keys of this node, and seals secrets again with the chosen one.
 pub(super) async fn reseal_secrets(shard: &Background) -> Result<(), Error> {
     let (registrar, mut sealed_at) = (&shard.context.registrar, None);
     let mut earlier_ids = registrar.secrets().key_ids();

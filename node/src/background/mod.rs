@@ -100,7 +100,6 @@ impl Background {
         if self.number == 0 {
             self.spawn(expiry::remove_prepared_downloads);
             self.spawn(credentials::rotate_keys);
-            self.spawn(credentials::reload_secrets_keys);
             self.spawn(credentials::reseal_secrets);
             self.spawn(credentials::replace_imported_hashes);
         }

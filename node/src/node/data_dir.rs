@@ -87,8 +87,10 @@ pub(super) fn open_secrets(config: &Config) -> Result<Arc<SecretBox>, String> {
 }
 
 /// Checks that this node has the secrets key of its cluster, which the first node determines.
+///
+/// Also begins to follow a replacement of the key.
 pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> {
-    context.secrets.follow(&context.registry.current());
+    auth::watch_secrets_keys(&context.secrets, &context.registry)?;
     if context.cluster.is_embedded() {
         return Ok(());
     }

@@ -5,6 +5,7 @@ mod failover;
 mod history;
 mod moves;
 mod operations;
+mod secrets_key;
 mod survival;
 mod targets;
 

@@ -80,6 +80,10 @@ impl Upload for Import {
              --server http://127.0.0.1:{port}"
         );
         let output = Cli::try_parse_from(command.split(' ')).unwrap().run()?;
-        if output.failed { Err(output.text) } else { Ok(()) }
+        if output.status != 0 {
+            Err(output.text)
+        } else {
+            Ok(())
+        }
     }
 }

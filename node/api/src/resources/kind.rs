@@ -45,7 +45,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// False if a resource ends with the rights of its creator, and nobody can take it over.
     const HAS_SUCCESSORS: bool = true;
 
-    /// False if configurations cannot have such resources. Their section is [`Self::PATH`] without the slash.
+    /// True if configurations have a section for the kind: [`Self::PATH`] without the slash.
     const IS_CONFIGURABLE: bool = true;
 
     /// Fields with the IDs of other resources. A configuration may have their names there.
@@ -56,7 +56,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// Field whose default in a configuration is the name of the resource there.
     const NAME_FIELD: Option<&'static str> = None;
 
-    /// Returns credentials that the server chooses for a new resource. Only the response that creates it has them.
+    /// Returns credentials that the server chooses for a new resource. Only that response has them.
     fn generate_credentials() -> Result<Fields, Error> {
         Ok(Fields::new())
     }

@@ -206,7 +206,7 @@ impl Session {
         Ok(outcome)
     }
 
-    /// Removes the author of a command while the cluster is being upgraded from 0.2.0, or refuses the command.
+    /// Removes the author of a command, or refuses it, while the cluster is being upgraded from 0.2.0.
     async fn for_oldest_version(&self, command: RegistryCommand) -> Result<RegistryCommand, Error> {
         let is_new = command.needs_upgraded_cluster() || matches!(command, RegistryCommand::Audited { .. });
         if let MetadataBackend::External(client) = self.backend()

@@ -1,4 +1,4 @@
-//! Replacement of the secrets key. The registry knows only the IDs of keys, and texts that they have sealed.
+//! Replacement of the secrets key. The registry has only IDs of keys, and sealed texts.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub struct ReplacedKey {
     pub id: String,
     /// Time in Unix milliseconds from which no node seals with it, whatever its clock shows.
     pub until_ms: i64,
-    /// Derived key for the URLs of the share links that are older, encrypted. These never expire by themselves.
+    /// Derived key for the URLs of older share links, encrypted. These may never expire.
     pub sealed: String,
 }
 

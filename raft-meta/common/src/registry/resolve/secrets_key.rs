@@ -43,7 +43,7 @@ impl Registry {
         Ok(done(vec![RowChange::Put(Row::SecretsKey(choice.clone()))]))
     }
 
-    /// Replaces texts that are still there. No revision of an object changes, so no request gets a conflict.
+    /// Replaces texts that are still there. No revision changes, so no request gets a conflict.
     pub(super) fn reseal(&self, texts: &[ResealedText]) -> ResolvedCommand {
         let mut changed = BTreeMap::new();
         for text in texts {
