@@ -116,7 +116,7 @@ fn faults_of_a_file_are_named_without_its_secrets() {
     }
 }
 
-/// Returns the module that the reference shows, with the provider that conda-forge has installed.
+/// Returns the module that the guide shows, with the provider that conda-forge has installed.
 fn opentofu_module(server: &Server) -> String {
     let page = page("../guides/configure-as-code.md");
     let (_, rest) = page.split_once("```hcl\n").unwrap();
@@ -181,6 +181,15 @@ fn the_second_plan_of_opentofu_is_empty() {
     expect(2, "second password", &plan);
     expect(0, "second password", &apply);
     assert!(can_log_in("second password"));
+    expect(0, "second password", &plan);
+
+    let module = opentofu_module(&server);
+    let short: Vec<_> = module.lines().filter(|line| !line.contains("rsaKey")).collect();
+    let short = short
+        .join("\n")
+        .replace("  data =", "  ignore_server_additions = true\n  data =");
+    std::fs::write(directory.path().join("main.tf"), short).unwrap();
+    expect(0, "second password", &apply);
     expect(0, "second password", &plan);
     expect(0, "second password", &["destroy", "-auto-approve"]);
     assert_eq!(get(&server, "/ftpaccounts"), json!([]));

@@ -106,7 +106,7 @@ pub fn choose_secrets_key(
     }))
 }
 
-/// Starts a thread that reads the key file again and follows the operator's choice, while the box exists.
+/// Starts a thread that reads the key file again and follows the operator's choice.
 ///
 /// # Errors
 ///

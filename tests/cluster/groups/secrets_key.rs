@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use filegrid_common::credentials::new_secrets_key;
 use filegrid_common::registry::{RegistryCommand, SecretsKeyChoice};
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::tus::{self, path_of};
-use filegrid_harness::{Response, Server, poll, until};
+use filegrid_harness::{Response, Server, poll, tus, until};
 use filegrid_meta::cluster_state::StoreCommand;
 use serde_json::{Value, json};
 
@@ -52,7 +51,7 @@ fn create(node: &Server, route: &str, body: &Value) -> Value {
 fn open(node: &Server, link: &Value) -> Response {
     // The password is `open sesame`.
     let password = [("Authorization", "Basic Om9wZW4gc2VzYW1l")];
-    let path = path_of(link["url"].as_str().unwrap());
+    let path = link["url"].as_str().unwrap().replace("http://localhost", "");
     node.request(
         "",
         "GET",

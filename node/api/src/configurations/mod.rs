@@ -131,7 +131,7 @@ async fn delete(api: &Api, exchange: &mut Exchange, principal: Rc<Principal>) ->
     apply(api, exchange, &principal, &registry, None, options).await
 }
 
-/// Makes the objects of a configuration equal to a document. Without one, deletes the configuration too.
+/// Makes the objects of a configuration equal to a document. Without one, deletes all.
 async fn apply(
     api: &Api,
     exchange: &mut Exchange,
@@ -192,7 +192,7 @@ fn find(registry: &Registry, principal: &Principal, name: &str) -> Result<Arc<Co
         .ok_or_else(|| Error::NotFound(format!("the configuration {name} does not exist")))
 }
 
-/// Returns the caller with the root of its configuration, so that a document means the same for all users.
+/// Returns the caller with the root of the configuration: a document means the same for all users.
 fn acting_in(caller: &Principal, configuration: Option<&Configuration>) -> Result<Principal, Error> {
     let mut principal = caller.clone();
     if let Some(configuration) = configuration {

@@ -38,7 +38,7 @@ pub(crate) async fn read_object(exchange: &mut Exchange, max_bytes: usize) -> Re
     Ok(object.unwrap_or_else(|| b"{}".to_vec()))
 }
 
-/// Works like [`read_object`], but refuses an empty body: a client that has lost its file must delete nothing.
+/// Works like [`read_object`], but refuses an empty body: a missing file must delete nothing.
 pub(crate) async fn read_document(exchange: &mut Exchange, max_bytes: usize) -> Result<Vec<u8>, Error> {
     let object = read_optional_object(exchange, max_bytes).await?;
     object.ok_or_else(|| {

@@ -337,7 +337,7 @@ impl<'a> ResourceAccess<'a> {
         self.check::<S>(&self.registrar.current(), resource, credentials, &used)
     }
 
-    /// Sets the fields of a request, without [checking](Self::check) them. Returns all credentials afterwards.
+    /// Sets the fields of a request, without [`Self::check`]. Returns all credentials afterwards.
     pub(super) fn change<S: ResourceSettings>(
         &self,
         resource: &mut Resource,
@@ -358,7 +358,7 @@ impl<'a> ResourceAccess<'a> {
         Ok(credentials)
     }
 
-    /// Refuses a changed resource that cannot work in a registry. `used` are the resources that it had used.
+    /// Refuses a changed resource that cannot work in a registry. `used` are its former `uses`.
     pub(super) fn check<S: ResourceSettings>(
         &self,
         registry: &Registry,

@@ -213,16 +213,20 @@ impl Session {
             && is_new
             && !self.is_upgraded.load(Ordering::Relaxed)
         {
-            let has_groups = self.context().registry.current().replication().is_some();
-            match if has_groups {
+            let registry = self.context().registry.current();
+            let has_new_rows = registry.replication().is_some()
+                || registry.configurations().next().is_some()
+                || registry.announced_secrets_keys().next().is_some();
+            match if has_new_rows {
                 Some(false)
             } else {
                 has_old_process(client).await
             } {
                 Some(true) if command.needs_upgraded_cluster() => {
-                    let reason =
-                        "a member or node still runs version 0.2.0; finish the upgrade of the cluster first";
-                    return Err(Error::Conflict(reason.to_owned()));
+                    // For some seconds, a node that has stopped looks like an old one.
+                    return Err(unavailable(
+                        "a member or node still runs version 0.2.0, or has just stopped",
+                    ));
                 }
                 Some(true) => return Ok(command.without_author()),
                 Some(false) => self.is_upgraded.store(true, Ordering::Relaxed),
