@@ -35,6 +35,10 @@ const WITHOUT_FILES: &str = "
     GET PATCH DELETE /shares/{id}
     GET /s/{share}/info
     POST /s/{share}/password
+    GET POST /keys
+    GET PATCH DELETE /keys/{id}
+    GET /admin/keys
+    GET /admin/keys/{id}
     GET POST /targets
     GET PATCH DELETE /targets/{id}
     POST /targets/{id}/test

@@ -121,6 +121,9 @@ enum Topic {
     /// Show the mirrors of all associations, with their lag and what their targets lack.
     #[command(subcommand)]
     Mirror(Mirror),
+    /// Show the OpenPGP keys of all associations.
+    #[command(subcommand, alias = "keys")]
+    Key(Key),
     /// Show the clients that are connected to any node, and end their sessions.
     #[command(subcommand)]
     Session(Session),
@@ -235,6 +238,12 @@ enum Webhook {
         /// ID of the delivery.
         delivery: String,
     },
+}
+
+#[derive(Debug, Subcommand)]
+enum Key {
+    /// List the OpenPGP keys of all associations, with their expiry.
+    List,
 }
 
 #[derive(Debug, Subcommand)]
@@ -361,6 +370,7 @@ impl Cli {
             Topic::Webhook(command) => webhook(&self.admin_client()?, command),
             Topic::Mirror(Mirror::List) => self.admin_client()?.list_mirrors(),
             Topic::Mirror(Mirror::Show { id }) => self.admin_client()?.show_mirror(*id),
+            Topic::Key(Key::List) => self.admin_client()?.list_pgp_keys(),
             Topic::Session(Session::List) => self.admin_client()?.list_sessions(),
             Topic::Session(Session::End { id }) => self.admin_client()?.end_session(id),
             Topic::History(command) => command.run(&self.admin_client()?, self.json),

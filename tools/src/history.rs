@@ -32,7 +32,7 @@ const KNOWN_FIELDS: [&str; 9] = [
     "version",
 ];
 
-fn text_at<'v>(value: &'v Value, pointer: &str) -> &'v str {
+pub(crate) fn text_at<'v>(value: &'v Value, pointer: &str) -> &'v str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 

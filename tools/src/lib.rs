@@ -21,6 +21,7 @@ mod moves;
 pub mod named_operator;
 pub mod nodes;
 pub mod output;
+mod pgp_keys;
 pub mod session;
 pub mod settings;
 mod tls;

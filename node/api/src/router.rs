@@ -358,6 +358,7 @@ mod tests {
             "/ftpaccounts",
             "/webhooks",
             "/targets",
+            "/keys",
             "/mirrors",
             "/retention",
             "/shares",

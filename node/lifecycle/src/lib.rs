@@ -7,6 +7,7 @@
 //! | `mirrors` | keeps copies of directories at targets |
 //! | `retention` | deletes, moves or archives old files |
 //! | `recalls` | brings back the content of files that is only at a target |
+//! | `key_warnings` | reports OpenPGP keys that expire soon |
 //! | `recovery` | finds lost files at targets; backups of a single node's cluster |
 //! | `expectations` | reports files that do not arrive by their deadline |
 //! | `context` | state that all jobs share |
@@ -20,6 +21,7 @@ mod context;
 pub mod expectations;
 mod history;
 mod holders;
+mod key_warnings;
 pub mod mirrors;
 mod object_info;
 mod object_key;
@@ -50,6 +52,7 @@ use tokio::sync::mpsc;
 
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
+use crate::key_warnings::KeyWarnings;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
@@ -151,6 +154,7 @@ impl LifecycleJobs {
             logs: shared.state.logs,
         };
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
+        let key_warnings = KeyWarnings::supervisor(&context);
         let recalls = Recalls::supervisor(&context);
         let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
         let expectations = Expectations::new(&context);
@@ -177,6 +181,7 @@ impl LifecycleJobs {
             };
             tokio::join!(
                 mirrors.run(stop.clone()),
+                key_warnings.run(stop.clone()),
                 retention.run(stop.clone()),
                 expectations.run(stop.clone()),
                 recalls.run(stop.clone()),

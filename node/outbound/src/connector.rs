@@ -7,6 +7,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper::Uri;
 use hyper::header::HeaderValue;
@@ -22,7 +23,9 @@ use tower_service::Service;
 
 use super::idle_timeout::IdleTimeout;
 use super::{AllowedNetworks, HttpProxy, OutboundStream};
-use crate::limits::{OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOUND_TIMEOUT};
+use crate::limits::{
+    OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_IDLE_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOUND_TIMEOUT,
+};
 
 /// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
 const ADDRESSES_MAX_COUNT: usize = 8;
@@ -50,6 +53,7 @@ struct Settings {
     allowed: AllowedNetworks,
     proxy: Option<HttpProxy>,
     tls: TlsConnector,
+    idle_timeout: Duration,
 }
 
 impl Connector {
@@ -80,6 +84,7 @@ impl Connector {
             allowed,
             proxy,
             tls: TlsConnector::from(Arc::new(config)),
+            idle_timeout: OUTBOUND_IDLE_TIMEOUT,
         };
         Ok(Self {
             settings: Arc::new(settings),
@@ -106,6 +111,19 @@ impl Connector {
         Self {
             settings: Arc::new(settings),
             lookups: Arc::clone(&self.lookups),
+        }
+    }
+
+    /// Returns a connector whose HTTP connections may be silent for another time than usual.
+    #[must_use]
+    pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
+        let settings = Settings {
+            idle_timeout,
+            ..(*self.settings).clone()
+        };
+        Self {
+            settings: Arc::new(settings),
+            ..self
         }
     }
 
@@ -136,16 +154,17 @@ impl Connector {
         let host = url
             .host()
             .ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "the URL has no host"))?;
+        let idle = self.settings.idle_timeout;
         if !is_https(url) {
             // Proxies forward plain requests, and many refuse tunnels to other ports than 443.
             return match &self.settings.proxy {
                 Some(proxy) => {
                     let stream = self.connect_to_proxy(proxy).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream), true))
+                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), true))
                 }
                 None => {
                     let stream = self.connect(host, url.port_u16().unwrap_or(80)).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream), false))
+                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
                 }
             };
         }
@@ -154,7 +173,7 @@ impl Connector {
         let stream = self.connect(host, url.port_u16().unwrap_or(443)).await?;
         let stream = BufReader::with_capacity(TLS_READ_BYTES, stream);
         let stream = self.settings.tls.connect(name, stream).await?;
-        Ok(OutboundStream::new(IdleTimeout::new(stream), false))
+        Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
     }
 
     async fn connect_to_proxy(&self, proxy: &HttpProxy) -> io::Result<TcpStream> {

@@ -3,29 +3,30 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::limits::OUTBOUND_IDLE_TIMEOUT;
-
-/// Stream that fails if no byte was read or written for [`OUTBOUND_IDLE_TIMEOUT`].
+/// Stream that fails if no byte was read or written for some time.
 ///
 /// A server that is gone without a word would otherwise keep a transfer waiting forever.
 pub(super) struct IdleTimeout<S> {
     stream: S,
+    timeout: Duration,
     /// Time of the last byte.
     active_at: Instant,
     timer: Pin<Box<Sleep>>,
 }
 
 impl<S> IdleTimeout<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(super) fn new(stream: S, timeout: Duration) -> Self {
         let active_at = Instant::now();
         Self {
             stream,
+            timeout,
             active_at,
-            timer: Box::pin(sleep_until(active_at + OUTBOUND_IDLE_TIMEOUT)),
+            timer: Box::pin(sleep_until(active_at + timeout)),
         }
     }
 
@@ -37,7 +38,7 @@ impl<S> IdleTimeout<S> {
         }
         loop {
             ready!(self.timer.as_mut().poll(context));
-            let deadline = self.active_at + OUTBOUND_IDLE_TIMEOUT;
+            let deadline = self.active_at + self.timeout;
             if deadline <= Instant::now() {
                 return Poll::Ready(Err(io::Error::new(
                     ErrorKind::TimedOut,
@@ -96,14 +97,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
-    use tokio::time::{Duration, sleep};
+    use tokio::time::sleep;
 
     use super::*;
+    use crate::limits::OUTBOUND_IDLE_TIMEOUT;
 
     #[tokio::test(start_paused = true)]
     async fn only_a_silent_connection_ends() {
         let (ours, mut theirs) = duplex(64);
-        let mut stream = IdleTimeout::new(ours);
+        let mut stream = IdleTimeout::new(ours, OUTBOUND_IDLE_TIMEOUT);
         let talk = async {
             for _ in 0..5 {
                 sleep(OUTBOUND_IDLE_TIMEOUT - Duration::from_secs(1)).await;

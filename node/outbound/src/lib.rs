@@ -1,4 +1,4 @@
-//! Connects to other servers: receivers of webhooks, storage targets, and the ACME authority.
+//! Connects to other servers: receivers of webhooks and calls, storage targets, and the ACME authority.
 //!
 //! It must not know files, events or users.
 //!
@@ -12,10 +12,12 @@ mod idle_timeout;
 pub mod limits;
 mod proxy;
 mod response;
+mod signature;
 mod stream;
 
 pub use self::address::AllowedNetworks;
 pub use self::connector::Connector;
 pub use self::proxy::HttpProxy;
-pub use self::response::{retry_after_ms, root_cause};
+pub use self::response::{retry_after_ms, root_cause, shorten};
+pub use self::signature::sign;
 pub use self::stream::{OutboundStream, ReuseMark};

@@ -29,6 +29,21 @@ fn parse_retry_after(text: &str, now_ms: i64) -> Option<i64> {
     Some((parse_http_date(text)? * 1000).saturating_sub(now_ms).max(0))
 }
 
+/// Shortens a text of a receiver, and replaces its control characters.
+///
+/// These could change what a terminal shows, and would take six bytes each in the stored JSON.
+#[must_use]
+pub fn shorten(text: &str, max_bytes: usize) -> String {
+    let replace = |character: char| match character {
+        '\t' | '\n' | '\r' => character,
+        _ if character.is_control() => char::REPLACEMENT_CHARACTER,
+        _ => character,
+    };
+    let mut text: String = text.chars().map(replace).collect();
+    text.truncate(text.floor_char_boundary(max_bytes));
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

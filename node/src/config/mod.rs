@@ -21,6 +21,7 @@ use filegrid_net::tls::CertificateFiles;
 use filegrid_net::{Proxies, Timeouts};
 use filegrid_outbound::acme::AcmeSettings;
 use filegrid_outbound::{AllowedNetworks, HttpProxy};
+use filegrid_steps::ScannerAddress;
 use filegrid_store::limits::{BATCH_TARGET_BYTES, FILES_DESCRIPTORS_PART};
 use filegrid_store::log::{Durability, LogOptions};
 use filegrid_webhooks::MailSettings;
@@ -111,6 +112,8 @@ pub struct Config {
     pub outbound_proxy: Option<HttpProxy>,
     /// Mail server for webhooks.
     pub mail: Option<MailSettings>,
+    /// Virus scanner for flows.
+    pub scanner: Option<ScannerAddress>,
     /// Certificates; if empty, an authority issues one, or a self-signed one is created.
     pub certificates: Vec<CertificateFiles>,
     /// Certificate that an authority issues by ACME.
@@ -238,6 +241,7 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
         target_networks: target_networks(&raw)?,
         outbound_proxy: outbound_proxy(&raw.outbound_proxy)?,
         mail: MailSettings::parse(&raw.smtp_url, &raw.smtp_from, &raw.mail_domains)?,
+        scanner: ScannerAddress::parse(&raw.scanner)?,
         certificates,
         acme: acme(&raw, addresses.https)?,
         shards,
@@ -253,6 +257,8 @@ fn check(mut raw: RawConfig) -> Result<Config, String> {
 fn check_ranges(raw: &RawConfig) -> Result<(), String> {
     for (key, value, min, max) in [
         ("log_segment_mib", raw.log_segment_mib.into(), 8, 1024),
+        // ClamAV scans no file of 2 GiB.
+        ("scanner_max_mib", raw.scanner_max_mib, 1, 2047),
         ("metadata_cut_off_s", raw.metadata_cut_off_s, 1, 600),
         ("events_keep_days", raw.events_keep_days.into(), 1, 3650),
         ("relay_answer_s", raw.relay_answer_s, 1, 3600),

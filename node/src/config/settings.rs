@@ -156,6 +156,10 @@ pub struct RawConfig {
     pub smtp_from: String,
     /// Domains to which webhooks may send mails; `*` allows all.
     pub mail_domains: Vec<String>,
+    /// URL of the virus scanner for flows; if empty, no flow can scan.
+    pub scanner: String,
+    /// Size in MiB above which a file fails the scan.
+    pub scanner_max_mib: u64,
     /// Maximum number of connections.
     pub connections_max: u32,
     /// Maximum number of connections from one address. An IPv6 /64 counts as one address.
@@ -247,6 +251,8 @@ impl Default for RawConfig {
             smtp_url: String::new(),
             smtp_from: String::new(),
             mail_domains: Vec::new(),
+            scanner: String::new(),
+            scanner_max_mib: 25,
             connections_max: 100_000,
             connections_per_address_max: 10_000,
             head_timeout_s: 15,

@@ -18,6 +18,11 @@ impl Config {
             // Each node may have a relay of its own.
             ("smtp_url", json!(self.mail.is_some())),
             ("smtp_from", json!(raw.smtp_from)),
+            // Each node may have a scanner of its own, too.
+            (
+                "scanner",
+                json!(self.scanner.as_ref().map(|_| raw.scanner_max_mib)),
+            ),
             ("target_networks", json!(raw.target_networks)),
             (
                 "target_directories",

@@ -23,6 +23,7 @@ use filegrid_outbound::acme::CertificateRenewal;
 use filegrid_outbound::{AllowedNetworks, Connector};
 use filegrid_replication::Term;
 use filegrid_sftp::{self as sftp, HostKeys, SessionStart};
+use filegrid_steps::{StepOptions, StepRunner};
 use filegrid_store::kv::{FjallStore, KvStore};
 use filegrid_store::{
     AllPins, CommitterRequest, CommitterSender, NodeState, Shared, StartNumbers, UploadLocks,
@@ -91,6 +92,7 @@ pub(super) fn create_context(
     let health = Health::new(raw.durability.clone(), uring::driver().name(), Arc::clone(&stop));
     let webhooks = start_webhooks(&config, &shared, &registrar, &health)?;
     let targets = open_targets(&config, &registry, &secrets)?;
+    let _steps = create_step_runner(&config, &registry, &secrets)?;
     let lifecycle = Lifecycle::start(&shared, &registrar, &targets, &cluster, &health)?;
     if !cluster.is_embedded() && config.addresses.relay.is_none() && matches!(role, Role::Alone) {
         tracing::warn!("{NO_RELAY}");
@@ -191,6 +193,26 @@ fn open_targets(
         ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
         directories: config.raw.target_directories.clone(),
         is_read_only: config.is_passive,
+    })
+}
+
+/// Prepares the steps of flows. Their calls reach what webhooks reach.
+fn create_step_runner(
+    config: &Config,
+    registry: &Arc<RegistryCache>,
+    secrets: &Arc<SecretBox>,
+) -> Result<Arc<StepRunner>, String> {
+    let ca = &config.raw.outbound_ca;
+    StepRunner::new(StepOptions {
+        registry: Arc::clone(registry),
+        secrets: Arc::clone(secrets),
+        directory: config.data.clone(),
+        low_water_bytes: config.low_water_bytes,
+        allowed: config.webhook_networks.clone(),
+        proxy: config.outbound_proxy.clone(),
+        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
+        scanner: config.scanner.clone(),
+        scanner_max_bytes: config.raw.scanner_max_mib << 20,
     })
 }
 

@@ -74,6 +74,8 @@ consumers! {
     Retention = letter(b'r'),
     /// Signed links that were used up or revoked.
     EndedLink = letter(b's'),
+    /// Warnings that were sent for OpenPGP keys.
+    KeyWarning = letter(b't'),
     /// Unfinished uploads to storage targets.
     TargetUpload = letter(b'u'),
     /// Counted downloads by share links that can continue.

@@ -13,7 +13,7 @@
 //! | `schedule` | next step of a webhook: retries, pauses and limits, without I/O |
 //! | `queue`, `progress`, `access` | state of a webhook in memory and stored; rights of its creator |
 //! | `rows` | stored state |
-//! | `receivers`, `sender`, `signature`, `message` | limits and connections; HTTP requests |
+//! | `receivers`, `sender`, `message` | limits and connections; HTTP requests |
 //! | `mail` | webhooks that send mails |
 //! | `file_url` | URLs in events, from which receivers download the files |
 //! | `delivery` | types that clients see |
@@ -34,7 +34,6 @@ mod requests;
 mod rows;
 mod schedule;
 mod sender;
-mod signature;
 mod steps;
 
 use std::path::PathBuf;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use filegrid_base::clock;
-use filegrid_outbound::{Connector, ReuseMark, retry_after_ms, root_cause};
+use filegrid_outbound::{Connector, ReuseMark, retry_after_ms, root_cause, shorten, sign};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::{Request, Response, Uri};
@@ -14,7 +14,6 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::timeout;
 
 use super::delivery::DeliveryAttempt;
-use super::signature::sign;
 use crate::limits::{WEBHOOK_REPLY_MAX_BYTES, WEBHOOK_TIMEOUT};
 
 /// Time that an idle connection is kept. Common servers close theirs after 5 to 75 seconds.
@@ -164,20 +163,6 @@ async fn read_reply(mut body: Incoming) -> String {
     // Without the end of the body, the connection is closed.
     let _ = timeout(REPLY_TIMEOUT, read).await;
     shorten(&String::from_utf8_lossy(&reply), WEBHOOK_REPLY_MAX_BYTES)
-}
-
-/// Shortens a text of a receiver, and replaces its control characters.
-///
-/// These could change what a terminal shows, and would take six bytes each in the stored JSON.
-pub(super) fn shorten(text: &str, max_bytes: usize) -> String {
-    let replace = |character: char| match character {
-        '\t' | '\n' | '\r' => character,
-        _ if character.is_control() => char::REPLACEMENT_CHARACTER,
-        _ => character,
-    };
-    let mut text: String = text.chars().map(replace).collect();
-    text.truncate(text.floor_char_boundary(max_bytes));
-    text
 }
 
 #[cfg(test)]

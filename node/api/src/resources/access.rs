@@ -335,6 +335,7 @@ impl<'a> ResourceAccess<'a> {
             self.require(&[Scope::FileRead])?;
         }
         let credentials = self.change_credentials(resource, request.credentials)?;
+        settings.derive(&credentials);
         let root = TreePath::parse(&resource.root).map_err(internal)?;
         settings.check(&SettingsContext {
             id: resource.id,

@@ -74,6 +74,9 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
     /// `now_ms` is the time in Unix milliseconds.
     fn complete(&mut self, _now_ms: i64) {}
 
+    /// Sets the fields that follow from the credentials, as they are after a request.
+    fn derive(&mut self, _credentials: &Fields) {}
+
     /// Returns the scopes that the creator needs, and everyone else who changes or deletes the resource.
     fn scopes(&self) -> &'static [Scope] {
         &[Self::SCOPE]

@@ -11,6 +11,7 @@ mod access;
 mod client;
 mod expectations;
 mod json;
+mod keys;
 mod kind;
 mod mirrors;
 mod operator;
@@ -24,6 +25,7 @@ use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
+use filegrid_steps::KeySettings;
 use filegrid_targets::TargetSettings;
 
 use crate::Api;
@@ -36,6 +38,7 @@ pub(crate) use self::kind::{ResourceSettings, SettingsContext};
 /// All kinds of resources.
 const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<TargetSettings>(),
+    KindRoutes::of::<KeySettings>(),
     KindRoutes::of::<MirrorSettings>(),
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),

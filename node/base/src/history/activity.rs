@@ -43,6 +43,8 @@ kinds! {
     LoginSucceeded = 35, "login.succeeded";
     /// A login was refused.
     LoginFailed = 36, "login.failed";
+    /// An OpenPGP key expires soon.
+    KeyExpiring = 50, "key.expiring";
     /// An object of the registry was created.
     ObjectCreated = 37, "object.created";
     /// Such an object was changed.

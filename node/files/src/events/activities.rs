@@ -69,7 +69,7 @@ pub(super) fn has_subject(activity: &Activity<'_>) -> bool {
     !activity.path.is_empty()
         && !matches!(
             activity.kind,
-            ActivityKind::ExpectationMissed | ActivityKind::ExpectationRecovered
+            ActivityKind::ExpectationMissed | ActivityKind::ExpectationRecovered | ActivityKind::KeyExpiring
         )
 }
 

@@ -22,7 +22,7 @@ const RIGHTS = ["RW", "RO", "WO"];
 const FILE_SCOPES = ["file.create", "file.read", "file.list", "file.rename", "file.delete"];
 const SCOPES = [
   ...FILE_SCOPES,
-  ...["event.read", "history.read", "link.create", "share.manage", "edge"],
+  ...["event.read", "history.read", "link.create", "share.manage", "key.manage", "edge"],
   ...["create", "get", "list", "update", "delete"].map((verb) => `ftpaccount.${verb}`),
   ...["webhook", "target", "mirror", "retention", "expectation"].map((noun) => `${noun}.manage`),
 ];

@@ -8,6 +8,7 @@ use filegrid_base::clock;
 use filegrid_common::key_file;
 use filegrid_common::registry::mail_recipients;
 use filegrid_jobs::{Limit, Turns};
+use filegrid_outbound::shorten;
 use filegrid_tree::AssociationId;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -22,7 +23,7 @@ use super::hourly_limit::HourlyLimit;
 use super::settings::{Encryption, MailSettings};
 use crate::delivery::DeliveryAttempt;
 use crate::limits::{MAIL_CONNECT_TIMEOUT, MAIL_CONNECTIONS_MAX_COUNT, MAIL_TIMEOUT};
-use crate::sender::{ERROR_MAX_BYTES, Message, SendResult, shorten};
+use crate::sender::{ERROR_MAX_BYTES, Message, SendResult};
 
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -48,7 +48,7 @@ pub use self::moves::{AssociationMove, MoveCommand, MovePhase};
 pub use self::node::{NO_NODE, Node};
 pub use self::operator::{FIRST_OPERATOR, NamedOperator, stored_creator};
 pub use self::position::RegistryPosition;
-pub use self::resolve::{Outcome, ResolvedCommand};
+pub use self::resolve::{Outcome, ResolvedCommand, check_http_url};
 pub use self::resource::{Resource, ResourceChange, ResourceKind};
 pub use self::row::{Row, RowChange, RowKey};
 pub use self::scope::{Scope, Scopes};

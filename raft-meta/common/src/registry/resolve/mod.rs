@@ -13,6 +13,8 @@ mod resource;
 mod user;
 mod webhook;
 
+pub use self::webhook::check_http_url;
+
 use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};

@@ -104,7 +104,7 @@ fn checked(mut webhook: Webhook) -> Result<Webhook, RegistryError> {
             let reason = "only a webhook with mailto: collects events";
             return Err(RegistryError::invalid("digestSeconds", reason.to_owned()));
         }
-        None => check_url(&webhook.url)?,
+        None => check_http_url(&webhook.url)?,
     }
     let types = (WEBHOOK_TYPES_MAX_COUNT, WEBHOOK_TYPE_MAX_BYTES);
     check_list("types", types, webhook.types.iter())?;
@@ -182,7 +182,11 @@ fn is_mail_address(address: &str) -> bool {
 }
 
 /// Checks an absolute URL (RFC 3986). The nodes check its address before each connection.
-fn check_url(url: &str) -> Result<(), RegistryError> {
+///
+/// # Errors
+///
+/// [`RegistryError::Invalid`] for the field `url`.
+pub fn check_http_url(url: &str) -> Result<(), RegistryError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/?[]@!$&'()*+,;=%".contains(&byte);
     let rest = url
         .strip_prefix("https://")

@@ -7,7 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 /// Returns the value of `webhook-signature`: one signature for each secret, separated by spaces.
-pub(super) fn sign(secrets: &[Vec<u8>], id: &str, time_s: u64, body: &str) -> String {
+#[must_use]
+pub fn sign(secrets: &[Vec<u8>], id: &str, time_s: u64, body: &str) -> String {
     let mut signatures = String::new();
     for secret in secrets {
         let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, secret));

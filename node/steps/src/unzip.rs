@@ -1,0 +1,162 @@
+//! The step `unzip`. It reads the central directory entry by entry, since an archive may declare millions.
+
+use std::fmt::Display;
+use std::io::{Read as _, Write as _};
+
+use filegrid_tree::TreePath;
+use unicode_normalization::UnicodeNormalization as _;
+use zip::CompressionMethod;
+use zip::read::{Config, ZipFileEntry};
+use zip::unstable::read::ZipIterable;
+
+use crate::content::{Cancellation, ContentReader, StepFile};
+use crate::error::{StepError, quote};
+use crate::limits::ZIP_DIRECTORY_MAX_BYTES;
+use crate::runner::Produced;
+use crate::spool::Spool;
+
+/// Bytes that are decompressed at a time.
+const INFLATE_BYTES: usize = 256 << 10;
+/// Directory in which the Finder of macOS puts the attributes of files.
+const MACOS_ATTRIBUTES: &str = "__MACOSX/";
+/// Bits of a Unix mode with the type, and their value for a regular file. Many programs leave them 0.
+const TYPE_MASK: u32 = 0o170_000;
+const REGULAR_FILE: u32 = 0o100_000;
+
+/// Replaces each archive by its files.
+pub(crate) fn unzip(
+    max_files: u32,
+    archives: &[StepFile],
+    spool: &mut Spool,
+    cancellation: &Cancellation,
+) -> Result<Produced, StepError> {
+    let mut unpacker = Unpacker {
+        max_files,
+        spool,
+        produced: Vec::new(),
+        buffer: vec![0; INFLATE_BYTES],
+    };
+    for archive in archives {
+        let too_large = StepError::permanent("it is damaged, or its directory is too large");
+        let mut directory = ContentReader::new(&*archive.content, cancellation)
+            .with_budget(ZIP_DIRECTORY_MAX_BYTES, too_large);
+        let mut data = ContentReader::new(&*archive.content, cancellation);
+        let unpacked = unpacker.unpack(archive, &mut directory, &mut data);
+        let result = directory
+            .check()
+            .and(data.check())
+            .and(unpacker.spool.check())
+            .and(unpacked);
+        result.map_err(|error| error.during("unzip", &archive.name))?;
+    }
+    Ok(unpacker.produced)
+}
+
+struct Unpacker<'a> {
+    max_files: u32,
+    spool: &'a mut Spool,
+    produced: Produced,
+    buffer: Vec<u8>,
+}
+
+impl Unpacker<'_> {
+    fn unpack(
+        &mut self,
+        archive: &StepFile,
+        directory: &mut ContentReader<'_>,
+        data: &mut ContentReader<'_>,
+    ) -> Result<(), StepError> {
+        let mut entries = ZipIterable::try_new(directory, Config::default()).map_err(damaged)?;
+        let parent = archive
+            .name
+            .rfind('/')
+            .map_or("", |slash| archive.name.split_at(slash + 1).0);
+        let (earlier_count, mut unclaimed_bytes) = (self.produced.len(), archive.content.size());
+        for entry in entries.files().map_err(damaged)? {
+            let entry = entry.map_err(damaged)?;
+            let Some(path) = path_of(&entry)? else {
+                continue;
+            };
+            if self.produced.len() >= self.max_files as usize {
+                return Err(StepError::permanent(format!(
+                    "the step produces more than {} files; raise maxFiles if that is expected",
+                    self.max_files
+                )));
+            }
+            // Bombs let all entries share the same bytes, which need not even yield any output.
+            let unclaimed = unclaimed_bytes.checked_sub(entry.compressed_size());
+            unclaimed_bytes = unclaimed.ok_or_else(|| damaged("its entries overlap"))?;
+            let start = self.spool.size();
+            let extracted = self.extract(entry, data);
+            extracted.map_err(|cause| damaged(format!("{}: {cause}", quote(&path))))?;
+            self.produced
+                .push((format!("{parent}{path}"), start..self.spool.size()));
+        }
+        if self.produced.len() == earlier_count {
+            return Err(StepError::permanent("it contains no file"));
+        }
+        Ok(())
+    }
+
+    /// Appends the content of an entry to the spool. The library verifies its CRC at the end.
+    fn extract(&mut self, entry: ZipFileEntry<'static>, data: &mut ContentReader<'_>) -> std::io::Result<()> {
+        let mut content = entry.with_reader(data, zip::ZipReadOptions::new())?;
+        loop {
+            match content.read(&mut self.buffer)? {
+                0 => return Ok(()),
+                count => self.spool.write_all(self.buffer.split_at(count).0)?,
+            }
+        }
+    }
+}
+
+fn damaged(cause: impl Display) -> StepError {
+    StepError::permanent(format!(
+        "it is damaged, or not a ZIP archive ({cause}); ask the partner to send it again"
+    ))
+}
+
+/// Returns the relative path of a file; `None` for an entry that yields none.
+///
+/// The library takes the name from the Unicode field, or as UTF-8, or else as code page 437.
+fn path_of(entry: &ZipFileEntry<'_>) -> Result<Option<String>, StepError> {
+    let name = entry.name().map_err(damaged)?;
+    let refuse = |reason: &str| {
+        let text = format!(
+            "the entry {} {reason}; ask the partner for another archive",
+            quote(&name)
+        );
+        Err(StepError::permanent(text))
+    };
+    // PowerShell separates by backslashes, and macOS decomposes letters such as `ü`.
+    let text: String = name.replace('\\', "/").nfc().collect();
+    let has_drive = matches!(text.as_bytes(), [letter, b':', b'/', ..] if letter.is_ascii_alphabetic());
+    if text.starts_with('/') || has_drive {
+        return refuse("has an absolute path");
+    }
+    let path = match TreePath::parse(&text) {
+        Ok(path) => path,
+        Err(error) => return refuse(&format!("has an invalid path: {error}")),
+    };
+    if text.ends_with('/') || text.starts_with(MACOS_ATTRIBUTES) {
+        return Ok(None);
+    }
+    if path.is_root() {
+        return refuse("has no name");
+    }
+    if !matches!(entry.unix_mode().unwrap_or(0) & TYPE_MASK, 0 | REGULAR_FILE) {
+        return refuse("is a link or a special file");
+    }
+    if entry.encrypted() {
+        return refuse("is encrypted");
+    }
+    let methods = [
+        CompressionMethod::Stored,
+        CompressionMethod::Deflated,
+        CompressionMethod::Deflate64,
+    ];
+    if !methods.contains(&entry.compression()) {
+        return refuse("is compressed by another method than Deflate or Deflate64");
+    }
+    Ok(Some(path.as_str().trim_start_matches('/').to_owned()))
+}
