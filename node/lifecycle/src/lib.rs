@@ -1,4 +1,4 @@
-//! Jobs on the files of associations: mirrors, retention, recalls, recovery and expectations.
+//! Jobs on the files of associations: mirrors, retention, recalls, recovery, expectations and flows.
 //!
 //! Each is a kind of job, and all run on one thread. It must not know the protocols of clients.
 //!
@@ -10,7 +10,8 @@
 //! | `key_warnings` | reports OpenPGP keys that expire soon |
 //! | `recovery` | finds lost files at targets; backups of a single node's cluster |
 //! | `expectations` | reports files that do not arrive by their deadline |
-//! | `context` | state that all jobs share |
+//! | `flows` | fetches, converts and delivers files |
+//! | `context`, `cron` | state that all jobs share; schedules |
 //! | `upload`, `part_upload` | uploads of files to targets |
 //! | `object_key`, `object_info` | names and metadata of objects |
 //! | `holders`, `target_work`, `target_change` | files and work that need an object or a target; changes of targets |
@@ -18,7 +19,9 @@
 //! | `simulation` | a node with failing targets, in virtual time |
 
 mod context;
+mod cron;
 pub mod expectations;
+pub mod flows;
 mod history;
 mod holders;
 mod key_warnings;
@@ -45,6 +48,7 @@ use filegrid_base::stop_signal::StopSignal;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_jobs::JobThread;
 use filegrid_jobs::rows::keys_between;
+use filegrid_steps::StepRunner;
 use filegrid_store::{Consumer, Shared};
 use filegrid_targets::{TargetReader, Targets};
 use filegrid_tree::AssociationId;
@@ -52,6 +56,7 @@ use tokio::sync::mpsc;
 
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
+use crate::flows::Flows;
 use crate::key_warnings::KeyWarnings;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
@@ -71,6 +76,8 @@ pub struct Lifecycle {
     pub retention: RetentionEngine,
     /// Expectations.
     pub expectations: Expectations,
+    /// Flows.
+    pub flows: Flows,
     /// Thread of the jobs. Clients read archived files through it until [`JobThread::close`].
     pub thread: JobThread,
 }
@@ -106,10 +113,11 @@ impl Lifecycle {
         shared: &Shared,
         registrar: &Arc<RegistryWriter>,
         targets: &Arc<Targets>,
+        steps: &Arc<StepRunner>,
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
     ) -> Result<Arc<Self>, String> {
-        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, cluster, health);
+        let (jobs, run) = LifecycleJobs::new(shared, registrar, targets, steps, cluster, health);
         let thread = JobThread::start("lifecycle", run)?;
         targets.set_runtime(thread.runtime().clone());
         Ok(Arc::new(Self {
@@ -117,6 +125,7 @@ impl Lifecycle {
             mirrors: jobs.mirrors,
             retention: jobs.retention,
             expectations: jobs.expectations,
+            flows: jobs.flows,
             thread,
         }))
     }
@@ -128,6 +137,7 @@ struct LifecycleJobs {
     mirrors: Mirrors,
     retention: RetentionEngine,
     expectations: Expectations,
+    flows: Flows,
 }
 
 impl LifecycleJobs {
@@ -136,6 +146,7 @@ impl LifecycleJobs {
         shared: &Shared,
         registrar: &Arc<RegistryWriter>,
         targets: &Arc<Targets>,
+        steps: &Arc<StepRunner>,
         cluster: &Arc<MetadataClient>,
         health: &Arc<Health>,
     ) -> (Self, impl AsyncFnOnce(StopSignal) + Send + use<>) {
@@ -146,6 +157,7 @@ impl LifecycleJobs {
             events: shared.event_log(),
             client: shared.client(),
             targets: Arc::clone(targets),
+            steps: Arc::clone(steps),
             work: TargetWork::new(),
             cluster: Arc::clone(cluster),
             health: Arc::clone(health),
@@ -157,12 +169,13 @@ impl LifecycleJobs {
         let key_warnings = KeyWarnings::supervisor(&context);
         let recalls = Recalls::supervisor(&context);
         let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
-        let expectations = Expectations::new(&context);
+        let (expectations, flows) = (Expectations::new(&context), Flows::new(&context));
         let jobs = Self {
             context,
             mirrors: mirrors.clone(),
             retention: retention.clone(),
             expectations: expectations.clone(),
+            flows: flows.clone(),
         };
         let run = async move |stop: StopSignal| {
             let mut stopped = stop.clone();
@@ -184,6 +197,7 @@ impl LifecycleJobs {
                 key_warnings.run(stop.clone()),
                 retention.run(stop.clone()),
                 expectations.run(stop.clone()),
+                flows.run(stop.clone()),
                 recalls.run(stop.clone()),
                 recovery.run(stop),
                 sources,

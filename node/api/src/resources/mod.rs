@@ -10,6 +10,7 @@
 mod access;
 mod client;
 mod expectations;
+mod flows;
 mod json;
 mod keys;
 mod kind;
@@ -23,6 +24,7 @@ mod tests;
 
 use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
+use filegrid_lifecycle::flows::FlowSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
 use filegrid_steps::KeySettings;
@@ -43,6 +45,7 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),
     KindRoutes::of::<ExpectationSettings>(),
+    KindRoutes::of::<FlowSettings>(),
 ];
 
 /// Functions that return the routes of a kind.

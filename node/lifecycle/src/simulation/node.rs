@@ -14,6 +14,7 @@ use filegrid_cluster::shipping::LogShipper;
 use filegrid_common::registry::{NewUser, Registry, RegistryCommand, Scopes};
 use filegrid_meta::cluster_state::Start;
 use filegrid_outbound::AllowedNetworks;
+use filegrid_steps::{StepOptions, StepRunner};
 use filegrid_store::disk::Disk;
 use filegrid_store::log::{Durability, LogOptions};
 use filegrid_store::{
@@ -272,6 +273,17 @@ fn prepare_jobs(
         Arc::clone(cluster) as _,
         Arc::clone(&secrets),
     );
+    let steps = StepRunner::new(StepOptions {
+        registry: Arc::clone(&registry),
+        secrets: Arc::clone(&secrets),
+        directory: std::env::temp_dir(),
+        low_water_bytes: 0,
+        allowed: AllowedNetworks::all(),
+        proxy: None,
+        ca: None,
+        scanner: None,
+        scanner_max_bytes: 0,
+    });
     let targets = Targets::new(TargetOptions {
         registry,
         secrets,
@@ -285,7 +297,14 @@ fn prepare_jobs(
     targets.set_runtime(Handle::current());
     let health = Health::new("commit".to_owned(), "simulated", Arc::default());
     health.note_space(1 << 40, 0, false);
-    LifecycleJobs::new(shared, &registrar.unwrap(), &targets, cluster, &health)
+    LifecycleJobs::new(
+        shared,
+        &registrar.unwrap(),
+        &targets,
+        &steps.unwrap(),
+        cluster,
+        &health,
+    )
 }
 
 async fn open_log(shared: &Shared, disk: Rc<dyn Disk>, first_sequence: u64) -> Rc<Committer> {
