@@ -7,6 +7,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use hyper::Uri;
 use hyper::header::HeaderValue;
@@ -22,7 +23,9 @@ use tower_service::Service;
 
 use super::idle_timeout::IdleTimeout;
 use super::{AllowedNetworks, HttpProxy, OutboundStream};
-use crate::limits::{OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOUND_TIMEOUT};
+use crate::limits::{
+    OUTBOUND_CONNECT_TIMEOUT, OUTBOUND_IDLE_TIMEOUT, OUTBOUND_LOOKUPS_MAX_COUNT, OUTBOUND_TIMEOUT,
+};
 
 /// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
 const ADDRESSES_MAX_COUNT: usize = 8;
@@ -50,6 +53,8 @@ struct Settings {
     allowed: AllowedNetworks,
     proxy: Option<HttpProxy>,
     tls: TlsConnector,
+    roots: Arc<RootCertStore>,
+    idle_timeout: Duration,
 }
 
 impl Connector {
@@ -69,17 +74,20 @@ impl Connector {
         if let Some(path) = ca {
             add_certificates(&mut roots, path)?;
         }
+        let roots = Arc::new(roots);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
+            .with_root_certificates(Arc::clone(&roots))
             .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let settings = Settings {
             allowed,
             proxy,
             tls: TlsConnector::from(Arc::new(config)),
+            roots,
+            idle_timeout: OUTBOUND_IDLE_TIMEOUT,
         };
         Ok(Self {
             settings: Arc::new(settings),
@@ -106,6 +114,31 @@ impl Connector {
         Self {
             settings: Arc::new(settings),
             lookups: Arc::clone(&self.lookups),
+        }
+    }
+
+    /// Returns the authorities of the system and of the operator, for protocols that make their own handshakes.
+    #[must_use]
+    pub fn trusted_roots(&self) -> Arc<RootCertStore> {
+        Arc::clone(&self.settings.roots)
+    }
+
+    /// Returns true if connections go through a proxy, whose address is then that of their peer.
+    #[must_use]
+    pub fn has_proxy(&self) -> bool {
+        self.settings.proxy.is_some()
+    }
+
+    /// Returns a connector whose HTTP connections may be silent for another time than usual.
+    #[must_use]
+    pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
+        let settings = Settings {
+            idle_timeout,
+            ..(*self.settings).clone()
+        };
+        Self {
+            settings: Arc::new(settings),
+            ..self
         }
     }
 
@@ -136,16 +169,17 @@ impl Connector {
         let host = url
             .host()
             .ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "the URL has no host"))?;
+        let idle = self.settings.idle_timeout;
         if !is_https(url) {
             // Proxies forward plain requests, and many refuse tunnels to other ports than 443.
             return match &self.settings.proxy {
                 Some(proxy) => {
                     let stream = self.connect_to_proxy(proxy).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream), true))
+                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), true))
                 }
                 None => {
                     let stream = self.connect(host, url.port_u16().unwrap_or(80)).await?;
-                    Ok(OutboundStream::new(IdleTimeout::new(stream), false))
+                    Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
                 }
             };
         }
@@ -154,7 +188,7 @@ impl Connector {
         let stream = self.connect(host, url.port_u16().unwrap_or(443)).await?;
         let stream = BufReader::with_capacity(TLS_READ_BYTES, stream);
         let stream = self.settings.tls.connect(name, stream).await?;
-        Ok(OutboundStream::new(IdleTimeout::new(stream), false))
+        Ok(OutboundStream::new(IdleTimeout::new(stream, idle), false))
     }
 
     async fn connect_to_proxy(&self, proxy: &HttpProxy) -> io::Result<TcpStream> {

@@ -74,10 +74,14 @@ consumers! {
     Retention = letter(b'r'),
     /// Signed links that were used up or revoked.
     EndedLink = letter(b's'),
+    /// Warnings that were sent for OpenPGP keys.
+    KeyWarning = letter(b't'),
     /// Unfinished uploads to storage targets.
     TargetUpload = letter(b'u'),
     /// Counted downloads by share links that can continue.
     ShareVisit = letter(b'v'),
+    /// Jobs of flows, and the files that they have taken.
+    Flow = letter(b'w'),
     /// State of expectations.
     Expectation = letter(b'x'),
     /// Reserved: earlier versions have left such rows.

@@ -352,6 +352,7 @@ impl<'a> ResourceAccess<'a> {
             self.require(&[Scope::FileRead])?;
         }
         let credentials = self.change_credentials(resource, request.credentials)?;
+        settings.derive(&credentials);
         resource.uses = settings.uses();
         resource.settings = serde_json::to_string(&settings).map_err(internal)?;
         resource.enabled = request.enabled.unwrap_or(resource.enabled);

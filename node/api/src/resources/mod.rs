@@ -10,7 +10,9 @@
 mod access;
 mod client;
 mod expectations;
+mod flows;
 mod json;
+mod keys;
 mod kind;
 mod mirrors;
 mod operator;
@@ -23,8 +25,10 @@ mod tests;
 
 use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
+use filegrid_lifecycle::flows::FlowSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
+use filegrid_steps::KeySettings;
 use filegrid_targets::TargetSettings;
 
 use crate::Api;
@@ -38,10 +42,12 @@ pub(crate) use self::kind::{ResourceSettings, SettingsContext};
 /// All kinds of resources.
 const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<TargetSettings>(),
+    KindRoutes::of::<KeySettings>(),
     KindRoutes::of::<MirrorSettings>(),
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),
     KindRoutes::of::<ExpectationSettings>(),
+    KindRoutes::of::<FlowSettings>(),
 ];
 
 /// Functions that return the routes of a kind, and its section in configurations.

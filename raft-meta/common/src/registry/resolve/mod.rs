@@ -15,6 +15,8 @@ mod secrets_key;
 mod user;
 mod webhook;
 
+pub use self::webhook::check_http_url;
+
 use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
