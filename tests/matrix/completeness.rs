@@ -35,6 +35,10 @@ const WITHOUT_FILES: &str = "
     GET PATCH DELETE /shares/{id}
     GET /s/{share}/info
     POST /s/{share}/password
+    GET POST /keys
+    GET PATCH DELETE /keys/{id}
+    GET /admin/keys
+    GET /admin/keys/{id}
     GET POST /targets
     GET PATCH DELETE /targets/{id}
     POST /targets/{id}/test
@@ -48,6 +52,8 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
     GET /admin/lost
+    GET /admin/secrets-keys
+    POST /admin/secrets-keys/{id}/use
     GET POST /admin/targets
     GET PATCH DELETE /admin/targets/{id}
     POST /admin/targets/{id}/test
@@ -105,6 +111,7 @@ const OF_JOBS: &str = "
     GET /admin/expectations/{id}
     GET /admin/mirrors
     GET /admin/mirrors/{id}
+    GET PUT DELETE /configurations/{name}
 ";
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod admin_client;
+mod apply;
 pub mod association;
 pub mod backup;
 pub mod bin;
@@ -22,6 +23,7 @@ mod moves;
 pub mod named_operator;
 pub mod nodes;
 pub mod output;
+mod pgp_keys;
 pub mod session;
 pub mod settings;
 mod tls;

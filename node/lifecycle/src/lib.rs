@@ -7,6 +7,7 @@
 //! | `mirrors` | keeps copies of directories at targets |
 //! | `retention` | deletes, moves or archives old files |
 //! | `recalls` | brings back the content of files that is only at a target |
+//! | `key_warnings` | reports OpenPGP keys that expire soon |
 //! | `recovery` | finds lost files at targets; backups of a single node's cluster |
 //! | `expectations` | reports files that do not arrive by their deadline |
 //! | `flows` | fetches, converts and delivers files |
@@ -23,6 +24,7 @@ pub mod expectations;
 pub mod flows;
 mod history;
 mod holders;
+mod key_warnings;
 pub mod mirrors;
 mod object_info;
 mod object_key;
@@ -55,13 +57,14 @@ use tokio::sync::mpsc;
 use crate::context::LifecycleContext;
 use crate::expectations::Expectations;
 use crate::flows::Flows;
+use crate::key_warnings::KeyWarnings;
 use crate::mirrors::Mirrors;
 use crate::recalls::Recalls;
 use crate::recovery::Recovery;
 use crate::retention::RetentionEngine;
 use crate::target_work::TargetWork;
 
-pub use self::target_change::check_target_change;
+pub use self::target_change::{check_planned_target_change, check_target_change};
 
 /// Runs everything that uses storage targets. All shards share it.
 pub struct Lifecycle {
@@ -163,6 +166,7 @@ impl LifecycleJobs {
             logs: shared.state.logs,
         };
         let (mirrors, retention) = (Mirrors::new(&context), RetentionEngine::new(&context));
+        let key_warnings = KeyWarnings::supervisor(&context);
         let recalls = Recalls::supervisor(&context);
         let recovery = Recovery::supervisor(&context, &mirrors, &recalls);
         let (expectations, flows) = (Expectations::new(&context), Flows::new(&context));
@@ -190,6 +194,7 @@ impl LifecycleJobs {
             };
             tokio::join!(
                 mirrors.run(stop.clone()),
+                key_warnings.run(stop.clone()),
                 retention.run(stop.clone()),
                 expectations.run(stop.clone()),
                 flows.run(stop.clone()),

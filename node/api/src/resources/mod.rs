@@ -12,11 +12,13 @@ mod client;
 mod expectations;
 mod flows;
 mod json;
+mod keys;
 mod kind;
 mod mirrors;
 mod operator;
 mod retention;
 mod room;
+mod section;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -26,10 +28,12 @@ use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::flows::FlowSettings;
 use filegrid_lifecycle::mirrors::MirrorSettings;
 use filegrid_lifecycle::retention::RetentionSettings;
+use filegrid_steps::KeySettings;
 use filegrid_targets::TargetSettings;
 
 use crate::Api;
 use crate::admin::Admin;
+use crate::configurations::section::Section;
 use crate::router::{Route, RouteRules};
 
 pub(crate) use self::json::{Fields, ResourceRequest, settings_of, write_fields};
@@ -38,6 +42,7 @@ pub(crate) use self::kind::{ResourceSettings, SettingsContext};
 /// All kinds of resources.
 const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<TargetSettings>(),
+    KindRoutes::of::<KeySettings>(),
     KindRoutes::of::<MirrorSettings>(),
     KindRoutes::of::<RetentionSettings>(),
     KindRoutes::of::<ShareSettings>(),
@@ -45,10 +50,11 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<FlowSettings>(),
 ];
 
-/// Functions that return the routes of a kind.
+/// Functions that return the routes of a kind, and its section in configurations.
 struct KindRoutes {
     client: fn() -> Vec<Route<Api>>,
     operator: fn(RouteRules) -> Vec<Route<Admin>>,
+    section: fn() -> Option<Box<dyn Section>>,
 }
 
 impl KindRoutes {
@@ -56,6 +62,7 @@ impl KindRoutes {
         Self {
             client: client::routes::<S>,
             operator: operator::routes::<S>,
+            section: section::of::<S>,
         }
     }
 }
@@ -63,6 +70,11 @@ impl KindRoutes {
 /// Returns the routes of all kinds for API users.
 pub(crate) fn client_routes() -> Vec<Route<Api>> {
     KINDS.iter().flat_map(|kind| (kind.client)()).collect()
+}
+
+/// Returns the sections of all kinds that configurations can have.
+pub(crate) fn resource_sections() -> impl Iterator<Item = Box<dyn Section>> {
+    KINDS.iter().filter_map(|kind| (kind.section)())
 }
 
 /// Returns the routes of all kinds for the operator.
