@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use crate::targets::messages::{create, node};
 use crate::targets::servers::TargetServer;
 
-fn s3() -> Value {
+pub(super) fn s3() -> Value {
     json!({
         "name": "s3", "kind": "s3", "endpoint": "https://s3.example.com", "bucket": "files",
         "accessKeyId": "id", "secretAccessKey": "s3cr3t",
     })
 }
 
-fn patch(node: &Server, id: &str, changes: &Value) -> Response {
+pub(super) fn patch(node: &Server, id: &str, changes: &Value) -> Response {
     let fields = [("Content-Type", "application/json")];
     let body = changes.to_string();
     node.request(
@@ -64,7 +64,7 @@ fn a_new_address_needs_the_credentials_again() {
 }
 
 #[track_caller]
-fn assert_refused(node: &Server, target: &Value, expected: &str) {
+pub(super) fn assert_refused(node: &Server, target: &Value, expected: &str) {
     let refused = node.json(&node.token, "/targets", target);
     assert_eq!(refused.status, 400, "{target}");
     assert!(refused.text().contains(expected), "{target}: {}", refused.text());

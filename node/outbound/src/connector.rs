@@ -112,7 +112,7 @@ impl Connector {
         }
     }
 
-    /// Returns the authorities of the system and of the operator, for protocols that make their own handshakes.
+    /// Returns the authorities of the system and of the operator, for the handshakes of other protocols.
     #[must_use]
     pub fn trusted_roots(&self) -> Arc<RootCertStore> {
         Arc::clone(&self.settings.roots)

@@ -1,4 +1,4 @@
-//! Objects of a target that refuses each change before a request is sent: on a passive node, and at an FTP server.
+//! Store that refuses each change before a request is sent: on a passive node, and for an FTP server.
 
 use std::fmt;
 use std::sync::Arc;

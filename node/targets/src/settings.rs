@@ -81,7 +81,9 @@ pub struct S3Target {
     /// Checksum of uploads; `None` for the one that the store surely accepts.
     #[serde(default)]
     pub checksum: Option<UploadChecksum>,
-    /// True if flows send `If-None-Match`, so that a delivery replaces no object. Some stores refuse that header.
+    /// True if flows send `If-None-Match`, so that a delivery replaces no object.
+    ///
+    /// Some stores refuse that header.
     #[serde(default = "default_true")]
     pub conditional_writes: bool,
 }
@@ -160,7 +162,9 @@ pub struct FtpTarget {
     /// Protection of the connections.
     #[serde(default)]
     pub tls: FtpTls,
-    /// The only certificate that is accepted, in PEM or as its SHA-256 fingerprint. `None` trusts authorities.
+    /// The only certificate that is accepted, in PEM or as its SHA-256 fingerprint.
+    ///
+    /// `None` trusts authorities.
     #[serde(default)]
     pub certificate: Option<String>,
     /// Limit of the control connections of one association.

@@ -13,6 +13,7 @@ pub mod dav;
 pub mod example_cluster;
 pub mod ftp;
 pub mod limits;
+pub mod partner;
 mod payload;
 pub mod process;
 pub mod receiver;

@@ -90,7 +90,9 @@ impl Refusal {
         }
     }
 
-    /// Returns true if the store has not executed the request. After most statuses from 500 on, nobody knows.
+    /// Returns true if the store has not executed the request.
+    ///
+    /// After most statuses from 500 on, nobody knows.
     pub(crate) fn has_no_effect(&self) -> bool {
         let is_busy = matches!(
             self.code.as_str(),

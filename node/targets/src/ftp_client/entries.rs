@@ -84,7 +84,9 @@ fn next_word(text: &str) -> Option<(&str, &str)> {
     text.trim_start_matches(' ').split_once(' ')
 }
 
-/// Parses `-rw-r--r-- 1 owner group 3 Jan 01 00:00 a.txt`. Servers differ in the columns before the size.
+/// Parses `-rw-r--r-- 1 owner group 3 Jan 01 00:00 a.txt`.
+///
+/// Servers differ in the columns before the size.
 fn parse_unix(line: &str) -> Option<FtpEntry> {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
@@ -113,7 +115,7 @@ fn parse_unix(line: &str) -> Option<FtpEntry> {
     }
 }
 
-/// Parses `01-31-26  09:00AM  3 a.txt`, where a directory has `<DIR>` and more spaces in place of the size.
+/// Parses `01-31-26  09:00AM  3 a.txt`, where a directory has `<DIR>` in place of the size.
 fn parse_windows(line: &str) -> Option<FtpEntry> {
     let (_, rest) = next_word(line).filter(|(date, _)| date.contains('-'))?;
     let (_, rest) = next_word(rest).filter(|(time, _)| time.contains(':'))?;

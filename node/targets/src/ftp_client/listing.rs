@@ -125,7 +125,9 @@ async fn info_of(session: &mut FtpSession, path: &str, entry: &FtpEntry) -> Resu
     })
 }
 
-/// Requests the properties of a file by name. The inner error is the reply by which the server denies it.
+/// Requests the properties of a file by name.
+///
+/// The inner error is the reply by which the server denies it.
 pub(super) async fn ask(
     session: &mut FtpSession,
     path: &str,

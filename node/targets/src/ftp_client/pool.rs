@@ -38,7 +38,9 @@ pub(super) struct FtpPool {
 #[derive(Default)]
 struct LoginState {
     failure: Option<(Instant, TargetError)>,
-    /// True if the server sends too few tickets for TLS 1.3. A session of TLS 1.2 can be resumed any number of times.
+    /// True if the server sends too few tickets for TLS 1.3.
+    ///
+    /// A session of TLS 1.2 can be resumed any number of times.
     prefers_tls12: bool,
     /// True if the server has refused TLS 1.2.
     lacks_tls12: bool,

@@ -39,8 +39,10 @@ impl FtpReply {
         let text = String::from_utf8_lossy(&response.body).into_owned();
         // `Status` lacks many codes.
         let code = text.lines().last().and_then(|line| line.get(..3)?.parse().ok());
+        // vsftpd reports its own crash with the code of an unknown command, even after it has executed that.
+        let has_crashed = code == Some(500) && text.contains("500 OOPS");
         Self {
-            code: code.unwrap_or(0),
+            code: if has_crashed { 421 } else { code.unwrap_or(0) },
             text,
         }
     }
@@ -87,11 +89,15 @@ pub(super) struct FtpSession {
     pub(super) home: String,
     /// True if the server has `MLST` and `MLSD`.
     pub(super) has_facts: bool,
-    /// False while a reply is outstanding. After a failure or a cancellation, it could be taken for the next one.
+    /// False while a reply is outstanding.
+    ///
+    /// After a failure or a cancellation, it could be taken for the next one.
     pub(super) is_reusable: bool,
 }
 
-/// Waits for an operation of `suppaftp`. A reply that the operation has not expected is the inner error.
+/// Waits for an operation of `suppaftp`.
+///
+/// A reply that the operation has not expected is the inner error.
 async fn await_reply<T>(
     failure: &FailureSlot,
     operation: impl Future<Output = FtpResult<T>>,
@@ -327,7 +333,7 @@ impl FtpSession {
     pub(super) async fn finish_listing(&mut self, mut transfer: Transfer) -> Result<(), TargetError> {
         // The server may have closed its side already.
         let _ = timeout(OUTBOUND_IDLE_TIMEOUT, transfer.shutdown()).await;
-        // `suppaftp` drops the text of the reply that `finish` reads. With a further command, that is the reply to `NOOP`.
+        // `suppaftp` drops the text of the reply that `finish` reads. So it gets the reply to `NOOP` instead.
         let first = self.command("NOOP").await?;
         self.is_reusable = false;
         let second = await_reply(&self.failure, transfer.finish()).await?;

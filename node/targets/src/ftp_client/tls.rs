@@ -39,7 +39,7 @@ fn fingerprint(certificate: &[u8]) -> String {
     pairs.join(":")
 }
 
-/// Converts the setting `certificate`, in PEM or as a SHA-256 fingerprint, to the form of [`fingerprint`].
+/// Converts the setting `certificate`, in PEM or as a fingerprint, to the form of [`fingerprint`].
 pub(crate) fn parse_pin(text: &str) -> Option<String> {
     if let Ok(certificate) = CertificateDer::from_pem_slice(text.as_bytes()) {
         return Some(fingerprint(&certificate));
@@ -118,7 +118,9 @@ impl ServerCertVerifier for CertificateCheck {
     }
 }
 
-/// State for the resumption of one control connection. A server refuses that of another one on a data connection.
+/// State for the resumption of one control connection.
+///
+/// A server refuses that of another one on a data connection.
 #[derive(Debug, Default)]
 struct SessionTickets(Mutex<Tickets>);
 
@@ -200,7 +202,9 @@ impl SessionTls {
         })
     }
 
-    /// Returns true if the next data connection could not resume the session. `rustls` uses each ticket once.
+    /// Returns true if the next data connection could not resume the session.
+    ///
+    /// `rustls` uses each ticket once.
     pub(super) fn is_exhausted(&self) -> bool {
         self.tickets
             .0

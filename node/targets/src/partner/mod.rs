@@ -148,7 +148,9 @@ impl PartnerError {
         }
     }
 
-    /// Converts the failure of a single request that changes a file. Only a refusal is known to have no effect.
+    /// Converts the failure of a single request that changes a file.
+    ///
+    /// Only a refusal is known to have no effect.
     pub(crate) fn of_change(error: FileError) -> Self {
         match error {
             FileError::Failed(error) if !error.is_refusal => Self::Failed(error),

@@ -33,7 +33,9 @@ pub(crate) struct ObjectPartner {
     reader: Arc<BucketStore>,
     /// Client that sends each request once.
     writer: Arc<BucketStore>,
-    /// Like `writer`, but its uploads in parts replace nothing at S3. `None` if the store has no conditional writes.
+    /// Like `writer`, but its uploads in parts replace nothing at S3.
+    ///
+    /// `None` if the store has no conditional writes.
     creator: Option<Arc<BucketStore>>,
     locks: NameLocks,
 }

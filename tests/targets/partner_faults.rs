@@ -1,0 +1,241 @@
+//! Partners that lose replies, deny files or misdirect connections.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use filegrid_targets::{Partner, PartnerError};
+use futures::future::join_all;
+use serde_json::json;
+
+use crate::targets::faults::block_on;
+use crate::targets::partners::{open, write};
+
+/// Requests that a server has received.
+#[derive(Clone, Default)]
+struct Requests(Arc<Mutex<Vec<String>>>);
+
+impl Requests {
+    fn add(&self, request: &str) {
+        self.0.lock().unwrap().push(request.to_owned());
+    }
+
+    fn count(&self, start: &str) -> usize {
+        self.0
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|request| request.starts_with(start))
+            .count()
+    }
+}
+
+/// Serves each connection on a thread. Returns the port.
+fn listen(serve: impl Fn(TcpStream) -> Option<()> + Clone + Send + 'static) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let serve = serve.clone();
+            std::thread::spawn(move || serve(stream));
+        }
+    });
+    port
+}
+
+/// Starts an S3 server without objects.
+///
+/// It answers the request that publishes one with `status`, or with 0 not at all.
+fn s3(status: u16, code: &'static str) -> (Arc<dyn Partner>, Requests) {
+    let requests = Requests::default();
+    let log = requests.clone();
+    let port = listen(move |mut stream| {
+        let mut reader = BufReader::new(stream.try_clone().ok()?);
+        loop {
+            let head: Vec<_> = reader
+                .by_ref()
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let (line, field) = (head.first()?, |name| {
+                head.iter().find_map(|line| line.strip_prefix(name))
+            });
+            let length = field("content-length: ").map_or(0, |length| length.parse().unwrap());
+            reader.read_exact(&mut vec![0; length]).ok()?;
+            let (status, body) = match line.split_once(' ')?.0 {
+                "HEAD" => (404, String::new()),
+                "POST" if line.contains("?uploads") => (200, "<R><UploadId>1</UploadId></R>".to_owned()),
+                "PUT" | "DELETE" if line.contains("uploadId=") => (200, String::new()),
+                _ => {
+                    log.add(field("if-none-match: ").unwrap_or("unconditional"));
+                    (
+                        Some(status).filter(|status| *status != 0)?,
+                        format!("<Error><Code>{code}</Code></Error>"),
+                    )
+                }
+            };
+            write!(
+                stream,
+                "HTTP/1.1 {status} \r\nETag: \"1\"\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .ok()?;
+        }
+    });
+    let target = json!({
+        "name": "a", "kind": "s3", "endpoint": format!("http://127.0.0.1:{port}"), "bucket": "files",
+        "accessKeyId": "id", "secretAccessKey": "secret",
+    });
+    (open(&target, &json!({})), requests)
+}
+
+fn outcome<T>(result: &Result<T, PartnerError>) -> &'static str {
+    match result {
+        Ok(_) => "done",
+        Err(PartnerError::Missing) => "missing",
+        Err(PartnerError::Exists) => "exists",
+        Err(PartnerError::Login(_)) => "login",
+        Err(PartnerError::NotDone(_)) => "not done",
+        Err(PartnerError::Failed(_)) => "unknown",
+    }
+}
+
+#[test]
+fn an_object_is_published_by_one_conditional_request() {
+    for (status, code, expected) in [
+        (0, "", "unknown"),
+        (500, "InternalError", "unknown"),
+        (504, "", "unknown"),
+        (503, "SlowDown", "not done"),
+        (403, "AccessDenied", "not done"),
+        (403, "SignatureDoesNotMatch", "login"),
+        (412, "PreconditionFailed", "exists"),
+    ] {
+        for size in [1, 9 << 20] {
+            let (partner, requests) = s3(status, code);
+            let written = block_on(write(&*partner, "a", &vec![0; size], false));
+            assert_eq!(outcome(&written), expected, "{status} {size}: {written:?}");
+            assert_eq!(
+                (requests.count(""), requests.count("*")),
+                (1, 1),
+                "{status} {size}"
+            );
+        }
+    }
+}
+
+/// Starts an FTP server with the file `/a`.
+///
+/// `replies` replaces those to some commands; an empty one ends the session.
+///
+/// Its reply to `PASV` names a second address, where it listens only to log connections.
+fn ftp(replies: &'static [(&str, &str)]) -> (Arc<dyn Partner>, Requests) {
+    let requests = Requests::default();
+    let log = requests.clone();
+    let port = listen(move |mut stream| {
+        let data = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = data.local_addr().unwrap().port();
+        let decoy = TcpListener::bind(("127.0.0.2", port)).unwrap();
+        decoy.set_nonblocking(true).unwrap();
+        stream.write_all(b"220 ready\r\n").ok()?;
+        for line in BufReader::new(stream.try_clone().ok()?)
+            .lines()
+            .map_while(Result::ok)
+        {
+            log.add(&line);
+            let changed = replies.iter().find(|(command, _)| line.starts_with(command));
+            let usual = match line.as_str() {
+                "PWD" => "257 \"/\"".to_owned(),
+                "PASV" => format!("227 (127,0,0,2,{},{})", port >> 8, port & 255),
+                "LIST -a" if decoy.accept().is_ok() => "425 wrong address".to_owned(),
+                "LIST -a" => {
+                    stream.write_all(b"150 listing\r\n").ok()?;
+                    data.accept()
+                        .ok()?
+                        .0
+                        .write_all(b"-rw-r--r-- 1 0 0 5 Jan 01 00:00 a\r\n")
+                        .ok()?;
+                    "226 done".to_owned()
+                }
+                "SIZE /a" => "213 5".to_owned(),
+                "MDTM /a" => "213 20260101000000".to_owned(),
+                "RNFR /a" => "350 ready".to_owned(),
+                "CWD /" => "250 done".to_owned(),
+                line if line.contains(" /") => "550 no".to_owned(),
+                _ => "200 done".to_owned(),
+            };
+            let reply = changed.map_or(usual.as_str(), |(_, reply)| reply);
+            stream
+                .write_all(format!("{}\r\n", Some(reply).filter(|reply| !reply.is_empty())?).as_bytes())
+                .ok()?;
+        }
+        None
+    });
+    let target = json!({
+        "name": "a", "kind": "ftp", "host": "127.0.0.1", "port": port, "tls": "none", "username": "u", "password": "p",
+    });
+    (open(&target, &json!({})), requests)
+}
+
+#[test]
+fn a_rename_by_ftp_is_sent_once() {
+    let cases: [(&[_], _); 5] = [
+        (&[("RNTO", "250 done")], "done"),
+        (&[("RNTO", "")], "unknown"),
+        (&[("RNTO", "451 local error")], "unknown"),
+        (&[("RNTO", "500 OOPS: child died")], "unknown"),
+        (&[("RNTO", "553 not allowed")], "not done"),
+    ];
+    for (replies, expected) in cases {
+        let (partner, requests) = ftp(replies);
+        let renamed = block_on(partner.rename("a", "b", false));
+        assert_eq!(outcome(&renamed), expected, "{replies:?}: {renamed:?}");
+        assert_eq!(requests.count("RNTO"), 1, "{replies:?}");
+    }
+}
+
+#[test]
+fn only_a_complete_listing_proves_that_a_file_is_missing() {
+    let cases: [(&[_], _, _); 8] = [
+        (&[], "b", "missing"),
+        (&[], "sub/b", "missing"),
+        (&[("SIZE", "550 denied")], "a", "done"),
+        (&[("SIZE", "502 unknown")], ".b", "not done"),
+        (&[("PASV", "550 denied")], "b", "not done"),
+        (&[("CWD", "550 denied")], "b", "not done"),
+        (&[("LIST", "426 aborted")], "b", "not done"),
+        (
+            &[("LIST", "226 Transfer done (but failed to open directory).")],
+            "b",
+            "not done",
+        ),
+    ];
+    for (replies, path, expected) in cases {
+        let found = block_on(ftp(replies).0.stat(path));
+        assert_eq!(outcome(&found), expected, "{replies:?} {path}: {found:?}");
+    }
+}
+
+#[test]
+fn operations_share_few_connections_and_one_refused_login() {
+    let cases: [(&[_], _, _); 3] = [
+        (&[], "done", 2),
+        (&[("USER", "530 Login incorrect.")], "login", 1),
+        (
+            &[(
+                "USER",
+                "530 Sorry, the maximum number of clients are already connected.",
+            )],
+            "not done",
+            1,
+        ),
+    ];
+    for (replies, expected, logins) in cases {
+        let (partner, requests) = ftp(replies);
+        for found in block_on(join_all((0..10).map(|_| partner.stat("a")))) {
+            assert_eq!(outcome(&found), expected, "{found:?}");
+        }
+        assert_eq!(requests.count("USER"), logins, "{replies:?}");
+    }
+}
