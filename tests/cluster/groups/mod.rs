@@ -5,6 +5,7 @@ mod failover;
 mod history;
 mod moves;
 mod operations;
+mod partners;
 mod survival;
 mod targets;
 

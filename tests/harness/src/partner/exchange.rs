@@ -26,6 +26,9 @@ pub trait FlowNodes {
 
     /// Kills the node that runs the flows. Returns when the same or another one serves.
     fn kill_home_node(&mut self);
+
+    /// Waits until the nodes would survive a kill at once.
+    fn settle(&self) {}
 }
 
 impl FlowNodes for Server {
@@ -83,8 +86,8 @@ struct Exchange<'a> {
     delivery: String,
     /// Number of files that the partner has offered.
     offered: usize,
-    /// Uncertain jobs whose file had arrived, and those whose file had not.
-    uncertain: (usize, usize),
+    /// Files of uncertain jobs that had arrived, and those that had not.
+    uncertain: (BTreeSet<String>, BTreeSet<String>),
 }
 
 /// Exchanges files with a new server while the home node, the partner or both are killed.
@@ -111,6 +114,7 @@ pub fn exchange(nodes: &mut dyn FlowNodes, kind: PartnerKind, files: usize, kill
         // In these rounds an object store keeps the proof of each delivery.
         let keeps_files = kind == PartnerKind::Minio && round % 4 == 3;
         exchange.inbox.lock().unwrap().is_paused = keeps_files;
+        exchange.nodes.settle();
         let arrived = exchange.arrived();
         exchange.offer(batch);
         // Both flows are busy until the last files of the batch.
@@ -127,7 +131,7 @@ pub fn exchange(nodes: &mut dyn FlowNodes, kind: PartnerKind, files: usize, kill
     exchange.inbox.lock().unwrap().is_paused = false;
     exchange.offer(files - exchange.offered);
     exchange.check_end();
-    let (had_arrived, had_not) = exchange.uncertain;
+    let (had_arrived, had_not) = (exchange.uncertain.0.len(), exchange.uncertain.1.len());
     assert!(
         had_arrived + had_not <= kills * RUNNING_MAX_COUNT,
         "{:?}",
@@ -175,7 +179,7 @@ impl<'a> Exchange<'a> {
             fetch,
             delivery,
             offered: 0,
-            uncertain: (0, 0),
+            uncertain: Default::default(),
         }
     }
 
@@ -230,10 +234,10 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Sends a request without a body, and returns its status.
-    fn send(&self, method: &str, route: &str) -> u16 {
+    /// Sends a request without a body. It may fail during a failover, so callers repeat it.
+    fn send(&self, method: &str, route: &str) {
         let node = self.nodes.front();
-        node.request(&node.token, method, route, &[], b"").status
+        node.request(&node.token, method, route, &[], b"");
     }
 
     fn jobs(&self, flow: &str) -> Vec<Value> {
@@ -288,9 +292,11 @@ impl<'a> Exchange<'a> {
         drop(inbox);
         let route = format!("{}/jobs/{}", self.delivery, job["id"].as_str().unwrap());
         if has_arrived {
-            self.uncertain.0 += usize::from(self.send("DELETE", &route) < 300);
+            self.send("DELETE", &route);
+            self.uncertain.0.insert(name.to_owned());
         } else {
-            self.uncertain.1 += usize::from(self.send("POST", &format!("{route}/retry")) < 300);
+            self.send("POST", &format!("{route}/retry"));
+            self.uncertain.1.insert(name.to_owned());
         }
     }
 
@@ -313,6 +319,16 @@ impl<'a> Exchange<'a> {
             (self.offered, &Vec::new())
         );
         assert_eq!(self.names("in"), [""; 0], "temporary files are left");
+        // Another partner may get the port.
+        for flow in [&self.fetch, &self.delivery] {
+            poll(|| {
+                let node = self.nodes.front();
+                matches!(
+                    node.request(&node.token, "DELETE", flow, &[], b"").status,
+                    204 | 404
+                )
+            });
+        }
         // A job that was given up leaves its source.
         let (node, hub) = (self.nodes.front(), format!("/hub/{:?}/", self.partner.kind));
         poll(|| {
@@ -320,7 +336,7 @@ impl<'a> Exchange<'a> {
                 .iter()
                 .filter(|path| path.starts_with(&hub) && path.ends_with(".csv"))
                 .count()
-                == self.uncertain.0
+                == self.uncertain.0.len()
         });
     }
 }
