@@ -100,11 +100,11 @@ impl Delivery {
             .iter()
             .filter_map(|parcel| parcel.temporary.as_deref())
         {
-            // A server that forbids deletes keeps the file.
-            if let Err(error @ (PartnerError::Login(_) | PartnerError::Failed(_))) =
-                partner.remove(path).await
-            {
-                return Err(error.into());
+            match partner.remove(path).await {
+                Ok(()) | Err(PartnerError::Missing) => {}
+                // A server that forbids deletes keeps the file. One that is down must be asked again.
+                Err(PartnerError::NotDone(error)) if !error.is_target_wide => {}
+                Err(error) => return Err(error.into()),
             }
         }
         self.parcels.clear();
