@@ -135,7 +135,10 @@ pub(super) async fn write_backups(context: &LifecycleContext) -> Infallible {
 /// Returns the targets that have files or will get some, and may have a backup of all associations.
 async fn backup_targets(context: &LifecycleContext, registry: &Registry) -> BTreeSet<TargetKey> {
     let is_alone = registry.associations().len() == 1;
-    let users = registry.resources().filter(|resource| resource.enabled);
+    // The target of a flow belongs to a partner, who would process the backup.
+    let users = registry
+        .resources()
+        .filter(|resource| resource.enabled && resource.kind != ResourceKind::Flow);
     let used: BTreeSet<_> = users.flat_map(|resource| &resource.uses).collect();
     let operators = registry.resources_of(AssociationId::NIL, ResourceKind::Target);
     let own = registry
