@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_store::{Consumer, StoreError};
-use filegrid_targets::{OpenTarget, TargetError};
+use filegrid_targets::{OpenTarget, TargetError, TargetKind, TargetSettings};
 use filegrid_tree::{AssociationId, FileRow, RemoteContent, TreePath, View};
 use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
@@ -69,6 +69,11 @@ pub(super) fn sources_of(
 ) -> impl Iterator<Item = &Arc<Resource>> {
     let owners = [association, AssociationId::NIL].into_iter();
     let targets = owners.flat_map(|owner| registry.resources_of(owner, ResourceKind::Target));
+    // An FTP server has no objects. Its search would fail, and be repeated without end.
+    let targets = targets.filter(|target| {
+        let settings = serde_json::from_str::<TargetSettings>(&target.settings);
+        !settings.is_ok_and(|settings| matches!(settings.kind, TargetKind::Ftp(_)))
+    });
     registry
         .resources_of(association, ResourceKind::Mirror)
         .chain(targets)
