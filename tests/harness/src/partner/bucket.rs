@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequestBody;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::programs::{PASSWORD, USER};
 
@@ -18,9 +18,13 @@ pub(super) const BUCKET: &str = "files";
 pub(super) struct Bucket(pub(super) u16);
 
 fn encode(key: &str) -> String {
-    utf8_percent_encode(key, NON_ALPHANUMERIC)
-        .to_string()
-        .replace("%2F", "/")
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'/')
+        .remove(b'.')
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'~');
+    utf8_percent_encode(key, ENCODED).to_string()
 }
 
 impl Bucket {

@@ -319,6 +319,11 @@ impl<'a> Exchange<'a> {
             (self.offered, &Vec::new())
         );
         assert_eq!(self.names("in"), [""; 0], "temporary files are left");
+        assert_eq!(
+            self.names(".filegrid"),
+            [""; 0],
+            "the partner has got a cluster backup"
+        );
         // Another partner may get the port.
         for flow in [&self.fetch, &self.delivery] {
             poll(|| {
