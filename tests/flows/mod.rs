@@ -2,3 +2,5 @@
 
 mod flow;
 mod local;
+mod partners;
+mod remote;

@@ -7,7 +7,7 @@ use filegrid_tree::{AssociationId, TreePath};
 use uuid::Uuid;
 
 use super::settings::FlowSettings;
-use crate::mirrors::place_of_mirror;
+use crate::mirrors::{MirrorSettings, place_of_mirror};
 
 /// Directory that a flow reads or writes.
 enum Directory {
@@ -67,6 +67,29 @@ impl Reach {
             aside: done.chain(failed).collect::<Option<_>>()?,
             settings,
         })
+    }
+
+    fn all(registry: &Registry, association: AssociationId) -> impl Iterator<Item = Self> {
+        registry
+            .resources_of(association, ResourceKind::Flow)
+            .filter_map(move |flow| {
+                let settings = serde_json::from_str(&flow.settings).ok()?;
+                Self::new(
+                    registry,
+                    (association, flow.id),
+                    &TreePath::from_walk(&flow.root),
+                    settings,
+                )
+            })
+    }
+
+    /// Returns true if the flow reads or writes objects at a place.
+    fn touches(&self, place: &ObjectPlace) -> bool {
+        let place = Directory::Remote(place.clone());
+        [&self.from, &self.to]
+            .into_iter()
+            .chain(&self.aside)
+            .any(|directory| directory.overlaps(&place))
     }
 
     /// Returns true if the flow may take files in a directory or below it.
@@ -131,6 +154,20 @@ fn find_cycle<'r>(own: &Reach, others: &'r [Reach]) -> Option<&'r Reach> {
     None
 }
 
+/// Returns a flow that reads or writes the objects of a mirror with these settings.
+#[must_use]
+pub fn find_flow_at(
+    registry: &Registry,
+    association: AssociationId,
+    mirror: &MirrorSettings,
+) -> Option<Uuid> {
+    let target = registry.usable_resource(association, mirror.target)?;
+    let place = ObjectPlace::of_target(target, association)?.join(&mirror.prefix);
+    Reach::all(registry, association)
+        .find(|flow| flow.touches(&place))
+        .map(|flow| flow.id)
+}
+
 /// Refuses a flow that cannot work beside the other flows and the mirrors of its association.
 pub(super) fn check_conflicts(
     registry: &Registry,
@@ -147,17 +184,9 @@ pub(super) fn check_conflicts(
             "to: the flow would take its own results; choose a directory outside of from".to_owned(),
         );
     }
-    let flows = registry.resources_of(association, ResourceKind::Flow);
-    let others = flows.filter(|flow| flow.id != id).filter_map(|flow| {
-        let settings = serde_json::from_str(&flow.settings).ok()?;
-        Reach::new(
-            registry,
-            (association, flow.id),
-            &TreePath::from_walk(&flow.root),
-            settings,
-        )
-    });
-    let others: Vec<_> = others.collect();
+    let others: Vec<_> = Reach::all(registry, association)
+        .filter(|flow| flow.id != id)
+        .collect();
     if let Some(Reach { id, .. }) = find_cycle(&own, &others) {
         return refuse(format!(
             "to: the flow would feed itself through the flow {id}; choose another directory"
@@ -170,9 +199,7 @@ pub(super) fn check_conflicts(
         ));
     }
     for mirror in registry.resources_of(association, ResourceKind::Mirror) {
-        let place = place_of_mirror(registry, mirror, None).map(Directory::Remote);
-        let mut used = [&own.from, &own.to].into_iter().chain(&own.aside);
-        if place.is_some_and(|place| used.any(|directory| directory.overlaps(&place))) {
+        if place_of_mirror(registry, mirror, None).is_some_and(|place| own.touches(&place)) {
             let id = mirror.id;
             return refuse(format!(
                 "target: the mirror {id} keeps its objects at this place; choose another directory"

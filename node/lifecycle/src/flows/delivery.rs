@@ -102,7 +102,7 @@ impl Delivery {
         {
             match partner.remove(path).await {
                 Ok(()) | Err(PartnerError::Missing) => {}
-                // A server that forbids deletes keeps the file.
+                // A server that forbids deletes keeps the file. One that is down must be asked again.
                 Err(PartnerError::NotDone(error)) if !error.is_target_wide => {}
                 Err(error) => return Err(error.into()),
             }
