@@ -308,7 +308,7 @@ fn flows_that_cannot_work_are_refused() {
         (400, "from", json!({"to": {"path": "/b"}})),
         (400, "to.path", between("/a", "/../b")),
         (400, "donePath", own(json!({"after": "move"}))),
-        (400, "from.path", own(json!({"failedPath": "/a"}))),
+        (400, "from.path", own(json!({"failedPath": "/"}))),
         (400, "name", own(json!({"name": "../{name}"}))),
         (400, "match", own(json!({"match": "["}))),
         (400, "schedule", own(json!({"schedule": "often"}))),
@@ -408,4 +408,34 @@ fn more_files_than_jobs_are_each_taken_once_across_kills() {
         .map(|event| event["source"]["path"].to_string())
         .collect();
     assert_eq!(taken.len(), COUNT);
+}
+
+#[test]
+fn a_source_from_the_bin_is_not_taken_again() {
+    let server = Server::start();
+    set_limits(&server, None, &json!({"binDays": 30}));
+    Flow::create(
+        &server,
+        routing(json!({"after": "delete", "ifExists": "rename", "ordered": true})),
+    );
+    server.put("/in/payment.xml", b"1");
+    wait_for_events(&server, "flow.succeeded", 1);
+    let id = send(&server, "GET", "/bin", &Value::Null).json()["items"][0]["id"].take();
+    server.call(&format!("/bin/{}/restore", id.as_str().unwrap()), json!({}));
+    server.put("/in/next.xml", b"2");
+    wait_for_files(&server, &["/in/payment.xml", "/out/next.xml", "/out/payment.xml"]);
+}
+
+#[test]
+fn markers_and_moved_sources_replace_no_result() {
+    let server = Server::start();
+    let settings = json!({"to": {"path": "/out", "marker": ".ok"}, "after": "move", "donePath": "/out", "ordered": true});
+    let flow = Flow::create(&server, routing(settings));
+    server.put("/in/a.ok", b"content");
+    server.put("/in/a", b"");
+    assert_eq!(
+        flow.wait_for_job(&server, "failed")["reason"],
+        "the marker would replace the file /out/a.ok"
+    );
+    assert_eq!(files(&server), ["/out/a (1).ok", "/out/a.ok", "/out/a.ok.ok"]);
 }

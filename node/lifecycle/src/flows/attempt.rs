@@ -16,7 +16,7 @@ use filegrid_tree::{FileRow, TreePath};
 use futures::TryStreamExt as _;
 use uuid::Uuid;
 
-use super::content::LocalContent;
+use super::content::{LocalContent, stream_of};
 use super::delivery::{Courier, Delivery, Outgoing};
 use super::failure::Interruption;
 use super::flow::Flow;
@@ -214,7 +214,13 @@ impl<'a> Attempt<'a> {
             source = self.local_facts(row);
         }
         change.changes.event = self.stored.success_event(&source, &change.results);
-        let is_removed = row.is_some() && self.flow.plan.settings.after != SourceFate::Keep;
+        let is_removed = row.is_some()
+            && match self.flow.plan.settings.after {
+                SourceFate::Keep => false,
+                // Who restores a payment from the bin does not mean to send it again.
+                SourceFate::Delete => self.flow.bin_days() == 0,
+                SourceFate::Move => true,
+            };
         self.stored
             .commit(
                 change.changes,
@@ -293,11 +299,10 @@ impl<'a> Attempt<'a> {
             }
         }
         self.step = "after";
-        if !keeps {
-            source.apply_fate(&self.stored.job).await?;
-        }
+        // A file that the server does not show now may be in its next listing.
+        let is_removed = !keeps && source.apply_fate(&self.stored.job).await?;
         self.stored
-            .save(Vec::new(), if keeps { Next::Taken } else { Next::Removed })
+            .save(Vec::new(), if is_removed { Next::Removed } else { Next::Taken })
             .await
     }
 
@@ -373,7 +378,10 @@ impl<'a> Attempt<'a> {
             return Ok(());
         }
         let row = self.local_source().await?;
-        let results = self.apply_steps(self.local_content(&row)).await?;
+        let source = self.local_content(&row);
+        // An archived source may be out of reach. That must show before the partner has an empty file.
+        stream_of(Arc::clone(&source)).try_next().await?;
+        let results = self.apply_steps(source).await?;
         let outgoing = |(path, content)| (remote_path(&path).to_owned(), content);
         let results: Vec<Outgoing> = results.into_iter().map(outgoing).collect();
         courier.send(delivery, &mut self.stored, &results).await

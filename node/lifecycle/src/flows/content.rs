@@ -155,5 +155,5 @@ pub(super) fn exactly(bytes: ByteStream, size: u64) -> ByteStream {
 }
 
 fn failed(text: String) -> PartnerError {
-    PartnerError::Failed(TargetError::of_request(text))
+    PartnerError::NotDone(TargetError::of_request(text))
 }

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::content::stream_of;
-use super::failure::{Interruption, taken};
+use super::failure::{Interruption, marker_taken, taken};
 use super::job::{FileFacts, JobId, ResultList};
 use super::names::free_path;
 use super::settings::IfExists;
@@ -46,6 +46,8 @@ pub(super) struct Delivery {
     parcels: VecDeque<Parcel>,
     /// True if the parcels may have got their final names.
     has_intent: bool,
+    /// True if the last rename has failed and left its file. If that is missing later, someone may have deleted it.
+    is_refused: bool,
     /// Final path of the last delivered result.
     last_path: String,
     /// True if a person wants the round to be repeated unless its outcome can be proved.
@@ -73,7 +75,7 @@ impl Delivery {
 
     /// Returns true if the partner may have files that are not counted as delivered.
     pub(super) fn has_intent(&self) -> bool {
-        self.has_intent
+        self.has_intent && !self.is_refused
     }
 
     /// Returns true if the partner has a result, or may have one.
@@ -195,10 +197,30 @@ impl Courier<'_> {
         state: &mut Delivery,
         journal: &mut impl DeliveryJournal,
     ) -> Result<(), Interruption> {
+        if state.has_intent && state.is_refused {
+            for Parcel { path, temporary, .. } in state.parcels.clone() {
+                if state.has_intent
+                    && find(self.partner, &temporary.unwrap_or_default())
+                        .await?
+                        .is_none()
+                {
+                    state.doubt(format!(
+                        "the temporary file for /{path} has vanished after its rename had failed"
+                    ))?;
+                }
+            }
+            state.is_refused = false;
+            journal.save(state).await?;
+        }
+        state.is_refused = false;
         while let Some(parcel) = state.parcels.front().filter(|_| state.has_intent).cloned() {
             let is_delivered = match &parcel.temporary {
                 Some(temporary) if find(self.partner, temporary).await?.is_some() => {
-                    self.rename_first(state, journal).await??;
+                    let renamed = self.rename_first(state, journal).await;
+                    if !matches!(renamed, Ok(Ok(()))) {
+                        self.note_refusal(state).await;
+                    }
+                    renamed??;
                     true
                 }
                 // A server whose storage is not mounted shows no file either.
@@ -215,6 +237,12 @@ impl Courier<'_> {
                 state.advance();
             } else {
                 let path = parcel.path;
+                let is_own =
+                    parcel.temporary.is_none() && !parcel.may_replace && !self.partner.is_object_store();
+                if state.may_repeat && is_own && find(self.partner, &path).await?.is_some() {
+                    // The part that has arrived would be in the way.
+                    self.partner.remove(&path).await?;
+                }
                 state.doubt(format!(
                     "the delivery of /{path} got no reply, and the server does not show its outcome"
                 ))?;
@@ -275,6 +303,12 @@ impl Courier<'_> {
             Some((wanted, _)) => self.choose_path(wanted, &state.parcels).await?,
             None => format!("{before}{}", self.marker.unwrap_or_default()),
         };
+        if result.is_none() {
+            let is_in_round = state.parcels.iter().any(|parcel| parcel.path == path);
+            if is_in_round || find(self.partner, &path).await?.is_some_and(|file| file.size > 0) {
+                return Err(marker_taken(&format!("/{path}")));
+            }
+        }
         if state.parcels.is_empty() || parent_of(before) != parent_of(&path) {
             self.partner.create_directories(parent_of(&path)).await?;
         }
@@ -332,7 +366,7 @@ impl Courier<'_> {
     ) -> Result<(), Interruption> {
         let _lock = self.locks.lock(result.map_or("", |(wanted, _)| wanted)).await;
         let mut parcel = self.pack(state, result).await?;
-        if parcel.may_replace {
+        if result.is_some() && parcel.may_replace {
             // A server that is down must fail before the intent. Other names were looked up already.
             find(self.partner, &parcel.path).await?;
         }
@@ -393,7 +427,10 @@ impl Courier<'_> {
             let path = parcel.path.clone();
             match self.rename_first(state, journal).await {
                 Ok(Ok(())) => state.advance(),
-                Ok(Err(error @ PartnerError::Failed(_))) => return Err(error.into()),
+                Ok(Err(error @ PartnerError::Failed(_))) => {
+                    self.note_refusal(state).await;
+                    return Err(error.into());
+                }
                 Ok(Err(PartnerError::Missing)) => {
                     let reason = format!("someone has taken the temporary file for /{path} from the server");
                     prepared = Err(Interruption::Uncertain(reason));
@@ -405,6 +442,15 @@ impl Courier<'_> {
         // No rename is under way, so a temporary file that is missing later proves nothing.
         state.has_intent = false;
         prepared
+    }
+
+    /// Notes if the server shows the temporary file whose rename has just failed.
+    async fn note_refusal(&self, state: &mut Delivery) {
+        let temporary = state
+            .parcels
+            .front()
+            .and_then(|parcel| parcel.temporary.as_deref());
+        state.is_refused = self.partner.stat(temporary.unwrap_or_default()).await.is_ok();
     }
 
     /// Renames the first parcel. The outer error is one before the request.

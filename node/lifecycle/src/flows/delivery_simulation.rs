@@ -260,3 +260,34 @@ fn no_pair_of_faults_loses_a_file_or_delivers_it_twice() {
         }
     }
 }
+
+#[test]
+fn a_temporary_file_that_vanishes_after_a_failed_rename_is_not_delivered() {
+    let setup = Setup {
+        is_object_store: false,
+        has_temporary_names: true,
+        if_exists: IfExists::Fail,
+        takes_arrivals: true,
+    };
+    for stage in 1..=check(setup, &[]) {
+        let faults = [(stage, Fault::LostRequest)].into();
+        let site = Site(
+            setup,
+            Mutex::new(World {
+                faults,
+                ..World::default()
+            }),
+        );
+        let _ = attempt(&site, 0).now_or_never();
+        site.1.lock().files.clear();
+        let ended = attempt(&site, 1).now_or_never().unwrap();
+        let arrivals = site.1.lock().arrivals.len();
+        assert!(
+            matches!(
+                (&ended, arrivals),
+                (Ok(()), 4) | (Err(Interruption::Uncertain(_)), ..4)
+            ),
+            "{stage}: {ended:?}"
+        );
+    }
+}

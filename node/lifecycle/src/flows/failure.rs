@@ -104,3 +104,8 @@ impl From<Interruption> for Error {
 pub(super) fn taken(path: &str) -> Interruption {
     Interruption::Permanent(format!("{path} exists already, and ifExists is \"fail\""))
 }
+
+/// Returns the interruption for a marker that would replace a file with content.
+pub(super) fn marker_taken(path: &str) -> Interruption {
+    Interruption::Permanent(format!("the marker would replace the file {path}"))
+}

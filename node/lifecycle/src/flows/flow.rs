@@ -69,6 +69,20 @@ impl<'a> Flow<'a> {
         )
     }
 
+    /// Returns the days for which the bin keeps a deleted source.
+    pub(super) fn bin_days(&self) -> i64 {
+        let limits = self
+            .context
+            .registrar
+            .registry()
+            .user_limits(self.key.association, None);
+        if self.plan.is_fetching() {
+            0
+        } else {
+            limits.bin.days.into()
+        }
+    }
+
     pub(super) fn entry(&self, view: &dyn View, path: &TreePath) -> Result<Option<Row>, TreeError> {
         lookup(view, self.key.association, path)
     }

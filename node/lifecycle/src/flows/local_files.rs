@@ -12,7 +12,7 @@ use filegrid_tree::{
 use futures::TryStreamExt as _;
 
 use super::content::stream_of;
-use super::failure::{Interruption, taken};
+use super::failure::{Interruption, marker_taken, taken};
 use super::flow::Flow;
 use super::job::{FileFacts, ResultList};
 use super::names::free_path;
@@ -107,6 +107,9 @@ impl<'a> LocalChange<'a> {
                 )));
             }
             (IfExists::Fail, Some(_)) => return Err(taken(&plan.shown(&wanted, true))),
+            _ if !self.filled.insert(wanted.to_string()) => {
+                return Err(marker_taken(&plan.shown(&wanted, true)));
+            }
             (IfExists::Fail | IfExists::Replace, replaced) => {
                 self.add_file(&wanted, replaced.as_ref(), payload);
                 wanted
@@ -122,6 +125,14 @@ impl<'a> LocalChange<'a> {
             let path = TreePath::parse(&format!("{path}{marker}"));
             let path =
                 path.map_err(|error| Interruption::Permanent(format!("cannot name the marker: {error}")))?;
+            let replaced = self.flow.entry(view, &path)?;
+            let has_content = matches!(&replaced, Some(Row::File(file)) if file.size > 0);
+            if has_content || !self.filled.insert(path.to_string()) {
+                return Err(marker_taken(&plan.shown(&path, true)));
+            }
+            self.changes
+                .conditions
+                .push(Condition::unchanged(path.clone(), replaced.as_ref()));
             let empty = FileContent {
                 extents: Vec::new(),
                 size: 0,

@@ -122,8 +122,11 @@ impl FlowPlan {
             filter: EventFilter::matching(&TreePath::root(), &settings.r#match, settings.exclude.as_deref())?,
             settings,
         };
-        if plan.beside_sources().any(|directory| *directory == plan.from) {
-            return Err(refusal("from.path", "must differ from donePath and failedPath"));
+        if plan
+            .beside_sources()
+            .any(|directory| plan.from.starts_with(directory))
+        {
+            return Err(refusal("from.path", "must be outside of donePath and failedPath"));
         }
         Ok(plan)
     }

@@ -43,20 +43,21 @@ impl RemoteSource<'_> {
         Ok(exactly(self.partner.read(remote_path(&self.path)).await?, size))
     }
 
-    /// Deletes or moves the file and its marker, each only if it is unchanged.
-    pub(super) async fn apply_fate(&self, job: &FlowJob) -> Result<(), Interruption> {
+    /// Deletes or moves the file and its marker, each only if it is unchanged. Returns true if that hit the file.
+    pub(super) async fn apply_fate(&self, job: &FlowJob) -> Result<bool, Interruption> {
         // The marker goes first: the partner may write the next file as soon as this one is gone.
-        let marker = self.flow.plan.marker_of(&self.path).zip(job.marker);
-        for (path, id) in marker.into_iter().chain([(self.path.clone(), self.id)]) {
-            if self.has_identity(&path, id).await? {
-                match self.remove_or_move(&path).await {
-                    Ok(()) => {}
-                    Err(PartnerError::Missing) if !self.has_identity(&path, id).await? => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
+        if let Some((path, id)) = self.flow.plan.marker_of(&self.path).zip(job.marker) {
+            self.take_away(&path, id).await?;
         }
-        Ok(())
+        self.take_away(&self.path, self.id).await
+    }
+
+    async fn take_away(&self, path: &TreePath, id: JobId) -> Result<bool, Interruption> {
+        let is_unchanged = self.has_identity(path, id).await?;
+        if is_unchanged {
+            self.remove_or_move(path).await?;
+        }
+        Ok(is_unchanged)
     }
 
     async fn remove_or_move(&self, path: &TreePath) -> Result<(), PartnerError> {

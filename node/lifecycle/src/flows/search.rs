@@ -4,6 +4,7 @@ use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
+use filegrid_common::calendar::DAY_MS;
 use filegrid_jobs::TimeSlice;
 use filegrid_store::StoreError;
 use filegrid_targets::PartnerFile;
@@ -123,6 +124,11 @@ impl Search<'_> {
                             .map(|(below, version)| (below.to_owned(), version)),
                     );
                     count += 1;
+                    if row.is_dir() && !flow.plan.searches(&TreePath::from_walk(path)) {
+                        // Continues after the last name that the directory can have.
+                        after = Some(TreePath::from_walk(&format!("{path}/{}", char::MAX)));
+                        return ControlFlow::Break(());
+                    }
                     if count < STEP_COUNT {
                         return ControlFlow::Continue(());
                     }
@@ -223,6 +229,7 @@ impl Search<'_> {
     /// Notes which taken files are absent, and forgets those that were for long.
     async fn forget_absent(&self, present: &[u64]) -> Result<(), StoreError> {
         let (flow, now_ms) = (self.flow, clock::now_ms());
+        let keep_ms = FORGET_AFTER_MS + flow.bin_days() * DAY_MS;
         let (first, end) = rows_of(flow.key, TAKEN_ROW);
         let mut next = Some(first);
         while let Some(from) = next.take() {
@@ -239,7 +246,7 @@ impl Search<'_> {
                     (true, 0) => return ControlFlow::Continue(()),
                     (true, _) => Some(0),
                     (false, 0) => Some(now_ms),
-                    (false, since) if now_ms - since < FORGET_AFTER_MS => return ControlFlow::Continue(()),
+                    (false, since) if now_ms - since < keep_ms => return ControlFlow::Continue(()),
                     (false, _) => None,
                 };
                 rows.push((key.to_vec(), since.map(|since| since.to_le_bytes().to_vec())));
