@@ -2,7 +2,7 @@
 
 use filegrid_harness::ftp::{self, Ftp, PASSWORD};
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::{Response, Server, poll};
+use filegrid_harness::{Response, Server, poll, until};
 use serde_json::{Value, json};
 
 const PATH: &str = "/configurations/main";
@@ -459,4 +459,70 @@ fn parallel_requests_create_each_object_once() {
     for list in ["/webhooks", "/targets", "/expectations"] {
         assert_eq!(get(&server, list)["items"].as_array().unwrap().len(), 1, "{list}");
     }
+}
+
+#[test]
+fn flows_name_their_keys_and_are_checked_against_each_other() {
+    let server = server();
+    let flow = |from: &str, to: &str| json!({"from": {"path": from}, "to": {"path": to}, "after": "delete"});
+    let mut document = json!({"flows": {"a": flow("/a", "/b"), "b": flow("/b", "/a")}});
+    let cycle = put(&server, "", &document);
+    assert_eq!(faults(&cycle, 409), ["/flows/a/to", "/flows/b/to"]);
+    assert!(cycle.text().contains("through the flow b"), "{}", cycle.text());
+    document["flows"]["b"] = flow("/b", "/c");
+    document["flows"]["a"]["steps"] = json!([{"kind": "encrypt", "keys": ["own"], "signer": "own"}]);
+    document["flows"]["b"]["steps"] = json!([{"kind": "decrypt", "keys": ["own"], "signers": ["own"]}]);
+    let unknown = [
+        "a/steps/0/keys/0",
+        "a/steps/0/signer",
+        "b/steps/0/keys/0",
+        "b/steps/0/signers/0",
+    ];
+    assert_eq!(
+        faults(&put(&server, "", &document), 400),
+        unknown.map(|place| format!("/flows/{place}"))
+    );
+    document["keys"] = json!({"own": {"generate": "curve25519"}});
+    ok(put(&server, "", &document));
+    server.put("/a/f", b"content");
+    assert_eq!(until(200, || server.get("/c/f")).text(), "content");
+    let present = get(&server, PATH);
+    assert_eq!(present["flows"]["b"]["steps"][0]["signers"], json!(["own"]));
+    for same in [&document, &present, &document] {
+        assert_eq!(changes(put(&server, "", same)), [""; 0]);
+    }
+    document["keys"]["own"] = json!({"armored": present["keys"]["own"]["publicKey"]});
+    assert!(
+        [400, 409].contains(&put(&server, "", &document).status),
+        "the secret part was lost"
+    );
+    assert_eq!(get(&server, PATH), present);
+
+    // With one request for each flow, the first would close a cycle. The key goes after its last use.
+    let reversed = json!({"flows": {"a": flow("/b", "/a"), "b": flow("/c", "/b")}});
+    let expected = [
+        "changed flows/a from steps to",
+        "changed flows/b from steps to",
+        "deleted keys/own",
+    ];
+    assert_eq!(changes(put(&server, "?prune=true", &reversed)), expected);
+    assert_eq!(until(200, || server.get("/a/f")).text(), "content");
+}
+
+#[test]
+fn the_secret_of_a_flow_is_shown_once() {
+    let server = server();
+    let flow = |from: &str| json!({"from": {"path": from}, "to": {"path": "/out"}});
+    let applied = ok(put(&server, "", &json!({"flows": {"a": flow("/a")}})));
+    let created = server.json(&server.token, "/flows", &flow("/b")).json();
+    for secret in [&applied["created"][0]["secrets"]["secret"], &created["secret"]] {
+        assert!(secret.as_str().unwrap().starts_with("whsec_"));
+    }
+    assert!(
+        !get(&server, "/flows").to_string().contains("whsec_")
+            && !get(&server, PATH).to_string().contains("whsec_")
+    );
+    let mut own = flow("/c");
+    own["secret"] = "whsec_c2hvcnQ=".into();
+    server.json(&server.token, "/flows", &own).is_problem(400);
 }

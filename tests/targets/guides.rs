@@ -1,8 +1,10 @@
 //! Runs the commands of the guides for whole use cases.
 
-use filegrid_harness::Server;
+use std::net::TcpListener;
+
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::scripts::{examples, run_on};
+use filegrid_harness::{Server, built_programs};
 use serde_json::Value;
 
 use crate::targets::servers::TargetServer;
@@ -15,6 +17,12 @@ fn run(guide: &str, events: usize) -> Vec<Value> {
         ("target_networks", "127.0.0.1"),
     ];
     let server = Server::start_with(&networks);
+    // The port is free again when the listener is dropped.
+    let bank_port = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port();
     let replaced = [
         ("127.0.0.1:2121", format!("127.0.0.1:{}", server.port_of("ftp"))),
         // The host key stays out of the files of whoever runs the test.
@@ -24,6 +32,12 @@ fn run(guide: &str, events: usize) -> Vec<Value> {
         ),
         ("https://s3.example.com", s3.url()),
         ("https://erp.example.com/invoices", receiver.url()),
+        ("-p 2200", format!("-p {bank_port}")),
+        ("port = 2200", format!("port = {bank_port}")),
+        (
+            "filegridctl ",
+            format!("{}/filegridctl ", built_programs::directory().display()),
+        ),
     ];
     run_on(&server, &examples(&format!("../guides/{guide}")), &replaced);
     receiver.accepted(events)
@@ -36,10 +50,18 @@ fn cameras_deliver_recordings() {
 }
 
 #[test]
-#[ignore = "needs curl, scp, ssh-keygen"]
-fn partners_deliver_invoices_to_the_erp() {
-    for event in run("erp-and-accounting.md", 1) {
-        assert_eq!(event["subject"], "/partners/acme/invoice.pdf");
+#[ignore = "needs curl, python3, scp, ssh-keygen, sshd, gpg"]
+fn the_erp_exchanges_files_with_partners_and_a_bank() {
+    // Only an OpenSSH server of root needs it.
+    let _ = std::fs::create_dir("/run/sshd");
+    let events = run("erp-and-accounting.md", 2);
+    let mut paths: Vec<_> = events
+        .iter()
+        .map(|event| event["subject"].as_str().unwrap())
+        .collect();
+    paths.sort_unstable();
+    assert_eq!(paths, ["/partners/acme/invoice.pdf", "/statements/statement.xml"]);
+    for event in &events {
         let has = |name: &str| event["data"][name].is_string();
         assert!(has("checksum") && has("url"), "{event}");
     }

@@ -18,7 +18,7 @@ use filegrid_common::threads;
 use super::limits::{
     RESEAL_BATCH_MAX_BYTES, SEALED_URL_LIFETIME_MS, SECRETS_KEY_SWITCH_MS, SECRETS_KEY_WATCH_INTERVAL,
 };
-use super::secret_box::{IdKey, SecretBox, context_of, key_id_of};
+use super::secret_box::{IdKey, SecretBox, context_of, key_id_of, secret_mark};
 use super::{RegistryCache, RegistryWriter};
 
 /// Kind of the IDs that URLs of share links have in encrypted form.
@@ -180,6 +180,7 @@ pub async fn reseal_batch(registrar: &RegistryWriter) -> Result<bool, Error> {
     let (mut texts, mut bytes) = (Vec::new(), 0);
     for (row, old) in registry.sealed_texts() {
         if let Some(new) = secrets.resealed(|| context_of(&row), old) {
+            let new = format!("{new}.{:08x}", secret_mark(old));
             bytes += old.len() + new.len();
             let old = old.to_owned();
             texts.push(ResealedText { row, old, new });

@@ -76,7 +76,7 @@ pub use self::registry_file::has_registry;
 pub use self::registry_file::read_data;
 pub use self::registry_inbox::{InboxEntry, RequestState, request_change, waiting as waiting_changes};
 pub use self::registry_writer::{RegistryBackend, RegistryWriter};
-pub use self::secret_box::{SecretBox, configuration_context, resource_context};
+pub use self::secret_box::{SecretBox, configuration_context, resource_context, secret_mark};
 pub use self::signed_link::{LINK_PATH, LinkId, LinkMethod, SHARE_PATH, SignedLink, missing_link};
 pub use self::signing_keys::check_signing;
 pub use self::user_limits::{BinSettings, UserLimits};

@@ -7,11 +7,13 @@
 //!
 //! ```text
 //! v1.KEY.BYTES
+//! v1.KEY.BYTES.MARK
 //! ```
 //!
 //! `KEY` identifies the key: the first 4 bytes of its SHA-256 in hexadecimal. `BYTES` is Base64url of the nonce (12),
 //! the encrypted secret and the tag (16) of AES-256-GCM. The associated data is the context, which names the object
-//! that the secret belongs to, so a secret cannot be moved to another object.
+//! that the secret belongs to, so a secret cannot be moved to another object. `MARK` is the [`secret_mark`] in
+//! hexadecimal, in a text that a new key has sealed again.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
@@ -186,6 +188,7 @@ impl SecretBox {
         let damaged = || format!("cannot unseal {context}: it is damaged, or belongs to another object");
         let (id, text) = split(sealed).ok_or_else(damaged)?;
         let key = self.find(id).ok_or_else(|| self.missing_key(context, id))?;
+        let text = text.split_once('.').map_or(text, |(bytes, _mark)| bytes);
         let mut bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
         let (nonce, secret) = bytes.split_at_mut_checked(NONCE_LEN).ok_or_else(damaged)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| damaged())?;
@@ -381,6 +384,15 @@ pub(super) fn context_of(row: &RowKey) -> String {
 #[must_use]
 pub fn configuration_context(association: AssociationId, name: &str) -> String {
     format!("configuration/{association}/{name}")
+}
+
+/// Returns a number that changes with each new secret, but not when the secrets key is replaced.
+///
+/// It is the CRC32 of the first text that the secret has had.
+#[must_use]
+pub fn secret_mark(sealed: &str) -> u32 {
+    let kept = split(sealed).and_then(|(_, text)| u32::from_str_radix(text.split_once('.')?.1, 16).ok());
+    kept.unwrap_or_else(|| crc32fast::hash(sealed.as_bytes()))
 }
 
 /// Returns the ID of the key that has sealed a text; `None` if it is not sealed.

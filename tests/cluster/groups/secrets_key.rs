@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use super::Cluster;
 
 const CONFIGURATION: &str = "/configurations/main";
+/// Header field with the password `open sesame`.
+const PASSWORD: (&str, &str) = ("Authorization", "Basic Om9wZW4gc2VzYW1l");
 
 fn admin(cluster: &Cluster, method: &str, path: &str) -> Response {
     let token = cluster.nodes[0].operator_token();
@@ -49,8 +51,7 @@ fn create(node: &Server, route: &str, body: &Value) -> Value {
 }
 
 fn open(node: &Server, link: &Value) -> Response {
-    // The password is `open sesame`.
-    let password = [("Authorization", "Basic Om9wZW4gc2VzYW1l")];
+    let password = [PASSWORD];
     let path = link["url"].as_str().unwrap().replace("http://localhost", "");
     node.request(
         "",
@@ -75,6 +76,23 @@ fn share(node: &Server) -> Value {
         "/shares",
         &json!({"paths": ["/f"], "password": "open sesame"}),
     )
+}
+
+/// Returns the URL of an unfinished upload by a share link, which ends if the link gets a new password.
+fn begin_upload_by_share(node: &Server) -> String {
+    let link = json!({"access": "upload", "paths": ["/in"], "password": "open sesame"});
+    let path = create(node, "/shares", &link)["url"]
+        .as_str()
+        .unwrap()
+        .replace("http://localhost", "");
+    let name = tus::pair("filename", "by-share");
+    let fields = [
+        PASSWORD,
+        ("Tus-Resumable", "1.0.0"),
+        ("Upload-Length", "2"),
+        ("Upload-Metadata", &name),
+    ];
+    tus::url_of(&node.request("", "POST", &path, &fields, b""))
 }
 
 /// Uses everything that depends on the key at both nodes, until it is stopped.
@@ -113,6 +131,11 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     until(200, || node.upload(&[("f", "f", b"content")], None));
     let document = json!({
         "accounts": {"anna": {"accessRights": "RO", "chroot": "/", "password": "a long password"}},
+        "keys": {"own": {"generate": "curve25519"}},
+        "flows": {"sign": {
+            "from": {"path": "/plain"}, "to": {"path": "/signed"},
+            "steps": [{"kind": "encrypt", "keys": ["own"], "signer": "own"}],
+        }},
         "webhooks": {"erp": {"url": receiver.url(), "types": ["file.created"]}},
     });
     let document = document.to_string();
@@ -120,6 +143,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
         .request(&node.token, "PUT", CONFIGURATION, &[], document.as_bytes())
         .json();
     let (shared, signed, upload) = (share(node), signed_link(node), tus::create(node, "resumed", 2));
+    let shared_upload = begin_upload_by_share(node);
     let old = keys(&cluster)[0]["id"].as_str().unwrap().to_owned();
     let (old_text, new_text) = (
         std::fs::read_to_string(cluster.member.secrets_key()).unwrap(),
@@ -154,6 +178,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
         "{replaced}"
     );
     assert_eq!(tus::append(node, &upload, 0, b"12").status, 204);
+    assert_eq!(tus::append(node, &shared_upload, 0, b"12").status, 204);
     let later = signed_link(node);
 
     write_keys(&cluster, &new_text);
@@ -183,6 +208,8 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     );
     assert_eq!(again.json()["changed"], json!([]));
     until(200, || node.upload(&[("f", "last", b"1")], None));
+    node.put("/plain/a", b"1");
+    until(200, || node.get("/signed/a.pgp"));
     let last = receiver.wait(|all| all.iter().find(|one| one.event()["subject"] == "/last").cloned());
     assert!(last.is_signed_with(applied["created"][1]["secrets"]["secret"].as_str().unwrap()));
 }

@@ -58,17 +58,17 @@ impl Faults {
 
     /// Notes an error of the object at `pointer`, at the field that it names.
     pub(super) fn push_in(&mut self, pointer: &str, fields: &Fields, error: Error) {
-        match error {
-            Error::BadRequest(text) => {
-                let (path, detail) = locate(&text, fields);
-                let path: Vec<_> = path.iter().map(String::as_str).collect();
-                self.push(
-                    format!("{pointer}{}", pointer_to(&path)),
-                    Error::BadRequest(detail.to_owned()),
-                );
-            }
-            other => self.push(pointer.to_owned(), other),
-        }
+        let (text, variant): (_, fn(String) -> Error) = match error {
+            Error::BadRequest(text) => (text, Error::BadRequest),
+            Error::Conflict(text) => (text, Error::Conflict),
+            other => return self.push(pointer.to_owned(), other),
+        };
+        let (path, detail) = locate(&text, fields);
+        let path: Vec<_> = path.iter().map(String::as_str).collect();
+        self.push(
+            format!("{pointer}{}", pointer_to(&path)),
+            variant(detail.to_owned()),
+        );
     }
 
     /// Returns true if further checks are pointless.

@@ -12,10 +12,11 @@ use filegrid_lifecycle::flows::{FlowCredentials, FlowDecision, FlowJobState, Flo
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::json::settings_of;
+use super::json::{Fields, settings_of, write_fields};
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::request::pages::PageRequest;
 use crate::router::{GET, Route, RouteRules};
+use crate::webhooks::{check_secret, generate_secret};
 use crate::{Api, Engines, internal, require_all};
 
 impl ResourceSettings for FlowSettings {
@@ -26,6 +27,18 @@ impl ResourceSettings for FlowSettings {
     const SCOPE: Scope = Scope::FlowManage;
     const IS_JOB: bool = true;
     const OPERATOR: OperatorRole = OperatorRole::Observer;
+    const REFERENCES: &'static [(&'static str, ResourceKind)] = &[
+        ("/from/target", ResourceKind::Target),
+        ("/to/target", ResourceKind::Target),
+        ("/steps/*/keys/*", ResourceKind::Key),
+        ("/steps/*/signers/*", ResourceKind::Key),
+        ("/steps/*/signer", ResourceKind::Key),
+    ];
+
+    fn generate_credentials() -> Result<Fields, Error> {
+        let secret = Some(generate_secret()?.0);
+        write_fields(&FlowCredentials { secret })
+    }
 
     fn actions(rules: RouteRules) -> Vec<Route<Api>> {
         let decides = |method, path, decision| {
@@ -69,6 +82,11 @@ impl ResourceSettings for FlowSettings {
     }
 
     fn check(&self, context: &SettingsContext<'_, FlowCredentials>) -> Result<(), Error> {
+        context
+            .credentials
+            .secret
+            .as_deref()
+            .map_or(Ok(()), check_secret)?;
         check_flow(
             context.registry,
             (context.association, context.id),

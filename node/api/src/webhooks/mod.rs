@@ -39,6 +39,8 @@ pub(crate) use self::section::WebhookSection;
 
 /// Length of a signing secret in bytes. Standard Webhooks requires 24 to 64.
 const SECRET_BYTES: usize = 32;
+/// Start of the text of a signing secret.
+const SECRET_PREFIX: &str = "whsec_";
 
 /// Query parameters of a list of deliveries.
 const DELIVERY_QUERY: &[&str] = &["state", "cursor"];
@@ -295,16 +297,35 @@ impl Api {
 
     /// Creates a signing secret: the text for the receiver, and the encrypted form for the registry.
     fn new_secret(&self, id: Uuid) -> Result<(String, WebhookSecret), Error> {
-        let mut secret = [0; SECRET_BYTES];
-        rand::fill(&mut secret).map_err(|_| {
-            Error::Internal("cannot create a webhook secret: the system returned no random bytes".to_owned())
-        })?;
+        let (text, secret) = generate_secret()?;
         let sealed = WebhookSecret {
             sealed: self.secrets.seal(&secret_context(id), &secret)?,
             expires_at: None,
         };
-        Ok((format!("whsec_{}", STANDARD.encode(secret)), sealed))
+        Ok((text, sealed))
     }
+}
+
+/// Creates a signing secret, and returns its text and its bytes.
+pub(crate) fn generate_secret() -> Result<(String, [u8; SECRET_BYTES]), Error> {
+    let mut secret = [0; SECRET_BYTES];
+    rand::fill(&mut secret).map_err(|_| {
+        Error::Internal("cannot create a webhook secret: the system returned no random bytes".to_owned())
+    })?;
+    Ok((format!("{SECRET_PREFIX}{}", STANDARD.encode(secret)), secret))
+}
+
+/// Refuses a signing secret of a client that Standard Webhooks does not allow.
+pub(crate) fn check_secret(text: &str) -> Result<(), Error> {
+    let bytes = text
+        .strip_prefix(SECRET_PREFIX)
+        .and_then(|text| STANDARD.decode(text).ok());
+    if bytes.is_some_and(|bytes| (24..=64).contains(&bytes.len())) {
+        return Ok(());
+    }
+    Err(Error::BadRequest(format!(
+        "secret: expected {SECRET_PREFIX} and 24 to 64 bytes in Base64"
+    )))
 }
 
 /// Returns the page of a webhook's deliveries that a request selects.

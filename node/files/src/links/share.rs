@@ -137,7 +137,7 @@ impl OpenShare {
     }
 
     fn password_mark(&self) -> u32 {
-        crc32fast::hash(self.resource.sealed.as_bytes())
+        filegrid_auth::secret_mark(&self.resource.sealed)
     }
 
     /// Refuses work that has begun with another password or other entries, or before a later end.
