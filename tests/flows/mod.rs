@@ -2,3 +2,4 @@
 
 mod flow;
 mod local;
+mod steps;

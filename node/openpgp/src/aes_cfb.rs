@@ -1,7 +1,7 @@
 //! Decrypts SEIPD packets of version 1 with AES (RFC 9580, section 5.13.1), which nearly all programs write.
 //!
 //! `pgp` decrypts one block after the other, which is slower than GnuPG. But in CFB mode the key stream is the
-//! encryption of the ciphertext, shifted by one block. So one call in ECB mode yields it for a whole buffer, and the
+//! encryption of the ciphertext, shifted by one block. So one call yields it for a whole buffer, and the
 //! processor works on several blocks at a time.
 //!
 //! # Layout
@@ -11,7 +11,9 @@
 use std::io::{self, BufRead, Read};
 use std::ops::Range;
 
-use aws_lc_rs::cipher::{AES_128, AES_192, AES_256, EncryptingKey, UnboundCipherKey};
+use aes::cipher::consts::U16;
+use aes::cipher::{BlockCipherEncrypt, KeyInit};
+use aes::{Aes128Enc, Aes192Enc, Aes256Enc, Block};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use pgp::composed::PlainSessionKey;
@@ -26,24 +28,32 @@ const TRAILER_BYTES: usize = TRAILER_HEADER.len() + 20;
 /// Bytes that are decrypted at a time: whole blocks, which fit into the cache of a core.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// Encrypts blocks in place, each by itself.
+pub(crate) type BlockCipher = Box<dyn Fn(&mut [Block]) + Send>;
+
 /// Returns the cipher of a session key; `None` unless that is AES.
-pub(crate) fn cipher_of(session_key: &PlainSessionKey) -> Option<EncryptingKey> {
+pub(crate) fn cipher_of(session_key: &PlainSessionKey) -> Option<BlockCipher> {
+    fn boxed<C: KeyInit + BlockCipherEncrypt<BlockSize = U16> + Send + 'static>(
+        key: &[u8],
+    ) -> Option<BlockCipher> {
+        let cipher = C::new_from_slice(key).ok()?;
+        Some(Box::new(move |blocks| cipher.encrypt_blocks(blocks)))
+    }
     let PlainSessionKey::V3_4 { sym_alg, key } = session_key else {
         return None;
     };
-    let algorithm = match sym_alg {
-        SymmetricKeyAlgorithm::AES128 => &AES_128,
-        SymmetricKeyAlgorithm::AES192 => &AES_192,
-        SymmetricKeyAlgorithm::AES256 => &AES_256,
-        _ => return None,
-    };
-    EncryptingKey::ecb(UnboundCipherKey::new(algorithm, key.as_ref()).ok()?).ok()
+    match sym_alg {
+        SymmetricKeyAlgorithm::AES128 => boxed::<Aes128Enc>(key.as_ref()),
+        SymmetricKeyAlgorithm::AES192 => boxed::<Aes192Enc>(key.as_ref()),
+        SymmetricKeyAlgorithm::AES256 => boxed::<Aes256Enc>(key.as_ref()),
+        _ => None,
+    }
 }
 
 /// Reader of the packets inside. It reports their end only if the hash in the trailer is right.
 pub(crate) struct CfbReader<R> {
     ciphertext: R,
-    cipher: EncryptingKey,
+    cipher: BlockCipher,
     /// Last block of the ciphertext so far; zeros at first.
     feedback: [u8; BLOCK_BYTES],
     key_stream: Vec<u8>,
@@ -63,7 +73,7 @@ enum State {
 }
 
 impl<R: Read> CfbReader<R> {
-    pub(crate) fn new(ciphertext: R, cipher: EncryptingKey) -> Self {
+    pub(crate) fn new(ciphertext: R, cipher: BlockCipher) -> Self {
         Self {
             ciphertext,
             cipher,
@@ -88,7 +98,7 @@ impl<R: Read> CfbReader<R> {
         self.key_stream.extend_from_slice(&self.feedback);
         self.key_stream.extend_from_slice(chunk);
         self.feedback = *self.key_stream.last_chunk()?;
-        self.cipher.encrypt(&mut self.key_stream).ok()?;
+        (self.cipher)(Block::slice_as_chunks_mut(&mut self.key_stream).0);
         let blocks = chunk.as_chunks_mut::<BLOCK_BYTES>().0.iter_mut();
         for (block, key) in blocks.zip(self.key_stream.as_chunks().0) {
             *block = (u128::from_ne_bytes(*block) ^ u128::from_ne_bytes(*key)).to_ne_bytes();

@@ -73,9 +73,10 @@ impl Decryption<'_> {
         content: &mut dyn Write,
     ) -> Result<(), DecryptError> {
         let start = message.fill_buf().map_err(|_| DecryptError::Failed)?;
+        let has_mark = start.starts_with(BYTE_ORDER_MARK);
         // The first bit of each packet is set.
-        let is_binary =
-            start.first().is_some_and(|byte| byte & 0x80 != 0) && !start.starts_with(BYTE_ORDER_MARK);
+        let is_binary = !has_mark && start.first().is_some_and(|byte| byte & 0x80 != 0);
+        message.consume(if has_mark { BYTE_ORDER_MARK.len() } else { 0 });
         let mut layers = Layers::default();
         if is_binary {
             let outer = layers.parse(&mut message).ok_or(DecryptError::NotEncrypted)?;

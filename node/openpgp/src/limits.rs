@@ -14,5 +14,7 @@ pub(crate) const SIGNATURES_MAX_COUNT: usize = 16;
 pub(crate) const COMPRESSIONS_MAX_COUNT: usize = 2;
 /// Bytes of the packets before or after the content, which the parser keeps in memory: some 400 recipients.
 pub(crate) const PACKETS_MAX_BYTES: usize = 256 << 10;
-/// Encrypted or compressed bytes that may yield no content: a chunk of AEAD has up to 4 MiB, and armor adds a third.
-pub(crate) const READ_AHEAD_MAX_BYTES: usize = 8 << 20;
+/// Encrypted or compressed bytes that may yield no content.
+///
+/// The parser reads two chunks of AEAD ahead, each of up to 4 MiB, and armor adds over a third.
+pub(crate) const READ_AHEAD_MAX_BYTES: usize = 12 << 20;

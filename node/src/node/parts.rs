@@ -75,11 +75,8 @@ pub(super) fn create_context(
         is_without_logs,
     )?;
     let (state, is_confirmed) = data_dir::confirm_start_number(store, &cluster, state, role)?;
-    let registrar = RegistryWriter::start(
-        Arc::clone(&registry),
-        Arc::clone(&cluster) as _,
-        Arc::clone(&secrets),
-    )?;
+    let backend = Arc::clone(&cluster) as _;
+    let registrar = RegistryWriter::start(Arc::clone(&registry), backend, Arc::clone(&secrets))?;
     let (closed, logs) = (state.closed.clone(), state.logs);
     let (committers, requests): (_, Vec<_>) = (0..logs).map(|_| asynchronous::unbounded()).unzip();
     let shared = open_store(&config, (store, term), state, is_confirmed, committers)?;

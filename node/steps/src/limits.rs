@@ -26,7 +26,7 @@ pub(crate) const KEY_NAME_MAX_BYTES: usize = 128;
 pub(crate) const KEY_ARMOR_MAX_BYTES: usize = 15 << 10;
 /// Keys that a process imports or generates at a time. Each takes a thread, for RSA during seconds.
 pub(crate) const KEY_IMPORTS_MAX_COUNT: usize = 4;
-/// Steps that compute at a time. Each takes a thread and up to 16 MiB. An association gets half of them.
+/// Steps that compute at a time. Each takes a thread and up to 24 MiB. An association gets half of them.
 pub(crate) const COMPUTING_STEPS_MAX_COUNT: usize = 8;
 /// Files at the scanner at a time; ClamAV has 10 threads. An association gets half of them.
 pub(crate) const SCANS_MAX_COUNT: usize = 8;
