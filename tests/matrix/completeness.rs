@@ -52,6 +52,8 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
     GET /admin/lost
+    GET /admin/secrets-keys
+    POST /admin/secrets-keys/{id}/use
     GET POST /admin/targets
     GET PATCH DELETE /admin/targets/{id}
     POST /admin/targets/{id}/test
@@ -99,11 +101,6 @@ const OF_JOBS: &str = "
     GET /admin/webhooks/{id}
     GET /admin/webhooks/{id}/deliveries
     POST /admin/webhooks/{id}/deliveries/{delivery}/retry
-    GET POST /flows
-    GET PATCH DELETE /flows/{id}
-    POST /flows/{id}/preview
-    POST /flows/{id}/run
-    GET /flows/{id}/jobs
     DELETE /flows/{id}/jobs/{job}
     POST /flows/{id}/jobs/{job}/retry
     GET /admin/flows
@@ -114,6 +111,7 @@ const OF_JOBS: &str = "
     GET /admin/expectations/{id}
     GET /admin/mirrors
     GET /admin/mirrors/{id}
+    GET PUT DELETE /configurations/{name}
 ";
 
 #[test]

@@ -2,12 +2,14 @@
 
 pub mod account;
 pub mod admin_client;
+mod apply;
 pub mod association;
 pub mod backup;
 pub mod bin;
 pub mod cli;
 pub mod client;
 pub mod cluster;
+mod flows;
 pub mod fsck;
 mod groups;
 mod history;

@@ -5,6 +5,8 @@ mod failover;
 mod history;
 mod moves;
 mod operations;
+mod partners;
+mod secrets_key;
 mod survival;
 mod targets;
 
