@@ -2,3 +2,6 @@
 
 mod flow;
 mod local;
+mod partners;
+mod remote;
+mod steps;

@@ -1,0 +1,235 @@
+//! Settings and failures of flows that fetch from an OpenSSH server, or deliver to it.
+
+use std::fs;
+
+use filegrid_harness::partner::{PartnerKind, PartnerServer};
+use filegrid_harness::{Server, poll, random_bytes};
+use serde_json::{Value, json};
+
+use super::flow::{Flow, events, send, send_as, wait_for_events};
+
+/// A schedule that leaves all runs to the test.
+const NEVER: &str = "0 0 29 2 *";
+
+/// Returns a node, a partner, and the ID of its target.
+fn start() -> (Server, PartnerServer, String) {
+    let server = Server::start_with(&[("target_networks", "127.0.0.1")]);
+    let partner = PartnerServer::start(PartnerKind::OpenSsh);
+    let target = send(&server, "POST", "/targets", &partner.target).json();
+    (server, partner, target["id"].as_str().unwrap().to_owned())
+}
+
+fn status(server: &Server, flow: &Flow) -> Value {
+    flow.send(server, "GET", "").json()["status"].take()
+}
+
+/// Requests a run, and waits for its end.
+fn complete_run(server: &Server, flow: &Flow) {
+    let before = status(server, flow)["lastRunAt"].take();
+    flow.run(server);
+    poll(|| status(server, flow)["lastRunAt"] != before);
+}
+
+fn names(partner: &PartnerServer, directory: &str) -> Vec<String> {
+    let mut names = partner.files().names(directory).unwrap();
+    names.sort();
+    names
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn a_kept_file_is_fetched_once_it_has_settled_and_again_when_it_changes() {
+    let ((mut server, partner, target), large) = (start(), random_bytes(3 << 20, 2));
+    let settings = json!({
+        "from": {"target": target, "path": "/out"}, "to": {"path": "/in"},
+        "schedule": NEVER, "settleSeconds": 2, "ifExists": "rename",
+    });
+    let flow = Flow::create(&server, settings);
+    // A missing directory is no empty one.
+    flow.run(&server);
+    poll(|| {
+        status(&server, &flow)["lastError"]
+            .as_str()
+            .is_some_and(|text| text.contains("cannot list /out"))
+    });
+    assert!(status(&server, &flow)["lastRunAt"].is_null());
+
+    partner.files().put("out/x/a 50%.bin", &large);
+    partner.files().put("out/empty", b"");
+    partner.files().put("out/grows", b"");
+    let grows = partner.root().join("out/grows");
+    flow.run(&server);
+    let mut bytes = Vec::new();
+    poll(|| {
+        bytes.push(1);
+        fs::write(&grows, &bytes).unwrap();
+        status(&server, &flow)["lastRunAt"].is_i64()
+    });
+    wait_for_events(&server, "flow.succeeded", 2);
+    assert_eq!(server.get("/in/x/a%2050%25.bin").body, large);
+    server.get("/in/grows").is_problem(404);
+
+    server.kill_and_restart();
+    partner.files().put("out/empty", b"no more");
+    complete_run(&server, &flow);
+    wait_for_events(&server, "flow.succeeded", 4);
+    assert_eq!(server.get("/in/grows").body, bytes);
+    assert_eq!(server.get("/in/empty%20(1)").body, b"no more");
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn a_fetched_file_moves_with_its_marker_and_a_failed_one_stays() {
+    let (server, partner, target) = start();
+    for name in ["a.csv", "a.csv.ok", "early.csv", "taken.csv", "taken.csv.ok"] {
+        partner.files().put(&format!("out/{name}"), name.as_bytes());
+    }
+    server.put("/in/taken.csv", b"there");
+    let settings = json!({
+        "from": {"target": target, "path": "/out", "marker": ".ok"}, "to": {"path": "/in"},
+        "schedule": NEVER, "after": "move", "donePath": "/out/done", "failedPath": "/failed",
+    });
+    let flow = Flow::create(&server, settings);
+    assert_eq!(
+        flow.send(&server, "POST", "/preview").json()["items"][0]["result"],
+        "/in/a.csv"
+    );
+    for _ in 0..2 {
+        complete_run(&server, &flow);
+    }
+    assert_eq!(names(&partner, "out/done"), ["a.csv", "a.csv.ok"]);
+    assert_eq!(
+        wait_for_events(&server, "flow.succeeded", 1)[0]["source"]["path"],
+        "/out/a.csv"
+    );
+    let job = flow.wait_for_job(&server, "failed");
+    assert_eq!(server.get(job["movedTo"].as_str().unwrap()).body, b"taken.csv");
+
+    flow.give_up(&server, &job);
+    complete_run(&server, &flow);
+    wait_for_events(&server, "flow.failed", 1);
+    assert!(
+        ["early.csv", "taken.csv"]
+            .iter()
+            .all(|name| partner.root().join("out").join(name).exists())
+    );
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn deliveries_with_one_name_replace_nothing() {
+    for has_temporary_name in [true, false] {
+        let (server, partner, target) = start();
+        partner.files().put("in/pay.xml", b"old");
+        (0..8).for_each(|number| server.put(&format!("/pay/{number}.xml"), &[number]));
+        let settings = json!({
+            "from": {"path": "/pay"}, "to": {"target": target, "path": "/in", "marker": ".done"},
+            "name": "pay.xml", "ifExists": "rename", "after": "delete", "temporaryName": has_temporary_name,
+        });
+        let flow = Flow::create(&server, settings);
+        for event in wait_for_events(&server, "flow.succeeded", 8) {
+            let (source, result) = (&event["source"], &event["results"][0]);
+            let path = &result["path"].as_str().unwrap()[1..];
+            let number = source["path"].as_str().unwrap().as_bytes()[5] - b'0';
+            assert_eq!(fs::read(partner.root().join(path)).unwrap(), [number]);
+            assert!(partner.root().join(format!("{path}.done")).exists());
+            assert_eq!(result["sha256"], source["sha256"]);
+        }
+        assert_eq!(fs::read_dir(partner.root().join("in")).unwrap().count(), 17);
+
+        flow.change(&server, json!({"ifExists": "fail"}));
+        server.put("/pay/late.xml", b"late");
+        assert_eq!(flow.wait_for_job(&server, "failed")["step"], "deliver");
+        assert_eq!(server.get("/pay/late.xml").body, b"late");
+        assert_eq!(fs::read(partner.root().join("in/pay.xml")).unwrap(), b"old");
+    }
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn another_host_key_stops_the_flow_and_a_dead_partner_only_delays_it() {
+    let (server, mut partner, target) = start();
+    let (path, other) = (
+        format!("/targets/{target}"),
+        PartnerServer::start(PartnerKind::OpenSsh),
+    );
+    let pin = |key: &Value| {
+        let mut change = partner.target.clone();
+        change["hostKey"] = key.clone();
+        change
+    };
+    let (wrong, right) = (pin(&other.target["hostKey"]), partner.target.clone());
+    assert_eq!(send(&server, "PATCH", &path, &wrong).status, 200);
+    (0..5).for_each(|number| server.put(&format!("/pay/{number}.xml"), b"x"));
+    let flow = Flow::create(
+        &server,
+        json!({"from": {"path": "/pay"}, "to": {"target": target, "path": "/in"}}),
+    );
+    poll(|| flow.send(&server, "GET", "").json()["enabled"] == false);
+    let stopped = wait_for_events(&server, "flow.stopped", 1).remove(0);
+    assert!(stopped["reason"].as_str().unwrap().contains("key"), "{stopped}");
+    let attempts = |server: &Server| {
+        flow.jobs(server, "")
+            .iter()
+            .map(|job| job["attempts"].as_u64().unwrap())
+            .sum::<u64>()
+    };
+    assert_eq!(attempts(&server), 1);
+
+    partner.kill();
+    assert_eq!(send(&server, "PATCH", &path, &right).status, 200);
+    flow.change(&server, json!({"enabled": true}));
+    poll(|| attempts(&server) >= 3);
+    partner.start_again();
+    wait_for_events(&server, "flow.succeeded", 5);
+    assert_eq!(
+        (names(&partner, "in").len(), events(&server, "flow.failed").len()),
+        (5, 0)
+    );
+}
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn targets_are_refused_where_a_flow_would_reach_the_files_of_others() {
+    let (server, partner, target) = start();
+    let fetching = |target: &Value, path: &str| json!({"from": {"target": target, "path": path}, "to": {"path": "/in"}, "schedule": NEVER, "after": "delete"});
+    let shared = server
+        .ask_admin(server.operator_token(), "POST", "/admin/targets", &partner.target)
+        .json();
+    send(&server, "POST", "/flows", &fetching(&shared["id"], "/")).is_problem(400);
+    let (target, user) = (json!(target), server.user("flow.manage file.create", "/"));
+    send_as(&server, &user, "POST", "/flows", &fetching(&target, "/out")).is_problem(403);
+    send(
+        &server,
+        "POST",
+        "/flows",
+        &fetching(&target, "/.filegrid/archive"),
+    )
+    .is_problem(400);
+    assert_eq!(
+        send(
+            &server,
+            "POST",
+            "/mirrors",
+            &json!({"target": target, "prefix": "copy"})
+        )
+        .status,
+        201
+    );
+    send(&server, "POST", "/flows", &fetching(&target, "/")).is_problem(409);
+    Flow::create(&server, fetching(&target, "/out"));
+    send(
+        &server,
+        "POST",
+        "/mirrors",
+        &json!({"target": target, "prefix": "out/copy"}),
+    )
+    .is_problem(409);
+    send(
+        &server,
+        "DELETE",
+        &format!("/targets/{}", target.as_str().unwrap()),
+        &Value::Null,
+    )
+    .is_problem(409);
+}
