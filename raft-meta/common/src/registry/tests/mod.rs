@@ -3,6 +3,7 @@
 mod account;
 mod association;
 mod bounds;
+mod configuration;
 mod key;
 mod limits;
 mod node;
