@@ -174,6 +174,25 @@ fn a_key_keeps_its_secret_and_its_identity() {
 }
 
 #[test]
+fn a_configuration_generates_a_key_once() {
+    let server = Server::start();
+    let partner = create_key(&server, json!({"name": "partner", "generate": "curve25519"}));
+    let mut document =
+        json!({"keys": {"acme": {"generate": "curve25519"}, "bank": {"armored": partner["publicKey"]}}});
+    let apply = |document: &Value| send(&server, "PUT", "/configurations/erp", document);
+    let keys = || send(&server, "GET", "/keys", &Value::Null).json();
+    assert_eq!(apply(&document).json()["created"].as_array().unwrap().len(), 2);
+    let before = keys();
+    let shown = send(&server, "GET", "/configurations/erp", &Value::Null).json();
+    for document in [&document, &shown, &document] {
+        assert_eq!(apply(document).json()["changed"], json!([]));
+    }
+    document["keys"]["acme"] = json!({"armored": partner["publicKey"]});
+    assert_eq!(apply(&document).status, 409);
+    assert_eq!(keys(), before);
+}
+
+#[test]
 fn wrong_keys_name_their_field() {
     let server = Server::start();
     for (body, text) in [
@@ -266,7 +285,7 @@ fn a_key_that_expires_soon_is_reported_once_until_it_is_renewed() {
 #[ignore = "needs gpg, zip"]
 fn a_signed_archive_of_a_bank_is_unpacked_and_a_forged_one_is_not() {
     let server = Server::start();
-    let (bank, statement) = (Bank::new(&server, "never"), random_bytes(3 << 20));
+    let (bank, statement) = (Bank::new(&server, "never"), random_bytes(3 << 20, 1));
     let (own, theirs) = bank.exchange_keys(&server);
     bank.write("statement.bin", &statement);
     bank.run("mkdir d; echo 1 > d/a.csv; zip -qr day.zip d statement.bin");
@@ -292,7 +311,7 @@ fn a_signed_archive_of_a_bank_is_unpacked_and_a_forged_one_is_not() {
 #[ignore = "needs gpg"]
 fn a_bank_reads_and_verifies_a_payment() {
     let server = Server::start();
-    let (bank, payment) = (Bank::new(&server, "never"), random_bytes(2 << 20));
+    let (bank, payment) = (Bank::new(&server, "never"), random_bytes(2 << 20, 1));
     let (own, theirs) = bank.exchange_keys(&server);
     Flow::create(
         &server,
@@ -349,7 +368,7 @@ fn a_job_waits_for_a_dead_scanner() {
     server.stop_and_restart();
     let flow = Flow::create(&server, with_steps(json!([{"kind": "scan"}])));
     server.put("/in/small.csv", b"1");
-    server.put("/in/large.csv", &random_bytes((1 << 20) + 1));
+    server.put("/in/large.csv", &random_bytes((1 << 20) + 1, 1));
     let has_reason = |state: &str, text: &str| {
         let jobs = flow.jobs(&server, &format!("state={state}"));
         jobs.iter()

@@ -18,6 +18,7 @@ impl ResourceSettings for KeySettings {
     const PATH: &'static str = "/keys";
     const SCOPE: Scope = Scope::KeyManage;
     const OPERATOR: OperatorRole = OperatorRole::Observer;
+    const NAME_FIELD: Option<&'static str> = Some("name");
 
     /// Replaces the write-only fields by the key as it is stored.
     async fn prepare(
