@@ -4,3 +4,4 @@ mod flow;
 mod local;
 mod partners;
 mod remote;
+mod steps;
