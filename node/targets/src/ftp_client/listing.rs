@@ -235,9 +235,13 @@ impl Lease {
 
     /// Returns the properties of a directory. Unlike [`Self::info`], it needs no right to see the parent.
     pub(super) async fn directory_info(&mut self, path: &str) -> Result<FileInfo, FileError> {
-        match enter(self.session().await?, path).await? {
-            Ok(()) => Ok(DIRECTORY),
-            Err(reply) => Err(self.explain(path, &reply, "CWD").await),
+        let Err(reply) = enter(self.session().await?, path).await? else {
+            return Ok(DIRECTORY);
+        };
+        match self.info(path).await {
+            Ok(info) if !info.is_directory => Ok(info),
+            Err(FileError::Missing) => Err(FileError::Missing),
+            Ok(_) | Err(_) => Err(reply.error("CWD").into()),
         }
     }
 
@@ -248,9 +252,7 @@ impl Lease {
             Ok(info) => return Ok(info),
             Err(reply) => reply,
         };
-        if enter(session, path).await?.is_ok() {
-            return Ok(DIRECTORY);
-        }
+        // `CWD` could find a directory, but Pure-FTPd delays each one that fails.
         let Some((directory, name)) = split(path) else {
             return Err(denial.error("the request for its root directory").into());
         };

@@ -106,12 +106,13 @@ impl FileServer for FtpFiles {
     }
 
     async fn info(&self, path: &str) -> Result<FileInfo, FileError> {
-        let (mut lease, absolute) = self.open(path).await?;
-        if path.is_empty() {
-            lease.directory_info(&absolute).await
-        } else {
-            lease.info(&absolute).await
-        }
+        let (mut lease, path) = self.open(path).await?;
+        lease.info(&path).await
+    }
+
+    async fn directory_info(&self, path: &str) -> Result<FileInfo, FileError> {
+        let (mut lease, path) = self.open(path).await?;
+        lease.directory_info(&path).await
     }
 
     async fn download(&self, path: &str) -> Result<ByteStream, FileError> {
@@ -150,9 +151,10 @@ impl FileServer for FtpFiles {
             Ok(Ok(transfer)) => transfer,
             Ok(Err(reply)) => {
                 let directory = split(&path).map_or("/", |(directory, _)| directory);
-                return Err(PartnerError::of_change(
-                    lease.explain(directory, &reply, "STOR").await,
-                ));
+                if reply.is_refusal() && lease.directory_info(directory).await == Err(FileError::Missing) {
+                    return Err(PartnerError::Missing);
+                }
+                return Err(PartnerError::of_change(reply.error("STOR").into()));
             }
             Err(error) if error.has_no_effect => return Err(PartnerError::NotDone(error)),
             Err(error) => return Err(PartnerError::Failed(error)),

@@ -26,6 +26,11 @@ pub(crate) trait FileServer: Send + Sync + 'static {
     /// Returns the properties of a file or directory.
     async fn info(&self, path: &str) -> Result<FileInfo, FileError>;
 
+    /// Works like [`Self::info`] for a path that is probably a directory.
+    async fn directory_info(&self, path: &str) -> Result<FileInfo, FileError> {
+        self.info(path).await
+    }
+
     /// Reads a whole file.
     async fn download(&self, path: &str) -> Result<ByteStream, FileError>;
 
@@ -78,7 +83,7 @@ impl<S: FileServer> FilePartner<S> {
         if error != PartnerError::Missing {
             return error;
         }
-        match self.server.info("").await {
+        match self.server.directory_info("").await {
             Ok(_) => error,
             Err(cause) => PartnerError::not_done(missing_root(cause)),
         }
@@ -123,7 +128,7 @@ impl<S: FileServer> FilePartner<S> {
     }
 
     async fn is_directory(&self, path: &str) -> Result<bool, PartnerError> {
-        match self.confirmed(self.server.info(path).await).await {
+        match self.confirmed(self.server.directory_info(path).await).await {
             Ok(info) => Ok(info.is_directory),
             Err(PartnerError::Missing) => Ok(false),
             Err(error) => Err(error),
