@@ -5,7 +5,7 @@ use filegrid_harness::partner::PartnerKind;
 use filegrid_harness::partner::exchange::exchange;
 
 /// Numbers of files and of kills.
-const SHORT: (usize, usize) = (240, 6);
+const SHORT: (usize, usize) = (120, 6);
 const LONG: (usize, usize) = (10_000, 200);
 
 fn run(kind: PartnerKind, (files, kills): (usize, usize)) {

@@ -234,6 +234,11 @@ fn check_server(kind: PartnerKind) {
     block_on(async {
         let partner = open(&server.target, &json!({}));
         check(&*partner).await;
+        if kind == PartnerKind::Proftpd {
+            // Its few tickets of TLS 1.3 must not cost a login for each file.
+            let logins = server.log().matches("Login successful").count();
+            assert!((1..12).contains(&logins), "{}", server.log());
+        }
         if kind != PartnerKind::Minio {
             check_odd_entries(&*partner, &server.root()).await;
             // An unmounted disk is no proof that a file was taken.

@@ -31,7 +31,7 @@ pub(super) fn split(path: &str) -> Option<(&str, &str)> {
 #[derive(Default)]
 struct Lines {
     entries: Vec<FtpEntry>,
-    /// Lines that are not UTF-8, or have an unknown form.
+    /// Names that no command can contain, and lines of an unknown form.
     unreadable: Vec<String>,
     /// True if a line has an unknown form.
     has_unknown_form: bool,
@@ -53,7 +53,10 @@ impl Lines {
                 self.has_unknown_form = true;
                 self.unreadable.push(text.into_owned());
             }
-            Some(entry) if str::from_utf8(line).is_err() => {
+            Some(entry)
+                if entry.kind != EntryKind::Other
+                    && (str::from_utf8(line).is_err() || entry.name.ends_with(' ')) =>
+            {
                 budget.add_entry(&entry.name)?;
                 self.unreadable.push(entry.name);
             }

@@ -51,7 +51,7 @@ pub(crate) trait FileServer: Send + Sync + 'static {
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
     pub(crate) named: Vec<(String, FileInfo)>,
-    /// Names that are not UTF-8, with replacement characters.
+    /// Names that no request can contain. Those that are not UTF-8 have replacement characters.
     pub(crate) unreadable: Vec<String>,
 }
 
