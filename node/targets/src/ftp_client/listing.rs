@@ -31,7 +31,7 @@ pub(super) fn split(path: &str) -> Option<(&str, &str)> {
 #[derive(Default)]
 struct Lines {
     entries: Vec<FtpEntry>,
-    /// Lines that are not UTF-8, or have an unknown form.
+    /// Names that no command can contain, and lines of an unknown form.
     unreadable: Vec<String>,
     /// True if a line has an unknown form.
     has_unknown_form: bool,
@@ -53,7 +53,10 @@ impl Lines {
                 self.has_unknown_form = true;
                 self.unreadable.push(text.into_owned());
             }
-            Some(entry) if str::from_utf8(line).is_err() => {
+            Some(entry)
+                if entry.kind != EntryKind::Other
+                    && (str::from_utf8(line).is_err() || entry.name.ends_with(' ')) =>
+            {
                 budget.add_entry(&entry.name)?;
                 self.unreadable.push(entry.name);
             }
@@ -235,9 +238,13 @@ impl Lease {
 
     /// Returns the properties of a directory. Unlike [`Self::info`], it needs no right to see the parent.
     pub(super) async fn directory_info(&mut self, path: &str) -> Result<FileInfo, FileError> {
-        match enter(self.session().await?, path).await? {
-            Ok(()) => Ok(DIRECTORY),
-            Err(reply) => Err(self.explain(path, &reply, "CWD").await),
+        let Err(reply) = enter(self.session().await?, path).await? else {
+            return Ok(DIRECTORY);
+        };
+        match self.info(path).await {
+            Ok(info) if !info.is_directory => Ok(info),
+            Err(FileError::Missing) => Err(FileError::Missing),
+            Ok(_) | Err(_) => Err(reply.error("CWD").into()),
         }
     }
 
@@ -248,9 +255,7 @@ impl Lease {
             Ok(info) => return Ok(info),
             Err(reply) => reply,
         };
-        if enter(session, path).await?.is_ok() {
-            return Ok(DIRECTORY);
-        }
+        // `CWD` could find a directory, but Pure-FTPd delays each one that fails.
         let Some((directory, name)) = split(path) else {
             return Err(denial.error("the request for its root directory").into());
         };
