@@ -411,22 +411,6 @@ fn more_files_than_jobs_are_each_taken_once_across_kills() {
 }
 
 #[test]
-fn a_source_from_the_bin_is_not_taken_again() {
-    let server = Server::start();
-    set_limits(&server, None, &json!({"binDays": 30}));
-    Flow::create(
-        &server,
-        routing(json!({"after": "delete", "ifExists": "rename", "ordered": true})),
-    );
-    server.put("/in/payment.xml", b"1");
-    wait_for_events(&server, "flow.succeeded", 1);
-    let id = send(&server, "GET", "/bin", &Value::Null).json()["items"][0]["id"].take();
-    server.call(&format!("/bin/{}/restore", id.as_str().unwrap()), json!({}));
-    server.put("/in/next.xml", b"2");
-    wait_for_files(&server, &["/in/payment.xml", "/out/next.xml", "/out/payment.xml"]);
-}
-
-#[test]
 fn markers_and_moved_sources_replace_no_result() {
     let server = Server::start();
     let settings = json!({"to": {"path": "/out", "marker": ".ok"}, "after": "move", "donePath": "/out", "ordered": true});

@@ -233,3 +233,21 @@ fn targets_are_refused_where_a_flow_would_reach_the_files_of_others() {
     )
     .is_problem(409);
 }
+
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn a_source_from_the_bin_is_not_delivered_again() {
+    let (server, partner, target) = start();
+    let to = json!({"target": target, "path": "/in"});
+    Flow::create(
+        &server,
+        json!({"from": {"path": "/pay"}, "to": to, "after": "delete", "ifExists": "rename", "ordered": true}),
+    );
+    server.put("/pay/a.xml", b"1");
+    wait_for_events(&server, "flow.succeeded", 1);
+    let id = send(&server, "GET", "/bin", &Value::Null).json()["items"][0]["id"].take();
+    server.call(&format!("/bin/{}/restore", id.as_str().unwrap()), json!({}));
+    server.put("/pay/next.xml", b"2");
+    poll(|| names(&partner, "in").contains(&"next.xml".to_owned()));
+    assert_eq!(names(&partner, "in"), ["a.xml", "next.xml"]);
+}

@@ -379,3 +379,31 @@ fn a_job_waits_for_a_dead_scanner() {
     });
     assert_eq!(server.get("/out/small.csv").status, 404);
 }
+
+#[test]
+fn steps_that_cannot_work_are_refused() {
+    let server = Server::start();
+    let own = create_key(&server, json!({"name": "own", "generate": "curve25519"}));
+    let public = create_key(&server, json!({"name": "public", "armored": own["publicKey"]}));
+    for (step, text) in [
+        (json!({"kind": "encrypt", "keys": []}), "steps[0].keys"),
+        (
+            json!({"kind": "decrypt", "keys": [public["id"]]}),
+            "no secret part",
+        ),
+        (json!({"kind": "unzip", "maxFiles": 10_001}), "steps[0].maxFiles"),
+        (json!({"kind": "call", "url": "file:///x"}), "steps[0].url"),
+        (json!({"kind": "scan"}), "scanner"),
+    ] {
+        assert_refused(&server, ("POST", "/flows"), with_steps(json!([step])), 400, text);
+    }
+    let to_key = json!({"from": {"path": "/a"}, "to": {"path": "/b", "target": own["id"]}});
+    assert_refused(&server, ("POST", "/flows"), to_key, 400, "does not exist");
+    assert_refused(
+        &server,
+        ("POST", "/mirrors"),
+        json!({"target": own["id"]}),
+        400,
+        "does not exist",
+    );
+}

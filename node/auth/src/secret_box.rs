@@ -271,6 +271,10 @@ impl SecretBox {
     /// A node that ran alone does so with its own rows when it joins a cluster, whose nodes lack its former key.
     pub fn reseal(&self, mut row: Row) -> Row {
         let key = row.key();
+        if let Row::SecretsKey(choice) = &mut row {
+            // A node that joins a cluster must not make its own former key the cluster's.
+            choice.current = self.key_id();
+        }
         for sealed in row.sealed_texts() {
             if let Some(again) = self.resealed(|| context_of(&key), sealed) {
                 *sealed = again;

@@ -10,7 +10,7 @@ use pgp::types::{EskType, Password, PkeskVersion, Seipdv1ReadMode};
 use crate::aes_cfb::{CfbReader, cipher_of};
 use crate::key::{PgpKey, Purpose};
 use crate::layer::Layers;
-use crate::limits::{COMPRESSIONS_MAX_COUNT, SESSION_KEY_ATTEMPTS_MAX_COUNT, SIGNATURES_MAX_COUNT};
+use crate::limits::{SESSION_KEY_ATTEMPTS_MAX_COUNT, SIGNATURES_MAX_COUNT};
 use crate::self_signatures::created_s;
 
 /// Mark that editors of Windows put before a text.
@@ -214,13 +214,12 @@ fn decrypt_layer<'a>(
     layers.parse(outer)
 }
 
-/// Returns the message inside all compression, if that is content with or without signatures.
+/// Returns the message inside its compression, if that is content with or without signatures.
 fn decompress_layers<'a>(mut message: Message<'a>, layers: &mut Layers) -> Option<Message<'a>> {
-    for _ in 0..COMPRESSIONS_MAX_COUNT {
-        if let Message::Compressed { reader, is_nested } = message {
-            let reader = reader.decompress().ok()?;
-            message = layers.parse(Message::Compressed { reader, is_nested })?;
-        }
+    // Programs write one compressed packet. A second one could hide work that yields no content.
+    if let Message::Compressed { reader, is_nested } = message {
+        let reader = reader.decompress().ok()?;
+        message = layers.parse(Message::Compressed { reader, is_nested })?;
     }
     let has_content = message.literal_data_header().ok()?.is_some();
     (has_content && signature_count(&message)? <= SIGNATURES_MAX_COUNT).then_some(message)

@@ -118,6 +118,14 @@ impl PgpKey {
         self.parts_for(purpose).next().is_some()
     }
 
+    /// Returns the fingerprints of the parts that can decrypt.
+    #[must_use]
+    pub fn decryption_fingerprints(&self) -> Vec<String> {
+        self.parts_for(Purpose::Decrypt)
+            .map(|part| format!("{:X}", part.fingerprint))
+            .collect()
+    }
+
     /// Returns the time in Unix seconds from which the key cannot encrypt or cannot sign any more.
     #[must_use]
     pub fn expires_s(&self) -> Option<u64> {

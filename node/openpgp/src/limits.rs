@@ -10,8 +10,6 @@ pub(crate) const ARGON2_PASSES_MAX_COUNT: u8 = 4;
 pub(crate) const SESSION_KEY_ATTEMPTS_MAX_COUNT: usize = 64;
 /// Signatures of a message. Each hashes all of the content.
 pub(crate) const SIGNATURES_MAX_COUNT: usize = 16;
-/// Compressed packets inside each other. Programs write one, and a packet can contain itself.
-pub(crate) const COMPRESSIONS_MAX_COUNT: usize = 2;
 /// Bytes of the packets before or after the content, which the parser keeps in memory: some 400 recipients.
 pub(crate) const PACKETS_MAX_BYTES: usize = 256 << 10;
 /// Encrypted or compressed bytes that may yield no content.

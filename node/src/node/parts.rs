@@ -204,7 +204,8 @@ fn create_step_runner(
         registry: Arc::clone(registry),
         secrets: Arc::clone(secrets),
         directory: config.data.clone(),
-        low_water_bytes: config.low_water_bytes,
+        // Shortly above the mark, the node purges the bins of all associations.
+        low_water_bytes: config.low_water_bytes.saturating_mul(2),
         allowed: config.webhook_networks.clone(),
         proxy: config.outbound_proxy.clone(),
         ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),

@@ -44,6 +44,8 @@ pub struct KeySettings {
     pub expires_at: Option<i64>,
     /// Uses of the key: `encrypt`, `decrypt`, `sign` and `verify`.
     pub purposes: Vec<String>,
+    /// Fingerprints of the subkeys with which the node can decrypt.
+    pub decryption_subkeys: Vec<String>,
 }
 
 /// Write-only fields of a request.
@@ -95,6 +97,12 @@ impl KeySettings {
             "that is another key; create it under another name, and add it to the steps"
         } else if old.has_secret && !self.has_secret {
             "its secret part would be lost; import the secret key"
+        } else if !old
+            .decryption_subkeys
+            .iter()
+            .all(|subkey| self.decryption_subkeys.contains(subkey))
+        {
+            "a secret subkey would be lost; export all subkeys, or create it under another name"
         } else {
             return Ok(());
         };
@@ -188,6 +196,7 @@ impl StoredKey {
             has_secret: key.serves(Purpose::Decrypt) || key.serves(Purpose::Sign),
             expires_at: key.expires_s().map(|time_s| time_s.cast_signed() * 1000),
             purposes: purposes.map(|purpose| verb_of(purpose).to_owned()).collect(),
+            decryption_subkeys: key.decryption_fingerprints(),
         };
         Ok(Self { armored, facts })
     }

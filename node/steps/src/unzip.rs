@@ -1,7 +1,7 @@
 //! The step `unzip`. It reads the central directory entry by entry, since an archive may declare millions.
 
 use std::fmt::Display;
-use std::io::{Read as _, Write as _};
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 
 use filegrid_tree::TreePath;
 use unicode_normalization::UnicodeNormalization as _;
@@ -17,6 +17,8 @@ use crate::spool::Spool;
 
 /// Bytes that are decompressed at a time.
 const INFLATE_BYTES: usize = 256 << 10;
+/// More than a central header and the end records can take.
+const REST_MAX_BYTES: usize = 320 << 10;
 /// Directory in which the Finder of macOS puts the attributes of files.
 const MACOS_ATTRIBUTES: &str = "__MACOSX/";
 /// Bits of a Unix mode with the type, and their value for a regular file. Many programs leave them 0.
@@ -72,8 +74,13 @@ impl Unpacker<'_> {
             .rfind('/')
             .map_or("", |slash| archive.name.split_at(slash + 1).0);
         let (earlier_count, mut unclaimed_bytes) = (self.produced.len(), archive.content.size());
+        let (mut first_entry, mut last_header) = (u64::MAX, 0);
         for entry in entries.files().map_err(damaged)? {
             let entry = entry.map_err(damaged)?;
+            (first_entry, last_header) = (
+                first_entry.min(entry.header_start()),
+                entry.central_header_start(),
+            );
             let Some(path) = path_of(&entry)? else {
                 continue;
             };
@@ -95,7 +102,7 @@ impl Unpacker<'_> {
         if self.produced.len() == earlier_count {
             return Err(StepError::permanent("it contains no file"));
         }
-        Ok(())
+        check_whole(data, first_entry, last_header)
     }
 
     /// Appends the content of an entry to the spool. The library verifies its CRC at the end.
@@ -108,6 +115,27 @@ impl Unpacker<'_> {
             }
         }
     }
+}
+
+/// Checks that the archive is all of the file, by the positions of its first entry and of its last central header.
+///
+/// The library also finds an archive inside one that was cut off, and one of two that were concatenated.
+fn check_whole(data: &mut ContentReader<'_>, first_entry: u64, last_header: u64) -> Result<(), StepError> {
+    let mut rest = Vec::new();
+    data.seek(SeekFrom::Start(last_header)).map_err(damaged)?;
+    data.take(REST_MAX_BYTES as u64)
+        .read_to_end(&mut rest)
+        .map_err(damaged)?;
+    let count = |signature: &[u8]| rest.windows(4).filter(|bytes| *bytes == signature).count();
+    // Programs that can split archives put a marker of four bytes first.
+    if first_entry > 4
+        || rest.len() == REST_MAX_BYTES
+        || count(b"PK\x05\x06") != 1
+        || count(b"PK\x03\x04") > 0
+    {
+        return Err(damaged("it is cut off, or has other data before or after it"));
+    }
+    Ok(())
 }
 
 fn damaged(cause: impl Display) -> StepError {

@@ -16,6 +16,8 @@ use crate::{Api, internal};
 
 /// Start of the errors of the JSON parser.
 const BODY: &str = "the body: ";
+/// Faults that a response lists. A document could have hundreds of thousands.
+const FAULTS_MAX_COUNT: usize = 2000;
 /// Longest pointer in the summary, which reaches the log.
 const SUMMARY_POINTER_MAX_BYTES: usize = 200;
 
@@ -43,7 +45,10 @@ pub(super) struct Refusal {
 impl Faults {
     /// Notes an error at a place of the document.
     pub(super) fn push(&mut self, pointer: String, error: Error) {
+        let is_full = |faults: &Vec<Fault>| faults.len() >= FAULTS_MAX_COUNT;
         match error {
+            Error::BadRequest(_) if is_full(&self.invalid) => {}
+            Error::Conflict(_) | Error::NotFound(_) if is_full(&self.conflicts) => {}
             Error::BadRequest(detail) => self.invalid.push(Fault { pointer, detail }),
             Error::Conflict(detail) | Error::NotFound(detail) => {
                 self.conflicts.push(Fault { pointer, detail })

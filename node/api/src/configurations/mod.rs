@@ -154,6 +154,12 @@ async fn apply(
     if let Some(refusal) = faults.into_refusal() {
         return refusal.send(api, exchange).await;
     }
+    if old.is_none() && plan.steps.is_empty() {
+        // It would need no right to change anything, and still count towards the limit.
+        return Err(Error::BadRequest(
+            "a new configuration needs at least one object".to_owned(),
+        ));
+    }
     let condition = exchange.head().header("if-match").map(String::from_utf8_lossy);
     if condition
         .as_ref()

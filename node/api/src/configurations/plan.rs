@@ -148,6 +148,7 @@ impl<'a> Planner<'a, '_> {
             self.check(index);
         }
         for (id, object) in resource_ids(failed.iter()) {
+            files.pace().await?;
             self.faults.drop_consequences_of(&pointer_of(object), &id);
         }
         let old = self.plan.old.iter().flat_map(|old| &old.objects);

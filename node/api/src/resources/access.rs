@@ -10,6 +10,7 @@ use filegrid_common::registry::{
 };
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_http::exchange::Exchange;
+use filegrid_steps::StepRunner;
 use filegrid_tree::{AssociationId, TreePath};
 use uuid::Uuid;
 
@@ -30,6 +31,8 @@ pub(crate) struct ResourceAccess<'a> {
     principal: Option<&'a Principal>,
     /// AccessKey of the API user, or name of the operator.
     name: &'a str,
+    /// Runner of the node that serves an API user.
+    pub(super) steps: Option<&'a StepRunner>,
 }
 
 impl<'a> ResourceAccess<'a> {
@@ -39,6 +42,7 @@ impl<'a> ResourceAccess<'a> {
             registrar,
             principal: Some(user),
             name: &user.access_key,
+            steps: None,
         }
     }
 
@@ -48,6 +52,7 @@ impl<'a> ResourceAccess<'a> {
             registrar,
             principal: None,
             name,
+            steps: None,
         }
     }
 
@@ -374,6 +379,7 @@ impl<'a> ResourceAccess<'a> {
             root: &root,
             credentials: &read_fields(credentials)?,
             registry,
+            steps: self.steps,
         })?;
         self.check_uses(registry, resource, used)
     }

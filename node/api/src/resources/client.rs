@@ -44,7 +44,9 @@ fn has_pages<S: ResourceSettings>() -> bool {
 impl Api {
     /// Returns the resources that an API user may see and change.
     pub(super) fn resources<'a>(&'a self, principal: &'a Principal) -> ResourceAccess<'a> {
-        ResourceAccess::of_user(&self.registrar, principal)
+        let mut resources = ResourceAccess::of_user(&self.registrar, principal);
+        resources.steps = Some(&self.engines.lifecycle.context.steps);
+        resources
     }
 
     /// Returns the resource in the path of a request, if the API user may change it.

@@ -9,6 +9,7 @@ use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_http::exchange::Exchange;
 use filegrid_http::urlencoded;
 use filegrid_lifecycle::flows::{FlowCredentials, FlowDecision, FlowJobState, FlowSettings, check_flow};
+use filegrid_steps::StepRunner;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -87,12 +88,18 @@ impl ResourceSettings for FlowSettings {
             .secret
             .as_deref()
             .map_or(Ok(()), check_secret)?;
-        check_flow(
-            context.registry,
-            (context.association, context.id),
-            context.root,
-            self,
-        )
+        let (registry, association) = (context.registry, context.association);
+        check_flow(registry, (association, context.id), context.root, self)?;
+        let runner = context
+            .steps
+            .ok_or_else(|| internal("only API users have flows"))?;
+        for (index, step) in self.steps.iter().enumerate() {
+            let checked = runner
+                .check(step)
+                .and_then(|()| StepRunner::check_keys(registry, association, step));
+            checked.map_err(|cause| Error::BadRequest(format!("steps[{index}].{cause}")))?;
+        }
+        Ok(())
     }
 
     fn status(engines: &Engines, flow: &Resource) -> Result<Option<Value>, Error> {

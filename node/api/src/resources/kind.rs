@@ -5,6 +5,7 @@ use filegrid_base::error::Error;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
 use filegrid_files::UserFiles;
 use filegrid_http::exchange::Exchange;
+use filegrid_steps::StepRunner;
 use filegrid_tree::{AssociationId, TreePath};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -200,6 +201,8 @@ pub(crate) struct SettingsContext<'a, C> {
     pub(crate) credentials: &'a C,
     /// The registry without this change. In a configuration, it has the changes of all other objects.
     pub(crate) registry: &'a Registry,
+    /// Runner of the node's steps; `None` for the operator.
+    pub(crate) steps: Option<&'a StepRunner>,
 }
 
 /// Credentials of resources that have none.

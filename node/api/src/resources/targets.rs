@@ -125,6 +125,12 @@ impl ResourceSettings for TargetSettings {
 pub(super) fn check_stores_objects<C>(context: &SettingsContext<'_, C>, target: Uuid) -> Result<(), Error> {
     // The registry refuses a target that does not exist.
     let target = context.registry.usable_resource(context.association, target);
+    if let Some(other) = target.filter(|target| target.kind != ResourceKind::Target) {
+        return Err(Error::BadRequest(format!(
+            "target: the target {} does not exist",
+            other.id
+        )));
+    }
     match target.and_then(|target| settings_of::<TargetSettings>(target).ok()) {
         Some(settings) if matches!(settings.kind, TargetKind::Ftp(_)) => Err(Error::BadRequest(
             "target: only flows can use an FTP server; choose a target of another kind".to_owned(),

@@ -218,7 +218,7 @@ impl<'a> Attempt<'a> {
             && match self.flow.plan.settings.after {
                 SourceFate::Keep => false,
                 // Who restores a payment from the bin does not mean to send it again.
-                SourceFate::Delete => self.flow.bin_days() == 0,
+                SourceFate::Delete => change.changes.skips_bin || self.flow.bin_days() == 0,
                 SourceFate::Move => true,
             };
         self.stored

@@ -99,7 +99,7 @@ impl Partner for Site {
         self.0.is_object_store
     }
 
-    async fn list(&self, _: &str, _: usize) -> Result<PartnerListing, PartnerError> {
+    async fn list(&self, _: &str, _: Option<&str>, _: usize) -> Result<PartnerListing, PartnerError> {
         panic!("a delivery lists nothing")
     }
 

@@ -152,6 +152,7 @@ impl<'a> LocalChange<'a> {
                 self.publish(path.clone(), content, base);
             }
             Payload::Copy(source, _) => {
+                self.changes.skips_bin = true;
                 // A copy would replace even a directory.
                 self.changes
                     .conditions

@@ -91,11 +91,16 @@ pub fn check_flow(
     plan.schedule
         .iter()
         .try_for_each(|schedule| schedule.check_future())?;
-    let source = settings
-        .from
-        .target
+    let target = settings
+        .target()
         .and_then(|target| registry.usable_resource(association, target));
-    if source.is_some_and(|target| target.association.is_nil()) {
+    if let Some(other) = target.filter(|target| target.kind != ResourceKind::Target) {
+        return Err(Error::BadRequest(format!(
+            "target: the target {} does not exist",
+            other.id
+        )));
+    }
+    if plan.is_fetching() && target.is_some_and(|target| target.association.is_nil()) {
         let text =
             "from.target: a target of the operator cannot be a source, since it has the files of other roots";
         return Err(Error::BadRequest(text.to_owned()));

@@ -165,7 +165,14 @@ impl Search<'_> {
     async fn list(&self, target: Uuid, present: &mut Vec<u64>) -> Result<Findings, Interruption> {
         let (flow, plan) = (self.flow, &self.flow.plan);
         let partner = flow.partner(target)?;
-        let listing = partner.list(remote_path(&plan.from), LISTING_MAX_COUNT).await?;
+        let done = plan.done.as_ref().and_then(|done| done.strip_prefix(&plan.from));
+        let listing = partner
+            .list(
+                remote_path(&plan.from),
+                done.as_ref().map(remote_path),
+                LISTING_MAX_COUNT,
+            )
+            .await?;
         let (view, now_ms) = (flow.context.client.view(), clock::now_ms());
         let files: HashMap<&str, &PartnerFile> = listing
             .files

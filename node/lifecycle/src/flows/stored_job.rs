@@ -32,6 +32,8 @@ pub(super) struct FileChanges {
     pub(super) commands: Vec<Command>,
     pub(super) conditions: Vec<Condition>,
     pub(super) staged: StagedFiles,
+    /// True if a result has the content of the source. The bin would count that twice.
+    pub(super) skips_bin: bool,
     /// Record of the event; empty for none.
     pub(super) event: Vec<u8>,
 }
@@ -124,6 +126,7 @@ impl<'a> StoredJob<'a> {
         record.activities = changes.event;
         let mut source = flow.change_source();
         source.conditions = changes.conditions;
+        source.bin.keeps_deleted &= !changes.skips_bin;
         let client = &flow.context.client;
         client
             .commit_job(

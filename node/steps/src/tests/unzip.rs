@@ -290,3 +290,21 @@ async fn archives_of_other_programs_are_read() {
         assert_fails(unzip(&site, &archive).await, true, reason);
     }
 }
+
+#[tokio::test]
+async fn cut_and_concatenated_archives_fail() {
+    let (site, one) = (Site::new(), archive(&[entry("a", b"1")]));
+    let outer = archive(&[entry("inner.zip", &one), entry("rest", &[7; 500])]);
+    for bytes in [
+        outer[..one.len() + 300].to_vec(),
+        [one.clone(), archive(&[entry("b", b"2")])].concat(),
+        [one.clone(), archive(&[entry("b", b"longer")])].concat(),
+    ] {
+        assert!(unzip(&site, &bytes).await.unwrap_err().is_permanent);
+    }
+    // Mainframes fill the last block.
+    assert_eq!(
+        unzip(&site, &[one, vec![0; 100]].concat()).await.unwrap().len(),
+        1
+    );
+}

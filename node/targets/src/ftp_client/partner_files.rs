@@ -77,9 +77,16 @@ impl Lease {
         let reply = session.command(&format!("RNFR {from}")).await;
         let reply = reply.map_err(PartnerError::not_done)?;
         if reply.code != 350 {
-            return Err(PartnerError::without_effect(
-                self.explain(from, &reply, "RNFR").await,
-            ));
+            // The destination is not the cause, so its deletion would not help.
+            return Err(
+                match PartnerError::without_effect(self.explain(from, &reply, "RNFR").await) {
+                    PartnerError::NotDone(error) => PartnerError::NotDone(TargetError {
+                        is_refusal: false,
+                        ..error
+                    }),
+                    other => other,
+                },
+            );
         }
         let reply = session.command(&format!("RNTO {to}")).await;
         match reply.map_err(PartnerError::Failed)? {

@@ -96,7 +96,12 @@ impl<S: FileServer> FilePartner<S> {
         }
     }
 
-    async fn walk(&self, root: &str, max_entries: usize) -> Result<PartnerListing, PartnerError> {
+    async fn walk(
+        &self,
+        root: &str,
+        skipped: Option<&str>,
+        max_entries: usize,
+    ) -> Result<PartnerListing, PartnerError> {
         let (mut listing, mut budget) = (PartnerListing::default(), ListingBudget::new(max_entries));
         let mut pending = vec![String::new()];
         while let Some(directory) = pending.pop() {
@@ -118,7 +123,7 @@ impl<S: FileServer> FilePartner<S> {
                 if !is_valid_name(&name) {
                     listing.invalid_names.push(path);
                 } else if info.is_directory {
-                    pending.push(path);
+                    pending.extend(Some(path).filter(|path| skipped != Some(path)));
                 } else {
                     listing.files.push((path, file_of(info)));
                 }
@@ -167,8 +172,13 @@ impl<S: FileServer> Partner for FilePartner<S> {
         false
     }
 
-    async fn list(&self, directory: &str, max_entries: usize) -> Result<PartnerListing, PartnerError> {
-        with_listing_timeout(self.walk(&self.path(directory)?, max_entries)).await
+    async fn list(
+        &self,
+        directory: &str,
+        skipped: Option<&str>,
+        max_entries: usize,
+    ) -> Result<PartnerListing, PartnerError> {
+        with_listing_timeout(self.walk(&self.path(directory)?, skipped, max_entries)).await
     }
 
     async fn stat(&self, path: &str) -> Result<PartnerFile, PartnerError> {

@@ -37,10 +37,17 @@ pub trait Partner: Send + Sync {
 
     /// Lists the files below a directory, at any depth and in any order.
     ///
+    /// `skipped` is a directory below it that is left out.
+    ///
     /// # Errors
     ///
     /// If any part of the listing fails, or if it has more than `max_entries` files and directories.
-    async fn list(&self, directory: &str, max_entries: usize) -> Result<PartnerListing, PartnerError>;
+    async fn list(
+        &self,
+        directory: &str,
+        skipped: Option<&str>,
+        max_entries: usize,
+    ) -> Result<PartnerListing, PartnerError>;
 
     /// Returns the properties of a file, equal to those in a listing while the file does not change.
     ///

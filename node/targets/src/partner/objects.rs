@@ -111,17 +111,24 @@ impl ObjectPartner {
         }
     }
 
-    async fn list_pages(&self, directory: &Path, max_entries: usize) -> Result<PartnerListing, TargetError> {
+    async fn list_pages(
+        &self,
+        directory: &Path,
+        skipped: Option<&str>,
+        max_entries: usize,
+    ) -> Result<PartnerListing, TargetError> {
         let (mut listing, mut budget) = (PartnerListing::default(), ListingBudget::new(max_entries));
         let prefix = match self.reader.full_path(directory) {
             path if path.is_root() => String::new(),
             path => format!("{path}/"),
         };
+        let skipped = skipped.map(|skipped| format!("{skipped}/"));
+        let is_wanted = |path: &&str| skipped.as_ref().is_none_or(|skipped| !path.starts_with(skipped));
         let mut pages = self.reader.pages(Some(directory), None, true);
         while let Some(page) = pages.try_next().await? {
             budget.add_reply()?;
             for object in &page.objects {
-                if let Some(path) = object.location.as_ref().strip_prefix(&prefix) {
+                if let Some(path) = object.location.as_ref().strip_prefix(&prefix).filter(is_wanted) {
                     budget.add_entry(path)?;
                     listing.files.push((path.to_owned(), file_of(object)));
                 }
@@ -243,9 +250,14 @@ impl Partner for ObjectPartner {
         true
     }
 
-    async fn list(&self, directory: &str, max_entries: usize) -> Result<PartnerListing, PartnerError> {
+    async fn list(
+        &self,
+        directory: &str,
+        skipped: Option<&str>,
+        max_entries: usize,
+    ) -> Result<PartnerListing, PartnerError> {
         let directory = location(directory)?;
-        let listing = self.list_pages(&directory, max_entries);
+        let listing = self.list_pages(&directory, skipped, max_entries);
         with_listing_timeout(async { listing.await.map_err(PartnerError::not_done) }).await
     }
 

@@ -6,8 +6,8 @@ use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{
-    Access, Limits, LimitsChange, MoveCommand, NamedOperator, Resource, ResourceChange, Row, Scopes,
-    SigningKey, Webhook, WebhookChange,
+    Access, Limits, LimitsChange, MoveCommand, NamedOperator, Resource, ResourceChange, ResourceKind, Row,
+    Scopes, SigningKey, Webhook, WebhookChange,
 };
 
 /// A requested change of the registry. It carries everything that is random or read from a clock.
@@ -295,13 +295,22 @@ impl RegistryCommand {
     /// Returns true if nodes must not send the command while a process runs 0.2.0, which would stop at it.
     #[must_use]
     pub fn needs_upgraded_cluster(&self) -> bool {
-        matches!(
-            self,
-            Self::Configure(_)
-                | Self::AnnounceSecretsKeys { .. }
-                | Self::ChooseSecretsKey { .. }
-                | Self::Reseal { .. }
-        )
+        match self {
+            Self::Audited { command, .. } => command.needs_upgraded_cluster(),
+            Self::CreateResource { resource } => {
+                matches!(
+                    resource.kind,
+                    ResourceKind::Expectation | ResourceKind::Flow | ResourceKind::Key
+                )
+            }
+            other => matches!(
+                other,
+                Self::Configure(_)
+                    | Self::AnnounceSecretsKeys { .. }
+                    | Self::ChooseSecretsKey { .. }
+                    | Self::Reseal { .. }
+            ),
+        }
     }
 
     /// Returns true if no node may send the command: it decides which disks keep the files of others.

@@ -133,7 +133,9 @@ impl Registry {
 /// Checks a resource, and returns it in the form in which it is stored.
 fn checked(mut resource: Resource) -> Result<Resource, RegistryError> {
     check_length("settings", &resource.settings, RESOURCE_SETTINGS_MAX_BYTES)?;
-    check_length("credentials", &resource.sealed, RESOURCE_SEALED_MAX_BYTES)?;
+    // A key is sealed together with its public part.
+    let sealed_max_bytes = RESOURCE_SEALED_MAX_BYTES << u8::from(resource.kind == ResourceKind::Key);
+    check_length("credentials", &resource.sealed, sealed_max_bytes)?;
     check_count("target", resource.uses.len(), resource.kind.uses_max_count())?;
     check_text("createdBy", &resource.created_by)?;
     resource.root = parse_root("root", &resource.root)?;
