@@ -1,4 +1,4 @@
-//! Decrypts SEIPD packets of version 1 with AES (RFC 9580, section 5.13.1), which nearly all programs write.
+//! Decrypts the most common packets: SEIPD of version 1 with AES (RFC 9580, section 5.13.1).
 //!
 //! `pgp` decrypts one block after the other, which is slower than GnuPG. But in CFB mode the key stream is the
 //! encryption of the ciphertext, shifted by one block. So one call yields it for a whole buffer, and the

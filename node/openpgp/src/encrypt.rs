@@ -73,7 +73,7 @@ impl Encryption<'_> {
         }
     }
 
-    /// Returns AES-256, unless a recipient does not list it. Each program must read AES-128 (RFC 9580, section 9.3).
+    /// Returns AES-256 if all recipients list it. Each program must read AES-128 (RFC 9580, section 9.3).
     fn cipher(&self) -> SymmetricKeyAlgorithm {
         let accepts = |key: &PgpKey| key.ciphers.contains(&SymmetricKeyAlgorithm::AES256);
         if self.recipients.iter().all(accepts) {

@@ -85,7 +85,7 @@ fn check_subkeys(count: usize) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Returns true if a part has a secret that needs the passphrase. Refuses one that would take gigabytes to unlock.
+/// Returns true if a secret needs the passphrase. Refuses one that would take gigabytes to unlock.
 fn is_locked(secret: &SecretParams) -> Result<bool, KeyError> {
     let SecretParams::Encrypted(encrypted) = secret else {
         return Ok(false);

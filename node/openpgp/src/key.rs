@@ -131,7 +131,7 @@ impl PgpKey {
         ends.min().filter(|end| *end != u64::MAX)
     }
 
-    /// Returns the parts for a purpose. Revoked ones still decrypt: partners may not know of the revocation.
+    /// Returns the parts for a purpose. Revoked ones still decrypt, since partners may still use them.
     pub(crate) fn parts_for(&self, purpose: Purpose) -> impl Iterator<Item = &KeyPart> {
         self.parts.iter().filter(move |part| match purpose {
             Purpose::Encrypt => part.can_encrypt && !part.is_revoked,

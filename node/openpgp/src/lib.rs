@@ -1,4 +1,4 @@
-//! OpenPGP (RFC 9580): imports and generates keys, and encrypts and decrypts streams with bounded memory.
+//! OpenPGP (RFC 9580): keys, and encryption and decryption of streams with bounded memory.
 //!
 //! It must not know files, flows or the registry. All functions block, some for seconds. No other crate uses `pgp`.
 //!

@@ -6,13 +6,13 @@ pub(crate) const SUBKEYS_MAX_COUNT: usize = 16;
 pub(crate) const ARGON2_MEMORY_MAX_EXPONENT: u8 = 18;
 /// Passes of Argon2 for the passphrase of a key. RFC 9580 recommends 1 or 3.
 pub(crate) const ARGON2_PASSES_MAX_COUNT: u8 = 4;
-/// Operations with secret keys for one message. One with hidden recipients needs one for each pair of recipient and key.
+/// Operations with secret keys for one message. Each hidden recipient needs one for each key.
 pub(crate) const SESSION_KEY_ATTEMPTS_MAX_COUNT: usize = 64;
 /// Signatures of a message. Each hashes all of the content.
 pub(crate) const SIGNATURES_MAX_COUNT: usize = 16;
 /// Compressed packets inside each other. Programs write one, and a packet can contain itself.
 pub(crate) const COMPRESSIONS_MAX_COUNT: usize = 2;
-/// Bytes of the packets before or after the content, which the parser keeps in memory: some 400 recipients.
+/// Bytes of the packets before or after the content, which stay in memory: some 400 recipients.
 pub(crate) const PACKETS_MAX_BYTES: usize = 256 << 10;
 /// Encrypted or compressed bytes that may yield no content.
 ///

@@ -79,7 +79,7 @@ fn valid_details(primary: &PublicKey, details: SignedKeyDetails) -> Result<Signe
     ))
 }
 
-/// Returns a subkey with its newest binding and revocation; `None` if it does not belong to the primary key.
+/// Returns a subkey with its newest binding and revocation; `None` without a valid binding.
 fn valid_subkey(primary: &PublicKey, subkey: SignedPublicSubKey) -> Option<(SignedPublicSubKey, KeyPart)> {
     let newest_of = |kind| {
         newest(&subkey.signatures, |signature| {

@@ -129,7 +129,7 @@ fn failed(error: &dyn std::error::Error) -> StepError {
     ))
 }
 
-/// Returns the place of the converted file in the spool; `None` if the program passes the file as it is.
+/// Returns the place of the converted file in the spool; `None` if the file passes as it is.
 async fn receive(
     response: Response<Incoming>,
     spool: &mut SpoolWriter,
@@ -194,13 +194,13 @@ fn content_digest(content: &dyn StepContent, cancellation: &Cancellation) -> Res
     Ok(format!("sha-256=:{}:", STANDARD.encode(hash.finish())))
 }
 
-/// Returns the value of `webhook-id`. The names of a step's files are unique, and the same in each attempt.
+/// Returns the value of `webhook-id`. The names of files are unique, and the same in each attempt.
 fn call_id(job: &StepJob, index: usize, name: &str) -> String {
     let hash = digest::digest(&SHA256, name.as_bytes());
     format!("{}-{index}-{}", job.id, hex::encode(hash.as_ref().split_at(16).0))
 }
 
-/// Returns the value of `Content-Disposition` (RFC 6266), with the name of a file without its directory.
+/// Returns the value of `Content-Disposition` (RFC 6266), with the last name of a path.
 fn disposition(path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let is_plain = |letter: char| matches!(letter, ' '..='~') && !"\"\\%".contains(letter);

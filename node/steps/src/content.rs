@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::StepError;
 
-/// Bytes that are read or written at a time. A read of a job's source may wait for another thread, or a target.
+/// Bytes that are read or written at a time. Each read of a source may wait for another thread.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// Immutable bytes. Reads block, and are fastest in order.

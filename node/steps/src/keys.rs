@@ -119,7 +119,7 @@ impl KeySettings {
 }
 
 impl KeyCredentials {
-    /// Imports or generates the key of a request, on a thread of its own; `None` if the request has neither field.
+    /// Imports or generates the key of a request on a thread of its own; `None` if it names no key.
     ///
     /// # Errors
     ///

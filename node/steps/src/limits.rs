@@ -12,7 +12,7 @@ pub(crate) const UNZIP_DEFAULT_COUNT: u32 = 1000;
 pub(crate) const UNZIP_MAX_COUNT: u32 = 10_000;
 /// Bytes that are read for the central directory of an archive: 1,600 for each of the most files.
 pub(crate) const ZIP_DIRECTORY_MAX_BYTES: u64 = 16 << 20;
-/// Time for which a called program may be silent unless the step has `timeoutSeconds`: part of the API contract.
+/// Time for which a program may be silent unless the step has `timeoutSeconds`: part of the contract.
 pub(crate) const CALL_DEFAULT_TIMEOUT_S: u32 = 60;
 /// Largest `timeoutSeconds`: part of the API contract.
 pub(crate) const CALL_MAX_TIMEOUT_S: u32 = 900;
@@ -26,7 +26,7 @@ pub(crate) const KEY_NAME_MAX_BYTES: usize = 128;
 pub(crate) const KEY_ARMOR_MAX_BYTES: usize = 15 << 10;
 /// Keys that a process imports or generates at a time. Each takes a thread, for RSA during seconds.
 pub(crate) const KEY_IMPORTS_MAX_COUNT: usize = 4;
-/// Steps that compute at a time. Each takes a thread and up to 24 MiB. An association gets half of them.
+/// Steps that compute at a time, each with a thread and up to 24 MiB. An association gets half.
 pub(crate) const COMPUTING_STEPS_MAX_COUNT: usize = 8;
 /// Files at the scanner at a time; ClamAV has 10 threads. An association gets half of them.
 pub(crate) const SCANS_MAX_COUNT: usize = 8;

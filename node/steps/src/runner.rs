@@ -69,7 +69,7 @@ pub struct StepRunner {
 pub(crate) type Produced = Vec<(String, Range<u64>)>;
 
 impl StepRunner {
-    /// Creates the runner. It starts no thread: steps use the blocking threads of the runtime that polls them.
+    /// Creates the runner. Steps use the blocking threads of the runtime that polls them.
     ///
     /// # Errors
     ///

@@ -83,7 +83,9 @@ pub(crate) struct Scanner {
     address: ScannerAddress,
     max_bytes: u64,
     turns: Arc<Turns>,
-    /// Time of the last successful probe; `None` after a failure, since the daemon may start with other settings.
+    /// Time of the last successful probe.
+    ///
+    /// A failure resets it, since the daemon may start again with other settings.
     probed_at: Mutex<Option<Instant>>,
 }
 
@@ -218,7 +220,7 @@ async fn exchange(
     )))
 }
 
-/// Returns gzip files inside each other (RFC 1952), each with one stored block (RFC 1951, section 3.2.4).
+/// Returns nested gzip files (RFC 1952), each with one stored block (RFC 1951, section 3.2.4).
 fn probe() -> Vec<u8> {
     const HEADER: [u8; 11] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 3, 1];
     // The daemon remembers the files that it has called clean.

@@ -1,4 +1,4 @@
-//! The step `unzip`. It reads the central directory entry by entry, since an archive may declare millions.
+//! The step `unzip`. It reads the central directory entry by entry, since that may have millions.
 
 use std::fmt::Display;
 use std::io::{Read as _, Write as _};

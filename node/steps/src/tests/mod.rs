@@ -24,7 +24,7 @@ use crate::{
 };
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-/// IDs of the keys of each site: two with secrets, the public part of the first, and a disabled copy of the first.
+/// Keys of each site: two with secrets, the public part of the first, and a disabled copy of it.
 const OWN: Uuid = Uuid::from_u128(1);
 const OTHER: Uuid = Uuid::from_u128(2);
 const PUBLIC: Uuid = Uuid::from_u128(3);
