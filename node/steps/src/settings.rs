@@ -153,8 +153,12 @@ impl FlowStep {
         }
     }
 
-    /// Refuses values that are out of their range. The message begins with the name of the field.
-    pub(crate) fn check_fields(&self) -> Result<(), String> {
+    /// Refuses values that are out of their range. Unlike the runner's check, it ignores the scanner.
+    ///
+    /// # Errors
+    ///
+    /// A message that begins with the name of the field.
+    pub fn check_fields(&self) -> Result<(), String> {
         for (field, keys, _) in self.key_lists() {
             let min = usize::from(field == "keys");
             if !(min..=STEP_KEYS_MAX_COUNT).contains(&keys.len()) {
