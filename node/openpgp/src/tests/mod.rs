@@ -245,9 +245,9 @@ fn packets_without_content_are_limited() {
     let keys = [new_key()];
     let open = |packets: &[u8]| decrypt(&rules(&keys, None), &seal(&keys[0], AES128, packets));
     let (content, padding) = (literal(b"pay"), packet(21, &vec![0; 300_000]));
-    assert_eq!(open(&compressed(&compressed(&content))).unwrap(), b"pay");
+    assert_eq!(open(&compressed(&content)).unwrap(), b"pay");
     for packets in [
-        compressed(&compressed(&compressed(&content))),
+        compressed(&compressed(&content)),
         compressed(&[padding.clone(), content.clone()].concat()),
         compressed(&[content.clone(), padding].concat()),
         seal(&keys[0], AES128, &content),
