@@ -205,7 +205,7 @@ mod tests {
             let sealed = seal(&secrets, &content);
             assert_eq!(open(&secrets, &sealed).as_ref(), Ok(&content), "{length}");
             let refused = open(&other, &sealed).unwrap_err();
-            assert!(refused.contains(other.key_id()), "{refused}");
+            assert!(refused.contains(&other.key_id()), "{refused}");
             let mut discarded = Vec::new();
             assert!(unseal(sealed.as_slice(), &secrets, "other", &mut discarded).is_err());
         }
