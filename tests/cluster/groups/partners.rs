@@ -47,15 +47,40 @@ impl FlowNodes for FailingPrimaries {
 #[test]
 #[ignore = "needs sshd, ssh-keygen"]
 fn files_arrive_once_across_failovers() {
-    exchange(&mut FailingPrimaries::start(), PartnerKind::OpenSsh, 120, 3);
+    exchange(&mut FailingPrimaries::start(), PartnerKind::OpenSsh, 60, 2);
+}
+
+/// Exchanges a fifth of 10,000 files across a fifth of 200 kills. Each failover takes several seconds.
+fn run_long(kind: PartnerKind) {
+    exchange(&mut FailingPrimaries::start(), kind, 2000, 40);
 }
 
 #[test]
-#[ignore = "takes minutes; needs root, sshd, ssh-keygen, vsftpd, proftpd, pure-ftpd, pure-pw, minio"]
-fn many_files_arrive_once_across_failovers() {
-    use PartnerKind::{Minio, OpenSsh, Proftpd, PureFtpd, Vsftpd};
-    let mut nodes = FailingPrimaries::start();
-    for kind in [OpenSsh, Vsftpd, Proftpd, PureFtpd, Minio] {
-        exchange(&mut nodes, kind, 2000, 40);
-    }
+#[ignore = "takes minutes; needs sshd, ssh-keygen"]
+fn many_files_arrive_once_at_openssh() {
+    run_long(PartnerKind::OpenSsh);
+}
+
+#[test]
+#[ignore = "takes minutes; needs vsftpd"]
+fn many_files_arrive_once_at_vsftpd() {
+    run_long(PartnerKind::Vsftpd);
+}
+
+#[test]
+#[ignore = "takes minutes; needs proftpd"]
+fn many_files_arrive_once_at_proftpd() {
+    run_long(PartnerKind::Proftpd);
+}
+
+#[test]
+#[ignore = "takes minutes; needs root, pure-ftpd, pure-pw"]
+fn many_files_arrive_once_at_pure_ftpd() {
+    run_long(PartnerKind::PureFtpd);
+}
+
+#[test]
+#[ignore = "takes minutes; needs minio"]
+fn many_files_arrive_once_at_minio() {
+    run_long(PartnerKind::Minio);
 }

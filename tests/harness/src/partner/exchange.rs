@@ -252,6 +252,7 @@ impl<'a> Exchange<'a> {
         let (begun, mut looked_at) = (Instant::now(), None::<Instant>);
         while !is_so(self) {
             if looked_at.is_none_or(|at| at.elapsed() > LOOK_PAUSE) {
+                self.partner.assert_running();
                 self.send("POST", &format!("{}/run", self.fetch));
                 let jobs = [self.jobs(&self.fetch), self.jobs(&self.delivery)].concat();
                 for job in &jobs {

@@ -11,6 +11,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -60,11 +61,7 @@ impl PartnerServer {
             // Pure-FTPd serves its account as another user.
             fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();
             create_open_directory(&directory.path().join("files"));
-            let port = TcpListener::bind("127.0.0.1:0")
-                .unwrap()
-                .local_addr()
-                .unwrap()
-                .port();
+            let port = free_port();
             let mut server = Self {
                 kind,
                 target: programs::configure(kind, directory.path(), port),
@@ -83,7 +80,7 @@ impl PartnerServer {
         panic!("{kind:?} does not start: {log}");
     }
 
-    /// Starts a killed server again. A client of another test may have its port for a moment.
+    /// Starts a killed server again.
     pub fn start_again(&mut self) {
         poll(|| self.try_start());
     }
@@ -116,6 +113,9 @@ impl PartnerServer {
         let Some(mut child) = self.child.take() else {
             return;
         };
+        if child.try_wait().unwrap().is_some() {
+            return;
+        }
         // Sessions leave the process group. A stopped process starts no further one, and reaps none.
         let (mut found, mut pending) = (Vec::new(), vec![Pid::from_child(&child)]);
         while let Some(pid) = pending.pop() {
@@ -130,6 +130,12 @@ impl PartnerServer {
             let _ = kill_process(pid, Signal::KILL);
         }
         child.wait().unwrap();
+    }
+
+    /// Panics if the server has ended by itself.
+    fn assert_running(&mut self) {
+        let status = self.child.as_mut().unwrap().try_wait().unwrap();
+        assert_eq!(status, None, "{}", self.log());
     }
 
     /// Returns the output of all starts.
@@ -154,6 +160,20 @@ impl PartnerServer {
 impl Drop for PartnerServer {
     fn drop(&mut self) {
         self.kill();
+    }
+}
+
+/// Returns a free port below those that the kernel assigns.
+///
+/// Another socket would get one of these while its server is down.
+fn free_port() -> u16 {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    loop {
+        let index = std::process::id() * 101 + TAKEN.fetch_add(1, Ordering::Relaxed);
+        let port = u16::try_from(12_000 + index % 20_000).unwrap();
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
     }
 }
 

@@ -61,7 +61,8 @@ pub(super) fn command(kind: PartnerKind, directory: &Path, port: u16) -> Command
         PartnerKind::PureFtpd => (
             "pure-ftpd",
             format!(
-                "-S 127.0.0.1,{port} -l puredb:{path}/users.pdb -E -H -Y 1 -2 {path}/tls.pem -g {path}/pid -f none"
+                "-S 127.0.0.1,{port} -l puredb:{path}/users.pdb -E -H -Y 1 -2 {path}/tls.pem -g {path}/pid \
+                 -f none -p 32768:60999"
             ),
         ),
         PartnerKind::Minio => ("minio", format!("server files --address 127.0.0.1:{port}")),
@@ -134,7 +135,7 @@ fn vsftpd(path: &str, port: u16, tls: &str) -> Value {
     let mut config = format!(
         "listen_address=127.0.0.1\nlisten_port={port}\nanon_root={path}/files\nrsa_cert_file={path}/tls.pem\n\
          email_password_file={path}/passwords\nftp_username={}\n\
-         ssl_ciphers=HIGH\nimplicit_ssl={}\n",
+         ssl_ciphers=HIGH\npasv_min_port=32768\npasv_max_port=60999\nimplicit_ssl={}\n",
         id("-un"),
         if tls == "implicit" { "YES" } else { "NO" }
     );
