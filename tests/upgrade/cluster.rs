@@ -173,7 +173,9 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
     let port = free_ports();
     let (mut cluster, associations, tokens) = create(directory.path(), port, &old);
     let url = format!("http://127.0.0.1:{}/configurations/main", port + 11);
-    let configure = |token: &str| curl(&["-X", "PUT", &url, "-H", token, "--json", "{}"]);
+    let document =
+        r#"{"accounts": {"bert": {"accessRights": "RO", "chroot": "/", "password": "a long password"}}}"#;
+    let configure = |token: &str| curl(&["-X", "PUT", &url, "-H", token, "--json", document]);
     let clients = Clients {
         port,
         associations,

@@ -223,11 +223,11 @@ fn a_key_is_neither_used_nor_dropped_too_early() {
     admin(&cluster, "POST", "/00000000/use").is_problem(404);
     cluster.nodes[2].stop_in_order();
     for node in &mut cluster.nodes[..2] {
-        node.expect_log("which is still in use");
+        node.expect_log("is still in use");
     }
     write_keys(&cluster, &new_text);
     for node in &cluster.nodes[..2] {
-        poll(|| node.log().contains("which is still in use"));
+        poll(|| node.log().contains("is still in use"));
         node.login(node.keys());
     }
 

@@ -30,7 +30,7 @@ impl Admin {
             .await
     }
 
-    /// Lets all nodes encrypt with a key. The response does not wait until they have encrypted old secrets again.
+    /// Lets all nodes encrypt with a key. They encrypt old secrets again after the response.
     pub(super) async fn use_secrets_key(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let (id, keys) = (exchange.parameter(0), self.secrets_keys().await?);
         let key = keys.iter().find(|key| key.id == id).ok_or_else(|| {

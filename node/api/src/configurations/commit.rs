@@ -14,7 +14,7 @@ use super::plan::{Plan, Step};
 use super::section::SectionContext;
 use crate::resources::Fields;
 
-/// Kind of the IDs that entity tags have in encrypted form. In the clear, they would help to guess the secrets.
+/// Kind of the IDs that entity tags have in encrypted form. Plain ones would help to guess secrets.
 const PURPOSE: &str = "plan";
 
 /// Response to a document.
@@ -151,7 +151,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Lists the changes. `committed` has the IDs of the objects by section and name, unless this is a dry run.
+    /// Lists the changes. `committed` has the IDs by section and name, unless this is a dry run.
     fn changes(&self, committed: Option<&BTreeMap<(&str, &str), ObjectId>>) -> ChangesJson {
         let mut changes = ChangesJson::default();
         for step in self.steps.iter().filter(|step| step.is_change()) {

@@ -29,7 +29,7 @@ pub(super) struct DigestKey {
 }
 
 impl DigestKey {
-    /// Returns the key of a configuration, or a new one. After a lost secrets key, all secrets so count as new.
+    /// Returns the key of a configuration, or a new one. With that, all secrets count as new.
     pub(super) fn open(
         secrets: &SecretBox,
         association: AssociationId,
@@ -51,7 +51,7 @@ impl DigestKey {
         Ok(Self { key, sealed })
     }
 
-    /// Returns the digest of each secret of the object at `pointer`. Equal secrets of two objects differ in it.
+    /// Returns the digest of each secret of the object at `pointer`. Other objects get other digests.
     pub(super) fn digests(&self, pointer: &str, secrets: &Fields) -> BTreeMap<String, String> {
         let digests = secrets.iter().map(|(field, value)| {
             let tag = sign(&self.key, json!([pointer, field, value]).to_string().as_bytes());

@@ -74,7 +74,7 @@ pub(super) fn into_fields(value: Value) -> Option<Fields> {
     }
 }
 
-/// Calls `replace` for each text in an object that refers to a resource, with its JSON pointer and that kind.
+/// Calls `replace` for each text that refers to a resource, with its JSON pointer and that kind.
 pub(super) fn replace_references(
     object: &mut Value,
     references: &[(&str, ResourceKind)],

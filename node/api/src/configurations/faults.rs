@@ -153,7 +153,7 @@ pub(super) fn pointer_to(path: &[&str]) -> String {
     escaped.flat_map(|name| ["/".to_owned(), name]).collect()
 }
 
-/// Returns the field of an object that the parser has refused. Such a fault does not depend on other fields.
+/// Returns the field that the parser has refused. Such a fault does not depend on other fields.
 pub(super) fn unparsed_field(error: &Error, fields: &Fields) -> Option<String> {
     let Error::BadRequest(text) = error else {
         return None;
