@@ -117,7 +117,7 @@ impl Unpacker<'_> {
     }
 }
 
-/// Checks that the archive is all of the file, by the positions of its first entry and of its last central header.
+/// Checks that the archive is all of the file, by the places of its first entry and last header.
 ///
 /// The library also finds an archive inside one that was cut off, and one of two that were concatenated.
 fn check_whole(data: &mut ContentReader<'_>, first_entry: u64, last_header: u64) -> Result<(), StepError> {
