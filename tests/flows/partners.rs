@@ -1,4 +1,4 @@
-//! Each file is fetched from a real partner and delivered to it exactly once, while node and partner are killed.
+//! Flows exchange each file with a real partner exactly once, while node and partner are killed.
 
 use filegrid_harness::Server;
 use filegrid_harness::partner::PartnerKind;
