@@ -413,7 +413,9 @@ fn more_files_than_jobs_are_each_taken_once_across_kills() {
 #[test]
 fn markers_and_moved_sources_replace_no_result() {
     let server = Server::start();
-    let settings = json!({"to": {"path": "/out", "marker": ".ok"}, "after": "move", "donePath": "/out", "ordered": true});
+    let settings = json!({
+        "to": {"path": "/out", "marker": ".ok"}, "after": "move", "donePath": "/out", "ordered": true,
+    });
     let flow = Flow::create(&server, routing(settings));
     server.put("/in/a.ok", b"content");
     server.put("/in/a", b"");

@@ -192,7 +192,10 @@ fn another_host_key_stops_the_flow_and_a_dead_partner_only_delays_it() {
 #[ignore = "needs sshd, ssh-keygen"]
 fn targets_are_refused_where_a_flow_would_reach_the_files_of_others() {
     let (server, partner, target) = start();
-    let fetching = |target: &Value, path: &str| json!({"from": {"target": target, "path": path}, "to": {"path": "/in"}, "schedule": NEVER, "after": "delete"});
+    let fetching = |target: &Value, path: &str| {
+        let from = json!({"target": target, "path": path});
+        json!({"from": from, "to": {"path": "/in"}, "schedule": NEVER, "after": "delete"})
+    };
     let shared = server
         .ask_admin(server.operator_token(), "POST", "/admin/targets", &partner.target)
         .json();

@@ -364,8 +364,9 @@ mod tests {
             "/shares",
             "/uploads",
             "/expectations",
+            "/flows",
         ];
-        let jobs = ["/webhooks", "/mirrors", "/retention", "/expectations"];
+        let jobs = ["/webhooks", "/mirrors", "/retention", "/expectations", "/flows"];
         for route in ROUTES.iter() {
             let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| route.path.starts_with(prefix));
             assert_eq!(route.rules.logs_url, is_in(&managed), "{}", route.path);

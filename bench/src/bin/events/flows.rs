@@ -47,7 +47,8 @@ pub(crate) fn measure(environment: &Environment, rounds: usize, large_mib: usize
     }
     shell(work.path(), "gpgconf --kill all")?;
     Ok(format!(
-        "| measure | result |\n|---|---:|\n| small jobs a second | {} |\n| seconds for {large_mib} MiB by a flow | {} |\n\
+        "| measure | result |\n|---|---:|\n| small jobs a second | {} |\n\
+         | seconds for {large_mib} MiB by a flow | {} |\n\
          | by `gpg` and `unzip` | {} |\n| MiB of anonymous memory of the node at its peak | {} |\n\
          | after its start | {idle_mib} |\n",
         small.show(Metric::RequestsPerSecond),
@@ -57,7 +58,7 @@ pub(crate) fn measure(environment: &Environment, rounds: usize, large_mib: usize
     ))
 }
 
-/// Creates a flow that empties `/in`, and returns the seconds until it has done so, with the peak of the memory.
+/// Lets a flow empty `/in`, and returns the seconds that this takes and the peak of the memory.
 async fn time_flow(node: &Node, client: &mut ApiClient, steps: Value) -> Result<(f64, u64), String> {
     wait_until_idle(node.pid())?;
     let settings =

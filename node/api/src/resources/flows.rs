@@ -108,7 +108,9 @@ impl ResourceSettings for FlowSettings {
     }
 }
 
-/// Returns the flow of a request that shows or moves its files. The caller needs the scopes of its creator.
+/// Returns the flow of a request that shows or moves its files.
+///
+/// The caller needs the scopes of its creator.
 fn usable_flow(api: &Api, exchange: &Exchange, principal: &Principal) -> Result<Arc<Resource>, Error> {
     let flow = api.own_resource::<FlowSettings>(exchange, principal)?;
     require_all(principal, settings_of::<FlowSettings>(&flow)?.needed_scopes())?;

@@ -442,7 +442,9 @@ impl<'a> Attempt<'a> {
         Ok(Outcome::Ended)
     }
 
-    /// Puts the source of a failed job into `failedPath`, and commits the job. Returns false if that does not apply.
+    /// Puts the source of a failed job into `failedPath`, and commits the job.
+    ///
+    /// Returns false if that does not apply.
     async fn set_aside(&mut self) -> Result<bool, Interruption> {
         let (flow, job) = (self.flow, &self.stored.job);
         let is_due = job.state == FlowJobState::Failed && job.moved_to.is_none() && !job.is_fetched;

@@ -46,7 +46,9 @@ pub(super) struct Delivery {
     parcels: VecDeque<Parcel>,
     /// True if the parcels may have got their final names.
     has_intent: bool,
-    /// True if the last rename has failed and left its file. If that is missing later, someone may have deleted it.
+    /// True if the last rename has failed and left its file.
+    ///
+    /// If that is missing later, someone may have deleted it.
     is_refused: bool,
     /// Final path of the last delivered result.
     last_path: String,
@@ -148,7 +150,9 @@ pub(super) trait DeliveryJournal {
     async fn save(&mut self, delivery: &Delivery) -> Result<(), Interruption>;
 }
 
-/// Lets one job of a flow at a time check a name and use it. Many servers cannot do both in one request.
+/// Lets one job of a flow at a time check a name and use it.
+///
+/// Many servers cannot do both in one request.
 #[derive(Default)]
 pub(super) struct NameLocks([AsyncMutex<()>; 32]);
 

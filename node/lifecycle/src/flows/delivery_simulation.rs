@@ -168,7 +168,7 @@ impl StepContent for Zeros {
     }
 }
 
-/// Makes an attempt as a job does: it begins with the stored state, and stores the one that it ends with.
+/// Makes an attempt as a job does: it reads the stored state first, and stores its own last.
 async fn attempt(mut site: &Site, number: usize) -> Result<(), Interruption> {
     let courier = Courier {
         partner: site,

@@ -102,7 +102,9 @@ impl<'a> Intake<'a> {
             .filter(|_| self.changed.is_none())
     }
 
-    /// Begins a search if one is due. Returns the number of new files that it may find, and if it forgets old ones.
+    /// Begins a search if one is due.
+    ///
+    /// Returns the number of new files that it may find, and if it forgets old ones.
     pub(super) fn begin_search(
         &mut self,
         queue: &JobQueue,

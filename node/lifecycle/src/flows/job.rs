@@ -26,7 +26,9 @@ pub(super) const JOB_ROW: u8 = b'j';
 pub(super) const TAKEN_ROW: u8 = b's';
 pub(super) const RUN_ROW: u8 = b'r';
 
-/// ID of a job, which follows from the identity of its source. So finding a file again makes no second job.
+/// ID of a job, which follows from the identity of its source.
+///
+/// So finding a file again makes no second job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct JobId(pub(super) Uuid);
 

@@ -76,7 +76,9 @@ enum FlowRequest {
     Decide(JobId, FlowDecision, Reply<()>),
 }
 
-/// Refuses a flow that cannot work, alone or beside the others of its association. Does not check its steps.
+/// Refuses a flow that cannot work, alone or beside the others of its association.
+///
+/// Does not check its steps.
 ///
 /// # Errors
 ///

@@ -43,7 +43,9 @@ impl RemoteSource<'_> {
         Ok(exactly(self.partner.read(remote_path(&self.path)).await?, size))
     }
 
-    /// Deletes or moves the file and its marker, each only if it is unchanged. Returns true if that hit the file.
+    /// Deletes or moves the file and its marker, each only if it is unchanged.
+    ///
+    /// Returns true if that hit the file.
     pub(super) async fn apply_fate(&self, job: &FlowJob) -> Result<bool, Interruption> {
         // The marker goes first: the partner may write the next file as soon as this one is gone.
         if let Some((path, id)) = self.flow.plan.marker_of(&self.path).zip(job.marker) {

@@ -29,7 +29,9 @@ use super::status::{FlowBoard, FlowPreview};
 use super::stored_job::{FileChanges, Next, StoredJob};
 use super::{FlowDecision, FlowKind, FlowRequest, Reply};
 
-/// Time that running jobs get to end before a stop or new settings. An interrupted write may be uncertain.
+/// Time that running jobs get to end before a stop or new settings.
+///
+/// An interrupted write may be uncertain.
 const DRAIN: Duration = Duration::from_secs(3);
 /// Longest sleep. The wall clock may be set meanwhile.
 const SLEEP_MAX_MS: i64 = 60_000;
@@ -56,7 +58,9 @@ pub(super) struct Runner<'a> {
     running: usize,
     /// True if nothing new may start.
     is_stopped: bool,
-    /// True if the last attempt has got through. Until then one runs at a time, so that a wrong password is sent once.
+    /// True if the last attempt has got through.
+    ///
+    /// Until then one runs at a time, so that a wrong password is sent once.
     is_proven: bool,
     is_previewing: bool,
     /// Number of attempts in a row that must be repeated, and the end of the pause after them.
