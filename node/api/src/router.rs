@@ -364,8 +364,18 @@ mod tests {
             "/shares",
             "/uploads",
             "/expectations",
+            "/flows",
+            "/keys",
+            "/configurations",
         ];
-        let jobs = ["/webhooks", "/mirrors", "/retention", "/expectations"];
+        let jobs = [
+            "/webhooks",
+            "/mirrors",
+            "/retention",
+            "/expectations",
+            "/flows",
+            "/configurations",
+        ];
         for route in ROUTES.iter() {
             let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| route.path.starts_with(prefix));
             assert_eq!(route.rules.logs_url, is_in(&managed), "{}", route.path);
