@@ -78,7 +78,7 @@ fn the_page_allows_only_its_own_script_and_style() {
 fn the_page_shows_the_document_to_everybody() {
     let server = Server::start();
     // The second listener shows the document for operators. One route of each has the word.
-    for (listener, word) in [("http", "ftpaccount.delete"), ("admin", "rotate")] {
+    for (listener, word) in [("http", "{id}/replay"), ("admin", "rotate")] {
         let url = format!("http://127.0.0.1:{}", server.port_of(listener));
         let mut node = command("node", server.data());
         node.arg(format!("{SCRIPTS}/page.js")).args([&url, word]);

@@ -98,8 +98,7 @@ fn open_target(config: &Config, options: &Restore) -> Result<OpenTarget, String>
     }
     add_variables(&mut fields, |name| std::env::var(name).ok());
     let (settings, credentials) = parse(fields)?;
-    let ca = &config.raw.outbound_ca;
-    let ca = (!ca.as_os_str().is_empty()).then_some(ca.as_path());
+    let ca = config.outbound_ca();
     // The operator has chosen the server.
     let connector = Connector::new(AllowedNetworks::all(), config.outbound_proxy.clone(), ca);
     let connector = connector.map_err(|error| format!("outbound_ca: {error}"))?;

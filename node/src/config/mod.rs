@@ -448,6 +448,12 @@ fn address(key: &str, text: &str) -> Result<Option<SocketAddr>, String> {
 }
 
 impl Config {
+    /// Returns the file with further authorities for outgoing connections.
+    #[must_use]
+    pub fn outbound_ca(&self) -> Option<&Path> {
+        Some(self.raw.outbound_ca.as_path()).filter(|path| !path.as_os_str().is_empty())
+    }
+
     /// Lowers the limits of connections if the process may open too few files. Returns true if it did.
     ///
     /// A part of the file descriptors is reserved for files and data connections.

@@ -56,13 +56,7 @@ pub(super) fn create_context(
     secrets: Arc<SecretBox>,
 ) -> Result<Assembled, String> {
     let raw = &config.raw;
-    let login = Login::start(
-        Arc::clone(&registry),
-        Arc::clone(&secrets),
-        raw.login_threads as usize,
-        raw.logins_waiting_max as usize,
-        raw.token_lifetime_s,
-    )?;
+    let login = start_login(&config, &registry, &secrets)?;
     let (role, term) = (&seat.role, seat.role.term());
     let is_without_logs = !matches!(role, Role::Standby) && data_dir::is_without_logs(&config, state.logs);
     term.filter(|_| is_without_logs).map_or(Ok(()), Term::note_loss)?;
@@ -155,13 +149,27 @@ pub(super) fn create_context(
     })
 }
 
+fn start_login(
+    config: &Config,
+    registry: &Arc<RegistryCache>,
+    secrets: &Arc<SecretBox>,
+) -> Result<Arc<Login>, String> {
+    let raw = &config.raw;
+    Login::start(
+        Arc::clone(registry),
+        Arc::clone(secrets),
+        raw.login_threads as usize,
+        raw.logins_waiting_max as usize,
+        raw.token_lifetime_s,
+    )
+}
+
 fn start_webhooks(
     config: &Config,
     shared: &Shared,
     registrar: &Arc<RegistryWriter>,
     health: &Arc<Health>,
 ) -> Result<Arc<WebhookService>, String> {
-    let ca = &config.raw.outbound_ca;
     WebhookService::start(WebhookOptions {
         registrar: Arc::clone(registrar),
         events: shared.event_log(),
@@ -169,7 +177,7 @@ fn start_webhooks(
         node: shared.state.node,
         allowed: config.webhook_networks.clone(),
         proxy: config.outbound_proxy.clone(),
-        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
+        ca: config.outbound_ca().map(Path::to_owned),
         external_url: config.external_url.clone(),
         mail: config.mail.clone(),
     })
@@ -181,13 +189,12 @@ fn open_targets(
     registry: &Arc<RegistryCache>,
     secrets: &Arc<SecretBox>,
 ) -> Result<Arc<Targets>, String> {
-    let ca = &config.raw.outbound_ca;
     Targets::new(TargetOptions {
         registry: Arc::clone(registry),
         secrets: Arc::clone(secrets),
         networks: config.target_networks.clone(),
         proxy: config.outbound_proxy.clone(),
-        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
+        ca: config.outbound_ca().map(Path::to_owned),
         directories: config.raw.target_directories.clone(),
         is_read_only: config.is_passive,
     })
@@ -199,7 +206,6 @@ fn create_step_runner(
     registry: &Arc<RegistryCache>,
     secrets: &Arc<SecretBox>,
 ) -> Result<Arc<StepRunner>, String> {
-    let ca = &config.raw.outbound_ca;
     StepRunner::new(StepOptions {
         registry: Arc::clone(registry),
         secrets: Arc::clone(secrets),
@@ -208,7 +214,7 @@ fn create_step_runner(
         low_water_bytes: config.low_water_bytes.saturating_mul(2),
         allowed: config.webhook_networks.clone(),
         proxy: config.outbound_proxy.clone(),
-        ca: (!ca.as_os_str().is_empty()).then(|| ca.clone()),
+        ca: config.outbound_ca().map(Path::to_owned),
         scanner: config.scanner.clone(),
         scanner_max_bytes: config.raw.scanner_max_mib << 20,
     })
@@ -299,7 +305,7 @@ pub(super) fn start_renewal(
     let (Some(settings), Some(tls)) = (&config.acme, tls) else {
         return Ok(None);
     };
-    let ca = Some(config.raw.outbound_ca.as_path()).filter(|ca| !ca.as_os_str().is_empty());
+    let ca = config.outbound_ca();
     let connector = Connector::new(AllowedNetworks::all(), config.outbound_proxy.clone(), ca)
         .map_err(|error| format!("outbound_ca: {error}"))?;
     CertificateRenewal::start(settings.clone(), &config.data, connector, Arc::clone(tls)).map(Some)

@@ -96,7 +96,11 @@ impl<'a> Flow<'a> {
 
     /// Returns the secret that signs requests; empty if there is none.
     pub(super) fn secret(&self) -> Result<String, Error> {
-        let Resource { id, sealed, .. } = self.resource;
+        let JobKey { association, id } = self.key;
+        let registry = self.context.registrar.current();
+        let Resource { sealed, .. } = &**registry
+            .resource(association, id)
+            .ok_or_else(|| Error::NotFound(format!("the flow {id} does not exist")))?;
         if sealed.is_empty() {
             return Ok(String::new());
         }
@@ -104,7 +108,7 @@ impl<'a> Flow<'a> {
             .context
             .registrar
             .secrets()
-            .unseal(&resource_context(*id), sealed)?;
+            .unseal(&resource_context(id), sealed)?;
         Ok(rows::decode::<FlowCredentials>(&json)?.secret.unwrap_or_default())
     }
 

@@ -118,7 +118,7 @@ impl JobKind for FlowKind {
     const ROWS: &'static [Consumer] = &[Consumer::Flow];
     const READS_EVENTS: bool = true;
 
-    /// The flow, and the reason why it is stopped. Then it only serves requests.
+    /// The flow without its credentials, and the reason why it is stopped. Then it only serves requests.
     type Settings = (Arc<Resource>, Option<String>);
     type Request = FlowRequest;
     type Status = FlowBoard;
@@ -136,7 +136,12 @@ impl JobKind for FlowKind {
             .filter(|found| found.kind == ResourceKind::Flow)?;
         let settings: FlowSettings = rows::decode(resource.settings.as_bytes()).ok()?;
         let reason = filegrid_auth::stopped_reason(registry, &(&**resource).into(), settings.needed_scopes());
-        Some((Arc::clone(resource), reason))
+        // A new secrets key changes only `sealed`. It must not interrupt a delivery.
+        let resource = Resource {
+            sealed: String::new(),
+            ..Resource::clone(resource)
+        };
+        Some((Arc::new(resource), reason))
     }
 
     async fn run(
