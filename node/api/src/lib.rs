@@ -37,7 +37,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_auth::{Authenticator, Login, Principal, RegistryWriter, Scope, SecretBox};
-use filegrid_base::access_log::report_error;
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
@@ -48,7 +47,7 @@ use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_common::registry::MovePhase;
 use filegrid_dav::{DavService, is_dav_request};
 use filegrid_files::{Gate, Grant, hide_root};
-use filegrid_http::exchange::{Caller, Exchange, Response, Service};
+use filegrid_http::exchange::{Caller, Exchange, Service};
 use filegrid_http::problem;
 use filegrid_lifecycle::Lifecycle;
 use filegrid_net::Drain;
@@ -215,24 +214,17 @@ impl Api {
 
     /// Sends an error as the response, if none has begun.
     async fn send_error(&self, exchange: &mut Exchange, error: Error) -> Result<(), Error> {
-        report_error(&error, exchange.log().request_id);
-        exchange.log().fail(&error);
-        if !exchange.withdraw_response() {
-            return Err(error);
-        }
-        let error = match &exchange.log().caller {
-            Caller::User(principal) => hide_root(error, &principal.root),
-            _ => error,
+        let show = |exchange: &Exchange, error| {
+            let error = match exchange.caller() {
+                Caller::User(principal) => hide_root(error, &principal.root),
+                _ => error,
+            };
+            tus::shown_error(exchange.head(), error)
         };
-        let error = tus::shown_error(exchange.head(), error);
-        match problem::error_response(&error, exchange.log().request_id) {
-            Some(Response { head, body }) => {
-                let head = shares::with_password_challenge(exchange.head(), head);
-                let head = self.with_common_fields(exchange, head);
-                exchange.reply(Response { head, body }).await
-            }
-            None => Err(error),
-        }
+        let complete = |exchange: &Exchange, head| {
+            self.with_common_fields(exchange, shares::with_password_challenge(exchange.head(), head))
+        };
+        problem::send_adapted_error(exchange, error, show, complete).await
     }
 }
 

@@ -36,7 +36,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_auth::{Login, Principal, Scope};
-use filegrid_base::access_log::report_error;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{self, Party};
@@ -317,21 +316,17 @@ async fn reply(exchange: &mut Exchange, head: ResponseHead) -> Result<(), Error>
 
 /// Sends an error as the response, if none has begun.
 async fn send_error(exchange: &mut Exchange, error: Error, cors: AddCors<'_>) -> Result<(), Error> {
-    report_error(&error, exchange.log().request_id);
-    exchange.log().fail(&error);
-    let response = problem::error_response(&error, exchange.log().request_id);
-    let Some(Response { head, body }) = response.filter(|_| exchange.withdraw_response()) else {
-        return Err(error);
-    };
     // A client must not be asked for a password that others could read.
-    let asks_password = exchange.accepts_passwords() || exchange.is_relayed();
-    let head = match &error {
-        // Some clients read only the first challenge.
-        Error::Unauthorized(_) if asks_password => ResponseHead::new(head.status())
-            .field("WWW-Authenticate", "Basic realm=\"filegrid\", charset=\"UTF-8\"")
-            .field("Content-Type", "application/problem+json"),
-        _ => head,
+    let asks_password =
+        matches!(error, Error::Unauthorized(_)) && (exchange.accepts_passwords() || exchange.is_relayed());
+    let complete = |exchange: &Exchange, mut head: ResponseHead| {
+        if asks_password {
+            // Some clients read only the first challenge.
+            head = ResponseHead::new(head.status())
+                .field("WWW-Authenticate", "Basic realm=\"filegrid\", charset=\"UTF-8\"")
+                .field("Content-Type", "application/problem+json");
+        }
+        cors(exchange, head)
     };
-    let head = cors(exchange, head);
-    exchange.reply(Response { head, body }).await
+    problem::send_adapted_error(exchange, error, |_, error| error, complete).await
 }

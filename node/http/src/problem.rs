@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use filegrid_base::access_log::RequestId;
+use filegrid_base::access_log::{RequestId, report_error};
 use filegrid_base::error::Error;
 use serde::Serialize;
 
@@ -28,11 +28,31 @@ struct Problem<'a> {
 ///
 /// Returns the error itself if it cannot be sent, or an error of the connection.
 pub async fn send_error(exchange: &mut Exchange, error: Error) -> Result<(), Error> {
+    send_adapted_error(exchange, error, |_, error| error, |_, head| head).await
+}
+
+/// Like [`send_error`], but `show` changes the error for the client, and `complete` the head.
+///
+/// # Errors
+///
+/// As for [`send_error`].
+pub async fn send_adapted_error(
+    exchange: &mut Exchange,
+    error: Error,
+    show: impl FnOnce(&Exchange, Error) -> Error,
+    complete: impl FnOnce(&Exchange, ResponseHead) -> ResponseHead,
+) -> Result<(), Error> {
+    report_error(&error, exchange.log().request_id);
     exchange.log().fail(&error);
-    match error_response(&error, exchange.log().request_id) {
-        Some(reply) if exchange.withdraw_response() => exchange.reply(reply).await,
-        _ => Err(error),
+    if !exchange.withdraw_response() {
+        return Err(error);
     }
+    let error = show(exchange, error);
+    let Some(Response { head, body }) = error_response(&error, exchange.log().request_id) else {
+        return Err(error);
+    };
+    let head = complete(exchange, head);
+    exchange.reply(Response { head, body }).await
 }
 
 /// Returns the status for an error, or `None` if the connection is to be closed without a response.

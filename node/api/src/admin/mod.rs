@@ -25,7 +25,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use filegrid_auth::{ConsoleUser, RegistryWriter};
-use filegrid_base::access_log::report_error;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
@@ -85,12 +84,7 @@ impl Service for Admin {
         let Err(error) = self.route(exchange).await else {
             return Ok(());
         };
-        report_error(&error, exchange.log().request_id);
-        exchange.log().fail(&error);
-        match problem::error_response(&error, exchange.log().request_id) {
-            Some(response) if exchange.withdraw_response() => reply(exchange, response).await,
-            _ => Err(error),
-        }
+        problem::send_adapted_error(exchange, error, |_, error| error, |_, head| uncached(head)).await
     }
 }
 
@@ -145,9 +139,14 @@ impl Admin {
     }
 }
 
-/// Sends JSON, which may contain tokens and keys: no cache may store it.
+/// Forbids caches to store a response, which may contain tokens and keys.
+fn uncached(head: ResponseHead) -> ResponseHead {
+    head.field("Cache-Control", "no-store")
+}
+
+/// Sends a response that no cache may store.
 async fn reply(exchange: &mut Exchange, Response { head, body }: Response) -> Result<(), Error> {
-    let head = head.field("Cache-Control", "no-store");
+    let head = uncached(head);
     exchange.reply(Response { head, body }).await
 }
 
