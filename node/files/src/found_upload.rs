@@ -70,8 +70,10 @@ impl Gate {
     ///
     /// # Errors
     ///
-    /// [`Error::Gone`], or the tree cannot be read.
-    pub fn find_upload(&self, association: AssociationId, id: Id) -> Result<FoundUpload, Error> {
+    /// [`Error::Gone`], this node is no longer the primary, or the tree cannot be read.
+    pub async fn find_upload(&self, association: AssociationId, id: Id) -> Result<FoundUpload, Error> {
+        // A replaced primary would report an old offset, or a new upload as ended.
+        self.registry().confirm_primary().await?;
         let gone =
             || Error::Gone("the upload was cancelled, has expired, or was completed long ago".to_owned());
         Ok(FoundUpload {

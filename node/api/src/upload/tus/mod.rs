@@ -57,9 +57,7 @@ impl Api {
         }
         check_version(exchange.head())?;
         let mut lock = self.lock_upload(id).await?;
-        // A replaced primary would report an old offset, or a new upload as ended.
-        self.registrar.registry().confirm_primary().await?;
-        let found = self.gate.find_upload(association, id)?;
+        let found = self.gate.find_upload(association, id).await?;
         if let Some((creator, path)) = found.creator_and_path() {
             path.clone_into(&mut exchange.log().path);
             exchange.log().caller = Caller::Named {
