@@ -4,7 +4,9 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 
 use pgp::composed::{DecryptionOptions, Edata, Esk, Message, PlainSessionKey};
 use pgp::crypto::hash::HashAlgorithm;
-use pgp::packet::{ProtectedDataConfig, Signature, SymEncryptedProtectedDataConfig};
+use pgp::packet::{
+    ProtectedDataConfig, Signature, Subpacket, SubpacketData, SymEncryptedProtectedDataConfig,
+};
 use pgp::types::{EskType, Password, PkeskVersion, Seipdv1ReadMode};
 
 use crate::aes_cfb::{CfbReader, cipher_of};
@@ -175,8 +177,7 @@ impl Decryption<'_> {
             for key in signers {
                 for part in key.parts_for(Purpose::Verify) {
                     let signature = message.verify_nested_explicit(index, key.verifier_of(part)).ok();
-                    // Collisions of MD5 take seconds. The library detects those of SHA-1.
-                    match signature.filter(|signature| signature.hash_alg() != Some(HashAlgorithm::Md5)) {
+                    match signature.filter(|signature| is_acceptable(signature)) {
                         Some(signature)
                             if part.has_expired(self.now_s) || has_expired(signature, self.now_s) =>
                         {
@@ -231,6 +232,17 @@ fn signature_count(message: &Message<'_>) -> Option<usize> {
         Message::Signed { reader, .. } => reader.num_signatures().ok(),
         _ => Some(0),
     }
+}
+
+/// Returns false for a correct signature that proves nothing.
+fn is_acceptable(signature: &Signature) -> bool {
+    // The signer asks programs that do not know such a notation to refuse the signature.
+    let is_critical_notation =
+        |packet: &Subpacket| packet.is_critical && matches!(packet.data, SubpacketData::Notation(_));
+    // Collisions of MD5 take seconds. The library detects those of SHA-1.
+    signature.config().is_some_and(|config| {
+        config.hash_alg != HashAlgorithm::Md5 && !config.hashed_subpackets().any(is_critical_notation)
+    })
 }
 
 fn has_expired(signature: &Signature, now_s: u64) -> bool {

@@ -256,3 +256,17 @@ fn unprotected_messages_need_a_permission() {
         assert!(decrypt(&lenient, &message) == Ok(sample(300_000)), "{options}");
     }
 }
+
+#[test]
+#[ignore = "needs gpg"]
+fn a_signature_with_a_critical_notation_is_refused() {
+    let (partner, ours) = (Partner::new(), [new_key()]);
+    partner.generate("", "ed25519 sign", &["cv25519 encr"]);
+    partner.trust(&ours[0]);
+    let theirs = [partner.key("gpg --armor --export bank")];
+    for (mark, expected) in [("", Ok(b"pay\n".to_vec())), ("!", Err(DecryptError::Unsigned))] {
+        let notation = format!("--sig-notation '{mark}draft@bank.example=yes'");
+        let message = partner.run(&format!("echo pay | gpg --sign {notation} --encrypt -r Test"));
+        assert_eq!(decrypt(&rules(&ours, Some(&theirs)), &message), expected);
+    }
+}
