@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use filegrid_common::rpc::Identity;
-use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Server, form, poll, random_bytes, request, until};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
@@ -85,33 +85,6 @@ pub(crate) fn relay_header(payload: &Value) -> Vec<u8> {
     let json = json!({"peer": "127.0.0.1:1", "what": payload}).to_string();
     let length = u16::try_from(json.len()).unwrap().to_le_bytes();
     [b"FGR\x01", &length[..], json.as_bytes()].concat()
-}
-
-/// Process that is suspended with SIGSTOP until the value is dropped.
-pub(crate) struct SuspendedProcess(u32);
-
-impl SuspendedProcess {
-    pub(crate) fn begin(server: &Server) -> Self {
-        let stopped = Self(server.pid());
-        signal::send(stopped.0, Signal::STOP);
-        // Other threads run until the one that gets the signal has a core.
-        poll(|| stopped.are_all_threads_stopped());
-        stopped
-    }
-
-    fn are_all_threads_stopped(&self) -> bool {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", self.0)).unwrap();
-        threads.flatten().all(|thread| {
-            let status = std::fs::read_to_string(thread.path().join("status"));
-            status.is_ok_and(|status| status.contains("State:\tT"))
-        })
-    }
-}
-
-impl Drop for SuspendedProcess {
-    fn drop(&mut self) {
-        signal::send(self.0, Signal::CONT);
-    }
 }
 
 /// Creates an association with its home on a node, and returns a token for its files.

@@ -5,10 +5,11 @@ use std::process::Command;
 
 use filegrid_harness::ftp::{self, Ftp, NAME, PASSWORD};
 use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
-use crate::cluster::relay::{Pair, SuspendedProcess, relay_header};
+use crate::cluster::relay::{Pair, relay_header};
 
 /// Starts two nodes with an FTP account that both know.
 fn pair(rights: &str) -> (Pair, u64) {

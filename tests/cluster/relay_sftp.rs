@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use filegrid_harness::process::{assert_success, run, spawn, ssh_with_password};
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
-use crate::cluster::relay::{Pair, SuspendedProcess, relay_header};
+use crate::cluster::relay::{Pair, relay_header};
 
 const NAME: &str = "anna";
 const PASSWORD: &str = "correct horse";

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 use filegrid_harness::ftp::{Ftp, NAME, account, server};
-use filegrid_harness::signal::{self, Signal};
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::wire::Wire;
 use filegrid_harness::{Server, poll, random_bytes};
 
@@ -155,10 +155,10 @@ fn a_sender_whose_window_is_full_notices_an_abort() {
         let mut data = ftp.passive();
         ftp.expect("STOR long", 150);
         data.set_nonblocking(true).unwrap();
-        signal::send(server.pid(), Signal::STOP);
+        let suspended = SuspendedProcess::begin(&server);
         ftp.send(b"ABOR\r\n");
         while data.write(&[0; 1 << 16]).is_ok() {}
-        signal::send(server.pid(), Signal::CONT);
+        drop(suspended);
         ftp.expect_reply(426);
         data.set_nonblocking(false).unwrap();
         // The kernel would end the connection after 60 s.

@@ -4,12 +4,12 @@ use filegrid_common::registry::GroupChange;
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::sftp::Sftp;
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Server, poll, random_bytes, tus, until};
 use serde_json::{Value, json};
 
 use super::{Cluster, assert_files, put_files};
 use crate::cluster::member::{event_of, store_events, tree_with};
-use crate::cluster::relay::SuspendedProcess;
 
 pub(super) fn get_json(node: &Server, target: &str) -> Value {
     until(200, || node.request(&node.token, "GET", target, &[], b"")).json()

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use filegrid_common::registry::RegistryCommand;
+use filegrid_harness::signal::SuspendedProcess;
 use filegrid_harness::{Server, poll, until};
 use filegrid_meta::cluster_state::StoreCommand;
 use serde_json::{Value, json};
 
 use super::Cluster;
 use super::failover::get_json;
-use crate::cluster::relay::SuspendedProcess;
 
 /// Creates a resource, and returns its route.
 pub(super) fn create(node: &Server, route: &str, fields: &Value) -> String {

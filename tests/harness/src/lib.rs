@@ -30,5 +30,5 @@ pub mod wire;
 
 pub use self::connection::{Connection, Response, is_at_end};
 pub use self::payload::{form, random_below, random_bytes, request};
-pub use self::server::{Server, blobs, directory, program};
+pub use self::server::{Server, blobs, directory, files_in, program};
 pub use self::wait::{poll, until};

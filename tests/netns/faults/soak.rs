@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use filegrid_harness::blobs;
+use filegrid_harness::{blobs, files_in};
 
 use super::journey::Journey;
 use super::{DURATION, Plan, Stage, now, pause};
@@ -23,14 +23,9 @@ fn interval() -> Duration {
 
 /// Returns the allocated bytes of all files below a directory whose paths have a part with this name.
 fn bytes_below(directory: &Path, name: &str) -> u64 {
-    // Entries may disappear at any time.
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .map(|entry| match entry.metadata() {
-            Ok(found) if found.is_dir() => bytes_below(&entry.path(), name),
-            Ok(found) if directory.iter().any(|part| part == name) => found.blocks() * 512,
-            _ => 0,
-        })
+    let files = files_in(directory, name).into_iter();
+    files
+        .map(|path| path.metadata().map_or(0, |found| found.blocks() * 512))
         .sum()
 }
 

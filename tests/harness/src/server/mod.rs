@@ -412,6 +412,11 @@ pub fn directory(server: &Server, name: &str) -> PathBuf {
 
 /// Returns the files of large blobs, including orphans.
 pub fn blobs(data: &Path) -> Vec<PathBuf> {
+    files_in(data, "blobs")
+}
+
+/// Returns the files below a data directory whose paths have a part with this name.
+pub fn files_in(data: &Path, name: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut directories = vec![data.to_owned()];
     while let Some(directory) = directories.pop() {
@@ -419,7 +424,7 @@ pub fn blobs(data: &Path) -> Vec<PathBuf> {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => directories.push(entry.path()),
-                Ok(_) if entry.path().components().any(|part| part.as_os_str() == "blobs") => {
+                Ok(_) if entry.path().components().any(|part| part.as_os_str() == name) => {
                     found.push(entry.path());
                 }
                 _ => {}
