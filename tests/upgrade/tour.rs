@@ -11,7 +11,7 @@
 //! | `files` | lists the tree, and downloads each file |
 //! | `ftp NAME [COMMAND; …]`, `sftp NAME key\|password [ACTION PATH]` | logs in, and transfers the `body` |
 //! | `delivery TEXT SECRET` | returns the first message of a webhook that contains the text |
-//! | `start node\|member DIRECTORY DATA ARGUMENTS`, `stop …`, `kill …` | controls a server |
+//! | `start SERVER DIRECTORY DATA ARGUMENTS`, `stop …`, `kill …` | controls `member`, or a node of any other name |
 //! | `run PROGRAM ARGUMENTS`, `help PROGRAM` | runs a program; lists all its commands and flags |
 //! | `read PATH`, `write PATH TEXT` | reads or writes a local file |
 //! | `set NAME [VALUE]` | sets or removes a variable. Programs get those with their prefix, such as `FILEGRID_` |
@@ -335,10 +335,10 @@ impl Tour {
         let (directory, data) = (self.home.join(words[0]), words[1]);
         let ports = directory.join(data).join("ports.json");
         let _ = std::fs::remove_file(&ports);
-        let mut command = self.command(if server == "node" {
-            "filegrid"
-        } else {
+        let mut command = self.command(if server == "member" {
             "filegrid-meta"
+        } else {
+            "filegrid"
         });
         command
             .current_dir(directory)
