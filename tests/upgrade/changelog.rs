@@ -1,19 +1,32 @@
 //! Releases and upgrade notes, as `CHANGELOG.md` lists them.
 
 /// Returns the commits of all releases, the last one first.
-///
-/// Each section but the first, which may be that of the next version, must name one.
 pub(crate) fn releases() -> Vec<String> {
-    let mut commits = Vec::new();
+    sections().into_iter().map(|(_, commit)| commit).collect()
+}
+
+/// Returns the commit of the last release before this version.
+pub(crate) fn last_version() -> String {
+    let mut earlier = sections().into_iter();
+    let found = earlier.find(|(heading, _)| heading != env!("CARGO_PKG_VERSION"));
+    found.unwrap().1
+}
+
+/// Returns the heading and the commit of each release.
+///
+/// Each section but the first, which may be that of the next version, must name a commit.
+fn sections() -> Vec<(String, String)> {
+    let mut found = Vec::new();
     for (index, section) in read().split("\n## ").skip(1).enumerate() {
+        let heading = section.lines().next().unwrap();
         let named = section.split_once("\nReleased as commit `");
         match named.and_then(|(_, rest)| rest.split_once('`')) {
-            Some((commit, _)) => commits.push(commit.to_owned()),
+            Some((commit, _)) => found.push((heading.to_owned(), commit.to_owned())),
             None => assert_eq!(index, 0, "expected \"Released as commit `…`\" in {section}"),
         }
     }
-    assert!(!commits.is_empty(), "CHANGELOG.md names no commit");
-    commits
+    assert!(!found.is_empty(), "CHANGELOG.md names no commit");
+    found
 }
 
 /// Returns true if a section *Upgrade* contains these words.

@@ -14,7 +14,7 @@ use filegrid_common::registry::Row;
 use filegrid_harness::built_programs;
 use serde::{Deserialize, Serialize};
 
-use crate::upgrade::changelog::{has_upgrade_note, releases};
+use crate::upgrade::changelog::{has_upgrade_note, last_version, releases};
 use crate::upgrade::facts::{Facts, Observed};
 use crate::upgrade::fixture::{Fixture, beside_tests};
 use crate::upgrade::release_programs;
@@ -82,13 +82,13 @@ fn this_version_offers_all_steps_of_the_tours() {
 
 /// Members of both versions must write the same JSON: they compare checksums of the rows.
 #[test]
-fn rows_of_the_last_release_are_written_unchanged() {
+fn rows_of_the_last_version_are_written_unchanged() {
     #[derive(Serialize, Deserialize)]
     struct StoredRegistry {
         format: u32,
         rows: Vec<Row>,
     }
-    let home = Fixture::load(&releases()[0]).unpack();
+    let home = Fixture::load(&last_version()).unpack();
     let text = std::fs::read_to_string(home.path().join("data/registry.json")).unwrap();
     let registry: StoredRegistry = serde_json::from_str(&text).unwrap();
     assert_eq!(serde_json::to_string_pretty(&registry).unwrap(), text);

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use crate::upgrade::changelog::releases;
+use crate::upgrade::changelog::last_version;
 
-/// Returns the directory with the programs of the last release. `FILEGRID_LAST_VERSION` can name it.
+/// Returns the directory with the programs of the last version. `FILEGRID_LAST_VERSION` can name it.
 pub(crate) fn last() -> PathBuf {
     static LAST: OnceLock<PathBuf> = OnceLock::new();
-    LAST.get_or_init(|| build(&releases()[0], "FILEGRID_LAST_VERSION"))
+    LAST.get_or_init(|| build(&last_version(), "FILEGRID_LAST_VERSION"))
         .clone()
 }
 
