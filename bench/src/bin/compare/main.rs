@@ -39,7 +39,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use crate::contest::{Contest, print_progress};
 use crate::machine::Machine;
 use crate::results::Results;
-use crate::rows::Row;
+use crate::rows::{Row, Work};
 use crate::servers::{Install, Role, ServerEnvironment, ServerKind, cluster};
 
 /// Beginnings of the names of the other servers and floors in a short run.
@@ -135,10 +135,12 @@ fn main() -> Result<(), String> {
     // The isolated network has no access to package sources.
     if options.install && !network::is_inside() {
         let wanted = |kind: &&ServerKind| kind.install == Install::Ours || (kind.version)().is_none();
-        for kind in kinds.iter().filter(wanted) {
-            print_progress(&format!("installing {}", kind.name));
-            if let Err(why) = servers::install(kind) {
-                print_progress(&format!("{}: {why}", kind.name));
+        let missing = kinds.iter().filter(wanted).map(|kind| (kind.name, kind.install));
+        let has_proposals = rows.iter().any(|row| matches!(row.work, Work::Proposals { .. }));
+        for (name, source) in missing.chain(proposals::missing_peer().filter(|_| has_proposals)) {
+            print_progress(&format!("installing {name}"));
+            if let Err(why) = servers::install(source) {
+                print_progress(&format!("{name}: {why}"));
             }
         }
     }
@@ -173,7 +175,7 @@ fn main() -> Result<(), String> {
     println!("{}.\n\n{servers}", machine.describe());
     let mut contest = Contest::new(there, place, options.rounds, &interrupted);
     let mut all = Vec::new();
-    for row in rows.into_iter().filter(|row| named(row.id, &options.rows)) {
+    for row in rows {
         print_progress(&format!("{}: {}", row.id, row.title()));
         let measured = contest.measure(row);
         if interrupted.load(Ordering::Relaxed) {
@@ -200,7 +202,7 @@ fn main() -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the servers that the options select, and the rows from which `--rows` selects.
+/// Returns the servers and the rows that the options select.
 fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
     let (mut kinds, mut rows) = if options.relay {
         (cluster::relayed(), rows::of_clusters())
@@ -222,6 +224,7 @@ fn select(options: &Options) -> (Vec<ServerKind>, Vec<Row>) {
         kinds.insert(1, servers::baseline());
     }
     kinds.retain(|kind| named(kind.name, &options.servers));
+    rows.retain(|row| named(row.id, &options.rows));
     (kinds, rows)
 }
 

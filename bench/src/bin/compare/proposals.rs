@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::contest::{Entry, print_progress};
 use crate::metric::{Metric, Sample};
-use crate::servers::Role;
+use crate::servers::{Install, Role, program_path};
 
 /// Duration of a measurement in seconds, without the warm-up.
 const SECONDS: &str = "3";
@@ -20,6 +20,12 @@ struct Line {
     median_us: f64,
     p99_us: f64,
     cpu_us: f64,
+}
+
+/// Returns the name and the source of etcd, unless it is installed.
+pub(crate) fn missing_peer() -> Option<(&'static str, Install)> {
+    let peer = ("etcd", Install::Unpack(&["etcd-server"]));
+    program_path("etcd").is_none().then_some(peer)
 }
 
 /// Measures both clusters. Each round starts them anew.
@@ -47,7 +53,7 @@ pub(crate) fn measure(clients: usize, rounds: usize, directory: &Path) -> Vec<En
         }
     }
     if etcd.rounds.is_empty() && ours.failed.is_none() {
-        etcd.failed = Some("not installed; run apt-get install etcd-server".to_owned());
+        etcd.failed = Some("not installed; run compare --install".to_owned());
     }
     vec![ours, etcd]
 }
@@ -66,6 +72,8 @@ fn run(clients: usize, directory: &Path) -> Result<Vec<Line>, String> {
             "--data",
         ])
         .arg(directory.join("members"))
+        .arg("--etcd")
+        .arg(program_path("etcd").unwrap_or_else(|| "etcd".into()))
         .stderr(Stdio::inherit())
         .output()
         .map_err(|error| {

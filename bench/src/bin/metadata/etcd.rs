@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 
 use crate::figures::{Client, Row, run as run_clients};
 
-/// Returns true if etcd is installed.
-pub(crate) fn is_installed() -> bool {
-    let version = Command::new("etcd")
+/// Returns true if the program runs.
+pub(crate) fn is_installed(program: &Path) -> bool {
+    let version = Command::new(program)
         .arg("--version")
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts three members with empty data directories.
-    pub(crate) fn start(data: &Path) -> Result<Self, String> {
+    pub(crate) fn start(program: &Path, data: &Path) -> Result<Self, String> {
         let _ = std::fs::remove_dir_all(data);
         let free = || -> Result<SocketAddr, String> {
             let socket = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
@@ -55,7 +55,7 @@ impl Cluster {
             let directory = data.join(name(number));
             std::fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
             let log = std::fs::File::create(data.join(format!("{}.log", name(number))));
-            let child = Command::new("etcd")
+            let child = Command::new(program)
                 .args(["--name", &name(number)])
                 .arg("--data-dir")
                 .arg(&directory)

@@ -41,6 +41,9 @@ struct Options {
     /// Print a line of JSON for each row instead of a table.
     #[arg(long)]
     json: bool,
+    /// Program of etcd.
+    #[arg(long, value_name = "FILE", default_value = "etcd")]
+    etcd: std::path::PathBuf,
     /// Skip etcd.
     #[arg(long)]
     without_etcd: bool,
@@ -97,11 +100,11 @@ fn main() -> Result<(), String> {
         rows.push(row);
     }
     drop(ours);
-    if options.without_etcd || !etcd::is_installed() {
+    if options.without_etcd || !etcd::is_installed(&options.etcd) {
         eprintln!("etcd skipped: not installed, or --without-etcd");
         return Ok(());
     }
-    let theirs = etcd::Cluster::start(&options.data.join("etcd"))?;
+    let theirs = etcd::Cluster::start(&options.etcd, &options.data.join("etcd"))?;
     for (clients, ours) in options.clients.iter().zip(rows) {
         let row = runtime.block_on(etcd::measure(&theirs, *clients, measure, options.value))?;
         println!(

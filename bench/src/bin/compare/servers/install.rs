@@ -6,7 +6,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::ServerKind;
 use super::programs::{CONDA, PEERS};
 
 /// Source of a server.
@@ -33,12 +32,12 @@ pub(crate) enum Install {
 /// # Errors
 ///
 /// If the installation fails.
-pub(crate) fn install(kind: &ServerKind) -> Result<(), String> {
+pub(crate) fn install(source: Install) -> Result<(), String> {
     let peers = std::env::current_dir()
         .map_err(|error| error.to_string())?
         .join(PEERS);
     std::fs::create_dir_all(&peers).map_err(|error| format!("{}: {error}", peers.display()))?;
-    match kind.install {
+    match source {
         // Returns quickly if everything is built.
         Install::Ours => {
             let packages = ["filegrid", "filegrid-meta", "filegridctl", "filegrid-bench"];

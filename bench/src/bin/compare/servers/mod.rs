@@ -38,6 +38,7 @@ pub(crate) use self::check::check;
 pub(crate) use self::filegrid::{TwoAssociations, baseline, kind as filegrid};
 pub(crate) use self::install::{Install, install};
 use self::process::Process;
+pub(crate) use self::programs::program_path;
 
 /// Protocol of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -84,6 +84,11 @@ impl Program {
     }
 }
 
+/// Returns the path of a program below [`PEERS`] or in the system.
+pub(crate) fn program_path(name: &str) -> Option<PathBuf> {
+    Program::find(name).map(|program| program.path)
+}
+
 /// Returns the first version number in a text.
 fn version_in(text: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(text);
