@@ -5,10 +5,11 @@ pub(crate) fn releases() -> Vec<String> {
     sections().into_iter().map(|(_, commit)| commit).collect()
 }
 
-/// Returns the commit of the last release before this version.
+/// Returns the commit of the last release before this version. One that differs only in `PATCH` does not count.
 pub(crate) fn last_version() -> String {
+    let (series, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
     let mut earlier = sections().into_iter();
-    let found = earlier.find(|(heading, _)| heading != env!("CARGO_PKG_VERSION"));
+    let found = earlier.find(|(heading, _)| !heading.starts_with(&format!("{series}.")));
     found.unwrap().1
 }
 
