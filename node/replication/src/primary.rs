@@ -350,6 +350,8 @@ impl Lead {
     }
 
     /// Returns false if the own disk has failed, which breaks the connections to backups too.
+    ///
+    /// One failure counts for the whole epoch: the node stops, and a dying disk may still store a later probe.
     async fn may_remove(&self) -> bool {
         if !self.replica.shared.cluster.is_reachable() {
             return false;
@@ -358,7 +360,7 @@ impl Lead {
         let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
         let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)));
         self.has_failed_disk.set(self.has_failed_disk.get() || has_failed);
-        !has_failed
+        !self.has_failed_disk.get()
     }
 
     /// Acts on the configuration. Returns the next command, with the version that it is for.

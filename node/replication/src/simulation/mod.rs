@@ -76,7 +76,8 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 
 #[test]
 fn a_primary_that_cannot_serve_removes_no_backup() {
-    play_all(seeds(4), |seed| {
+    // In the last seed the dying disk stores a probe after it has failed one.
+    play_all(seeds(4).chain([49]), |seed| {
         if let (trace, Err(broken)) = play(seed, None, &[Fault::Deafness, Fault::DeadDisk]) {
             panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
         }
