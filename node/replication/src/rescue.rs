@@ -95,9 +95,9 @@ pub(crate) fn rescue_records<'s>(
     let (mut by_use, mut needed) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for segment in segments {
         let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
-        if let Some(generation) = generation_of(&Files, &segment.path) {
+        if fs::exists(&segment.path).unwrap_or(false) {
             by_use
-                .entry((name.into_owned(), generation))
+                .entry((name.into_owned(), generation_of(&Files, &segment.path)))
                 .or_default()
                 .push(segment);
         }
@@ -110,11 +110,9 @@ pub(crate) fn rescue_records<'s>(
             let StoredBlob::Inline(record) = blob else {
                 continue;
             };
-            for OldSegment { path, staged } in by_use
-                .get(&(record.segment(), record.generation()))
-                .into_iter()
-                .flatten()
-            {
+            // A segment whose first batch is damaged may have records of any generation.
+            let uses = [Some(record.generation()), None].map(|generation| (record.segment(), generation));
+            for OldSegment { path, staged } in uses.iter().filter_map(|key| by_use.get(key)).flatten() {
                 if staged
                     .as_ref()
                     .is_none_or(|staged| record.read(&Files, staged).is_err())

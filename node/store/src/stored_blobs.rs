@@ -76,10 +76,14 @@ impl InlineRecord {
     }
 }
 
-/// Returns the generation of the segment in a file; `None` if it has none.
+/// Returns the generation of the segment in a file; `None` unless its first batch is intact.
 #[must_use]
 pub fn generation_of(files: &dyn StoredFiles, segment: &Path) -> Option<u64> {
-    first_header(files, segment).map(|header| header.generation)
+    let size = files.size(segment).ok()?;
+    let header = first_header(files, segment).filter(|header| u64::from(header.length) <= size)?;
+    let mut batch = vec![0; header.length as usize];
+    files.read_at(segment, &mut batch, 0).ok()?;
+    header.matches(&batch).then_some(header.generation)
 }
 
 /// Returns the next `count` blobs after an ID, and the last of them.

@@ -9,7 +9,7 @@ use filegrid_common::registry::RegistryCommand;
 use filegrid_store::disk::Disk as _;
 use filegrid_store::disk::sim::Faults;
 use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
-use filegrid_store::{StoredBlob, blobs_after, large_blob_path};
+use filegrid_store::{InlineRecord, StoredBlob, blobs_after, large_blob_path};
 use filegrid_tree::Id;
 
 use super::process::{DATA, LOW_WATER_BYTES};
@@ -311,14 +311,19 @@ impl Run {
         // No upload may replace the damaged file.
         self.clients.is_resting.set(true);
         self.pass(Duration::from_millis(1500)).await;
-        match below(4) {
-            0 => add_row(node),
+        let record = match below(4) {
+            0 => {
+                add_row(node);
+                None
+            }
             1 => damage_blob(node, Damage::Removal),
             _ => damage_blob(node, Damage::ChangedBit),
-        }
+        };
         self.damaged_count += 1;
+        // A compaction writes the primary's bytes to another segment.
+        let is_moved = |record: InlineRecord| !record.is_current(replica_on(node).1.snapshot().as_ref());
         self.wait("no backup has noticed its damage", 2 * ANSWER_MAX, |_| {
-            reports() > before
+            reports() > before || record.is_some_and(is_moved)
         })
         .await?;
         self.clients.is_resting.set(false);
@@ -333,7 +338,11 @@ impl Run {
         self.switch_off(node, true).await;
         let repairs = || world.trace.count("repaired a damaged blob");
         let before = repairs();
-        damage_blob(self.group().primary, damage);
+        if let Some(record) = damage_blob(self.group().primary, damage)
+            && below(2) == 0
+        {
+            damage_first_header(node, &record.segment());
+        }
         self.pass(Duration::from_millis(500)).await;
         self.switched_off.remove(&node);
         self.wait("the primary has not repaired its blob", 6 * ANSWER_MAX, |_| {
@@ -380,8 +389,18 @@ fn add_row(node: u64) {
     replica_on(node).1.write(batch).unwrap();
 }
 
-/// Damages a random blob on a node.
-fn damage_blob(node: u64, damage: Damage) {
+/// Changes a bit of the magic number or of the generation with which a segment on a node begins.
+fn damage_first_header(node: u64, segment: &str) {
+    let (path, world) = (replica_on(node).0.join("shard-00/log").join(segment), world());
+    let bit = choose(&[0, 64 + below(64)]);
+    world
+        .trace
+        .add(format_args!("damage of bit {bit} of {segment} on {node}"));
+    world.machine(node).storage.borrow().disk.flip_bit(&path, bit);
+}
+
+/// Damages a random blob on a node. Returns its record, if it is in a segment.
+fn damage_blob(node: u64, damage: Damage) -> Option<InlineRecord> {
     let ((root, tree), world) = (replica_on(node), world());
     let (blobs, _) = blobs_after(tree.snapshot().as_ref(), Id([0; 16]), usize::MAX).unwrap();
     let (blob, log) = (choose(&blobs), root.join("shard-00"));
@@ -400,5 +419,9 @@ fn damage_blob(node: u64, damage: Damage) {
             let bit = 8 * record.offset() + below(8 * record.length() as u64);
             disk.flip_bit(&log.join("log").join(record.segment()), bit);
         }
+    }
+    match blob {
+        StoredBlob::Large(_) => None,
+        StoredBlob::Inline(record) => Some(record),
     }
 }
