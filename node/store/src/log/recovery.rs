@@ -92,7 +92,7 @@ impl Recovered {
         }
     }
 
-    /// Reports the segments with live bytes whose files are missing, and reserves their numbers.
+    /// Reports the segments with live bytes whose files are missing or truncated, and reserves their numbers.
     ///
     /// So they can be put back. The loss of a whole log is reported elsewhere.
     pub(crate) fn report_missing(&mut self, live: impl Iterator<Item = u32>) {
@@ -103,7 +103,7 @@ impl Recovered {
             if !found.is_empty() {
                 tracing::error!(
                     path = %self.directory.join(segment_name(number)).display(),
-                    "a segment of the log is missing: its files cannot be read; put it back while the node is stopped"
+                    "a segment of the log is missing or truncated: its files cannot be read; put it back while the node is stopped"
                 );
             }
         }
@@ -148,9 +148,12 @@ impl Recovered {
             keep_after,
             keep_from,
         } = self;
-        for path in &found.stale {
+        // A removal reaches all replicas, which may still have the files of a truncated segment.
+        let unused = found.truncated.iter().filter(|number| empty(**number));
+        let unused = unused.map(|number| directory.join(segment_name(*number)));
+        for path in found.stale.iter().cloned().chain(unused) {
             // A crash left this file. It only takes space, so the next start may retry.
-            if let Err(error) = disk.remove(path).await {
+            if let Err(error) = disk.remove(&path).await {
                 tracing::debug!(path = %path.display(), %error, "cannot remove an unfinished segment");
             }
         }

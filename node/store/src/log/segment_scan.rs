@@ -12,7 +12,7 @@ use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_journal::codec::records;
 
-use super::segments::{self, Segment, failed, read, read_batch, segment_name, segment_number};
+use super::segments::{self, Segment, failed, read, read_batch, segment_number};
 use super::{BatchHeader, LogError, LogOptions, Position, RecordKind, RecordLocation};
 use crate::disk::Disk;
 
@@ -46,8 +46,10 @@ pub(super) struct SegmentScan {
     bases: BTreeMap<u64, u64>,
     /// Segments without an intact header at offset 0.
     pub(super) blank: Vec<Segment>,
-    /// Files of segments that were not completely made or removed.
+    /// Files of segments that were not completely made.
     pub(super) stale: Vec<PathBuf>,
+    /// Numbers of segments without a whole block: their removal was interrupted, or they are damaged.
+    pub(super) truncated: Vec<u32>,
     /// Highest segment number.
     pub(super) highest: u32,
     /// Segment with the applied position, and its generation. Its first block may be damaged.
@@ -65,6 +67,7 @@ impl SegmentScan {
             bases: BTreeMap::new(),
             blank: Vec::new(),
             stale: Vec::new(),
+            truncated: Vec::new(),
             highest: 0,
             resumed: None,
         };
@@ -82,7 +85,7 @@ impl SegmentScan {
             found.highest = number;
             let segment = segments::open(disk, directory, number, options).await?;
             if (segment.bytes as usize) < BLOCK_BYTES {
-                found.stale.push(directory.join(segment_name(number)));
+                found.truncated.push(number);
                 continue;
             }
             // Direct writes of a killed process may still be in progress and would change what is read here.
