@@ -360,6 +360,11 @@ impl Lead {
         let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
         let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)));
         self.has_failed_disk.set(self.has_failed_disk.get() || has_failed);
+        // A start would wait for the removal for ever.
+        if has_failed && !self.is_serving.get() {
+            self.replicator.end();
+            self.opener.take();
+        }
         !self.has_failed_disk.get()
     }
 

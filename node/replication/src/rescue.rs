@@ -92,17 +92,19 @@ pub(crate) fn rescue_records<'s>(
     view: &dyn View,
     segments: &'s [OldSegment],
 ) -> io::Result<BTreeSet<&'s Path>> {
-    let (mut by_use, mut needed) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+    let (mut by_name, mut needed) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for segment in segments {
         let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
         if fs::exists(&segment.path).unwrap_or(false) {
-            by_use
-                .entry((name.into_owned(), generation_of(&Files, &segment.path)))
+            let generations =
+                [Some(&segment.path), segment.staged.as_ref()].map(|path| generation_of(&Files, path?));
+            by_name
+                .entry(name.into_owned())
                 .or_default()
-                .push(segment);
+                .push((segment, generations));
         }
     }
-    let mut next = (!by_use.is_empty()).then_some(Id([0; 16]));
+    let mut next = (!by_name.is_empty()).then_some(Id([0; 16]));
     while let Some(after) = next {
         let blobs;
         (blobs, next) = blobs_after(view, after, SCRUB_STEP_COUNT).map_err(io::Error::other)?;
@@ -110,9 +112,16 @@ pub(crate) fn rescue_records<'s>(
             let StoredBlob::Inline(record) = blob else {
                 continue;
             };
-            // A segment whose first batch is damaged may have records of any generation.
-            let uses = [Some(record.generation()), None].map(|generation| (record.segment(), generation));
-            for OldSegment { path, staged } in uses.iter().filter_map(|key| by_use.get(key)).flatten() {
+            for (OldSegment { path, staged }, generations) in
+                by_name.get(&record.segment()).into_iter().flatten()
+            {
+                // All logs use the same names. One first batch may be damaged or outdated, so both must disagree.
+                if generations
+                    .iter()
+                    .all(|one| one.is_some_and(|one| one != record.generation()))
+                {
+                    continue;
+                }
                 if staged
                     .as_ref()
                     .is_none_or(|staged| record.read(&Files, staged).is_err())
