@@ -1,23 +1,20 @@
 //! Faults of a run. Each begins in a healthy cluster, and has ended when its function returns.
 
-use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_base::clock;
 use filegrid_common::registry::RegistryCommand;
-use filegrid_store::disk::Disk as _;
 use filegrid_store::disk::sim::Faults;
-use filegrid_store::kv::{KvBatch, KvStore as _, MemoryStore};
-use filegrid_store::{InlineRecord, StoredBlob, blobs_after, large_blob_path};
-use filegrid_tree::Id;
 
-use super::process::{DATA, LOW_WATER_BYTES};
+use super::damage::{Damage, replica_on};
+use super::process::LOW_WATER_BYTES;
 use super::run::{Run, Verdict, operate};
 use super::world::{GROUP, MEMBERS, NODES, Storage, Trap, below, choose, delay, healthy, world};
+use crate::system::fs;
 
 /// Time in which a group must answer after a single fault.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Lines of the trace for the group of the association.
 const TRANSFER: &str = "passing on the role of primary group=\"01\"";
 const CATCH_UP: &str = "a replica has caught up group=\"01\"";
@@ -42,6 +39,8 @@ pub(super) enum Fault {
     DiskError,
     /// The disk of a primary dies while it waits for its backup.
     DeadDisk,
+    /// The disks of the backups fail their probes for a moment of a failover.
+    FailedProbe,
     StalledDisk,
     LostDisk,
     /// The disk is replaced by an earlier snapshot.
@@ -54,21 +53,16 @@ pub(super) enum Fault {
     Decay,
     /// A blob of the primary is damaged while the backup is away, which may lack its row.
     DecayOfPrimary(Damage),
+    /// A backup loses the bytes of a segment just before it gets the role.
+    Truncation,
     /// Many faults that overlap. None of them destroys a disk.
     Storm,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Damage {
-    ChangedBit,
-    BadBlock,
-    /// Of a blob with a file of its own. Another one gets a changed bit.
-    Removal,
-}
-
 use Fault::{
-    Blackout, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FullDisk, Isolation, Kill,
-    LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
+    Blackout, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FailedProbe, FullDisk,
+    Isolation, Kill, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
+    Truncation,
 };
 
 impl Fault {
@@ -102,6 +96,8 @@ impl Run {
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
             DeadDisk => self.break_disk_and_link().await?,
+            FailedProbe => self.fail_probe_of_successor().await?,
+            Truncation => self.hand_over_to_truncated().await?,
             Decay => self.decay().await?,
             DecayOfPrimary(damage) => self.decay_primary(damage).await?,
             _ => {
@@ -130,7 +126,7 @@ impl Run {
         Ok(())
     }
 
-    async fn begin(&mut self, fault: Fault, node: u64) {
+    pub(super) async fn begin(&mut self, fault: Fault, node: u64) {
         let world = world();
         world.trace.add(format_args!("{fault:?} of {node}"));
         let (machine, soon) = (world.machine(node), Some(1 + below(choose(&[10, 300]))));
@@ -182,7 +178,8 @@ impl Run {
                     self.switched_off.remove(&node);
                 }
             }
-            Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | Decay | DecayOfPrimary(_) | Storm => {}
+            Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
+            | Truncation | Storm => {}
         }
     }
 
@@ -205,6 +202,30 @@ impl Run {
             self.pass(Duration::from_millis(1)).await;
         }
         Ok(())
+    }
+
+    async fn fail_probe_of_successor(&mut self) -> Verdict {
+        let (group, world) = (self.group(), world());
+        // A directory takes the name of the probe's temporary file.
+        let backups = group.in_sync.keys().filter(|node| **node != group.primary);
+        let obstacle = |node| replica_on(node).0.join(format!("probe-{GROUP:016x}.new"));
+        let obstacles: Vec<_> = backups.map(|node| (*node, obstacle(*node))).collect();
+        for (node, path) in &obstacles {
+            world.on(*node, || fs::create_dir(path)).unwrap();
+        }
+        self.begin(Kill, group.primary).await;
+        let has_successor = |run: &Self| run.group().primary != group.primary;
+        self.wait("no backup has become primary", ANSWER_MAX, has_successor)
+            .await?;
+        self.pass(Duration::from_secs(1)).await;
+        for (node, path) in &obstacles {
+            world.on(*node, || fs::remove_dir_all(path)).unwrap();
+        }
+        let begun = Some(clock::monotonic());
+        self.wait("the group has not answered", 2 * ANSWER_MAX, |run| {
+            run.clients.answered.get() >= begun
+        })
+        .await
     }
 
     /// Ends the faults of a node.
@@ -284,73 +305,13 @@ impl Run {
         world().trap.take();
     }
 
-    fn backup(&self) -> u64 {
+    pub(super) fn backup(&self) -> u64 {
         let group = self.group();
         group
             .in_sync
             .into_keys()
             .find(|node| *node != group.primary)
             .unwrap()
-    }
-
-    /// Damages a backup, which must notice that and catch up.
-    async fn decay(&mut self) -> Verdict {
-        let (node, world) = (self.backup(), world());
-        world.trace.add(format_args!("Decay of {node}"));
-        // The search for damage begins soon after a catch-up, and the primary stays.
-        operate(RegistryCommand::Drain { node, drained: true });
-        self.begin(Kill, node).await;
-        self.pass(Duration::from_secs(1)).await;
-        self.switched_off.remove(&node);
-        let is_back = |run: &Self| run.group().in_sync.contains_key(&node);
-        self.wait("the backup has not returned", 6 * ANSWER_MAX, is_back)
-            .await?;
-        self.pass(Duration::from_millis(500)).await;
-        let reports = || world.trace.count("rows differ") + world.trace.count("is damaged:");
-        let before = reports();
-        // No upload may replace the damaged file.
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_millis(1500)).await;
-        let record = match below(4) {
-            0 => {
-                add_row(node);
-                None
-            }
-            1 => damage_blob(node, Damage::Removal),
-            _ => damage_blob(node, Damage::ChangedBit),
-        };
-        self.damaged_count += 1;
-        // A compaction writes the primary's bytes to another segment.
-        let is_moved = |record: InlineRecord| !record.is_current(replica_on(node).1.snapshot().as_ref());
-        self.wait("no backup has noticed its damage", 2 * ANSWER_MAX, |_| {
-            reports() > before || record.is_some_and(is_moved)
-        })
-        .await?;
-        self.clients.is_resting.set(false);
-        Ok(())
-    }
-
-    /// Damages the primary, whose bytes the catch-up of its backup must not take, and waits for the repair.
-    async fn decay_primary(&mut self, damage: Damage) -> Verdict {
-        let (node, world) = (self.backup(), world());
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_millis(1500)).await;
-        self.switch_off(node, true).await;
-        let repairs = || world.trace.count("repaired a damaged blob");
-        let before = repairs();
-        if let Some(record) = damage_blob(self.group().primary, damage)
-            && below(2) == 0
-        {
-            damage_first_header(node, &record.segment());
-        }
-        self.pass(Duration::from_millis(500)).await;
-        self.switched_off.remove(&node);
-        self.wait("the primary has not repaired its blob", 6 * ANSWER_MAX, |_| {
-            repairs() > before
-        })
-        .await?;
-        self.clients.is_resting.set(false);
-        Ok(())
     }
 }
 
@@ -363,65 +324,5 @@ async fn stop_clock(node: u64) {
             return;
         }
         world().machine(node).lost_time.update(|time| time + STEP);
-    }
-}
-
-/// Returns the directory and the tree of the group's replica on a node.
-fn replica_on(node: u64) -> (PathBuf, MemoryStore) {
-    let world = world();
-    let root = match node {
-        GROUP => PathBuf::from(DATA),
-        _ => Path::new(DATA).join(format!("groups/{GROUP:016x}")),
-    };
-    world.running.set(node);
-    let index = crate::system::fs::read(root.join("tree")).unwrap();
-    world.running.set(0);
-    let trees = &world.machine(node).storage.borrow().trees;
-    (
-        root,
-        trees[usize::from_le_bytes(index.try_into().unwrap())].clone(),
-    )
-}
-
-fn add_row(node: u64) {
-    let mut batch = KvBatch::default();
-    batch.put(b"zz".to_vec(), Vec::new());
-    replica_on(node).1.write(batch).unwrap();
-}
-
-/// Changes a bit of the magic number or of the generation with which a segment on a node begins.
-fn damage_first_header(node: u64, segment: &str) {
-    let (path, world) = (replica_on(node).0.join("shard-00/log").join(segment), world());
-    let bit = choose(&[0, 64 + below(64)]);
-    world
-        .trace
-        .add(format_args!("damage of bit {bit} of {segment} on {node}"));
-    world.machine(node).storage.borrow().disk.flip_bit(&path, bit);
-}
-
-/// Damages a random blob on a node. Returns its record, if it is in a segment.
-fn damage_blob(node: u64, damage: Damage) -> Option<InlineRecord> {
-    let ((root, tree), world) = (replica_on(node), world());
-    let (blobs, _) = blobs_after(tree.snapshot().as_ref(), Id([0; 16]), usize::MAX).unwrap();
-    let (blob, log) = (choose(&blobs), root.join("shard-00"));
-    world.trace.add(format_args!("damage of {blob:?} on {node}"));
-    let disk = &world.machine(node).storage.borrow().disk;
-    match blob {
-        StoredBlob::Large(blob) if damage == Damage::BadBlock => disk.spoil(&large_blob_path(&log, blob), 0),
-        StoredBlob::Inline(record) if damage == Damage::BadBlock => {
-            disk.spoil(&log.join("log").join(record.segment()), record.offset());
-        }
-        StoredBlob::Large(blob) if damage == Damage::Removal => {
-            futures::executor::block_on(disk.remove(&large_blob_path(&log, blob))).unwrap();
-        }
-        StoredBlob::Large(blob) => disk.flip_bit(&large_blob_path(&log, blob), 3),
-        StoredBlob::Inline(record) => {
-            let bit = 8 * record.offset() + below(8 * record.length() as u64);
-            disk.flip_bit(&log.join("log").join(record.segment()), bit);
-        }
-    }
-    match blob {
-        StoredBlob::Large(_) => None,
-        StoredBlob::Inline(record) => Some(record),
     }
 }

@@ -8,13 +8,14 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `run`, `faults` | the course of a run with its checks; the faults |
+//! | `run`, `faults`, `damage` | the course of a run with its checks; the faults; those that change stored bytes |
 //! | `world`, `system` | machines, links and members; their interface to this crate |
 //! | `process`, `node` | a process with its replicas; the store of a primary |
 //! | `learner` | tests of single steps of a catch-up |
 //! | `clients` | uploads and downloads, and their history |
 
 mod clients;
+mod damage;
 mod faults;
 mod learner;
 mod node;
@@ -23,12 +24,15 @@ mod run;
 pub(crate) mod system;
 pub(crate) mod world;
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_base::uring::run_simulated;
 use filegrid_journal::sim::{play_all, seeds};
 
-use self::faults::{Damage, Fault};
+use self::damage::Damage;
+use self::faults::Fault;
 use self::run::Run;
 use self::world::{Mistake, Trace, Trap, World};
 use crate::rules::Rule;
@@ -54,22 +58,33 @@ fn play(seed: u64, mistake: Option<Mistake>, faults: &[Fault]) -> (Vec<String>, 
     (trace.take(), played.unwrap_or_else(|_| Err("panic".to_owned())))
 }
 
+/// Asserts that a seed breaks no promise. Returns its trace.
+fn assert_survives(seed: u64, faults: &[Fault]) -> String {
+    let (trace, played) = play(seed, None, faults);
+    let trace = trace.join("\n");
+    played.unwrap_or_else(|broken| panic!("{trace}\nseed {seed}: {broken}"));
+    trace
+}
+
+/// Asserts that the seeds survive a fault, and that at least one of them logs a text.
+fn assert_met(seeds: Range<u64>, fault: Fault, text: &str) {
+    let is_met = AtomicBool::new(false);
+    play_all(seeds, |seed| {
+        is_met.fetch_or(assert_survives(seed, &[fault]).contains(text), Ordering::Relaxed);
+    });
+    assert!(is_met.into_inner(), "no run has logged {text:?}");
+}
+
 #[test]
 fn groups_lose_nothing_and_answer_in_time() {
-    play_all(seeds(20), |seed| {
-        if let (trace, Err(broken)) = play(seed, None, &Fault::ALL) {
-            panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
-        }
-    });
+    play_all(seeds(20), |seed| drop(assert_survives(seed, &Fault::ALL)));
 }
 
 #[test]
 fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
     play_all(seeds(6), |seed| {
         for damage in [Damage::ChangedBit, Damage::BadBlock] {
-            if let (trace, Err(broken)) = play(seed, None, &[Fault::DecayOfPrimary(damage)]) {
-                panic!("{}\nseed {seed}, {damage:?}: {broken}", trace.join("\n"));
-            }
+            assert_survives(seed, &[Fault::DecayOfPrimary(damage)]);
         }
     });
 }
@@ -78,10 +93,18 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 fn a_primary_that_cannot_serve_removes_no_backup() {
     // In the last seed the dying disk stores a probe after it has failed one.
     play_all(seeds(4).chain([49]), |seed| {
-        if let (trace, Err(broken)) = play(seed, None, &[Fault::Deafness, Fault::DeadDisk]) {
-            panic!("{}\nseed {seed}: {broken}", trace.join("\n"));
-        }
+        assert_survives(seed, &[Fault::Deafness, Fault::DeadDisk]);
     });
+}
+
+#[test]
+fn a_successor_whose_probe_fails_starts_again() {
+    assert_met(seeds(2), Fault::FailedProbe, "cannot serve a group");
+}
+
+#[test]
+fn a_successor_with_a_truncated_segment_removes_no_intact_one() {
+    assert_met(seeds(2), Fault::Truncation, "is missing or truncated");
 }
 
 #[test]

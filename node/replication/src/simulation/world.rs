@@ -246,6 +246,14 @@ impl World {
         self.machines.get(&self.running.get())
     }
 
+    /// Runs a function with the disk of a node, outside its process.
+    pub(super) fn on<T>(&self, node: u64, run: impl FnOnce() -> T) -> T {
+        self.running.set(node);
+        let result = run();
+        self.running.set(0);
+        result
+    }
+
     pub(crate) fn is_cut(&self, from: u64, to: u64) -> bool {
         self.cuts.borrow().contains(&(from, to))
     }
