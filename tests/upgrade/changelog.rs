@@ -5,7 +5,7 @@ pub(crate) fn releases() -> Vec<String> {
     sections().into_iter().map(|(_, commit)| commit).collect()
 }
 
-/// Returns the commit of the last release before this version. One that differs only in `PATCH` does not count.
+/// Returns the commit of the last release with an earlier `MAJOR.MINOR`.
 pub(crate) fn last_version() -> String {
     let (series, _) = env!("CARGO_PKG_VERSION").rsplit_once('.').unwrap();
     let mut earlier = sections().into_iter();

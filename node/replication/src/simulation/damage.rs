@@ -159,7 +159,7 @@ fn segment_on(node: u64, record: &InlineRecord) -> PathBuf {
     replica_on(node).0.join("shard-00/log").join(record.segment())
 }
 
-/// Makes the segment of a record begin with no header, a changed generation, or an intact batch of an older one.
+/// Gives the segment of a record no first header, a changed one, or an intact but outdated one.
 fn damage_first_batch(node: u64, record: &InlineRecord) {
     let (path, world) = (segment_on(node, record), world());
     let mut bytes = world.on(node, || fs::read(&path)).unwrap();

@@ -92,7 +92,7 @@ impl Recovered {
         }
     }
 
-    /// Reports the segments with live bytes whose files are missing or truncated, and reserves their numbers.
+    /// Reports the segments with live bytes that are missing or truncated, and reserves their numbers.
     ///
     /// So they can be put back. The loss of a whole log is reported elsewhere.
     pub(crate) fn report_missing(&mut self, live: impl Iterator<Item = u32>) {
@@ -103,7 +103,8 @@ impl Recovered {
             if !found.is_empty() {
                 tracing::error!(
                     path = %self.directory.join(segment_name(number)).display(),
-                    "a segment of the log is missing or truncated: its files cannot be read; put it back while the node is stopped"
+                    "a segment of the log is missing or truncated: its files cannot be read; \
+                     put it back while the node is stopped"
                 );
             }
         }
@@ -124,6 +125,19 @@ impl Recovered {
         self.end
     }
 
+    /// Removes the files of segments whose creation or removal a crash has interrupted.
+    async fn remove_leftovers(&self, empty: &dyn Fn(u32) -> bool) {
+        // A removal reaches all replicas, which may still have the files of a truncated segment.
+        let unused = self.found.truncated.iter().filter(|number| empty(**number));
+        let unused = unused.map(|number| self.directory.join(segment_name(*number)));
+        for path in self.found.stale.iter().cloned().chain(unused) {
+            // The file only takes space, so the next start may retry.
+            if let Err(error) = self.disk.remove(&path).await {
+                tracing::debug!(path = %path.display(), %error, "cannot remove an unfinished segment");
+            }
+        }
+    }
+
     /// Opens the log for writing, in a new generation.
     ///
     /// `starts` must be higher than in every earlier start, durably. Segments that `empty` accepts are recycled
@@ -139,6 +153,7 @@ impl Recovered {
         empty: &dyn Fn(u32) -> bool,
         give_up_copy: &dyn Fn() -> bool,
     ) -> Result<Log, LogError> {
+        self.remove_leftovers(empty).await;
         let Self {
             disk,
             directory,
@@ -148,15 +163,6 @@ impl Recovered {
             keep_after,
             keep_from,
         } = self;
-        // A removal reaches all replicas, which may still have the files of a truncated segment.
-        let unused = found.truncated.iter().filter(|number| empty(**number));
-        let unused = unused.map(|number| directory.join(segment_name(*number)));
-        for path in found.stale.iter().cloned().chain(unused) {
-            // A crash left this file. It only takes space, so the next start may retry.
-            if let Err(error) = disk.remove(&path).await {
-                tracing::debug!(path = %path.display(), %error, "cannot remove an unfinished segment");
-            }
-        }
         let lasts = found.lasts(&end);
         let SegmentScan {
             used, blank, highest, ..
