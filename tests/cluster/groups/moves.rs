@@ -81,8 +81,10 @@ fn event_ids(node: &Server, cursor: &str) -> Vec<String> {
 
 #[test]
 fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
+    // It outlives the nodes, which read from it in the background after a download.
+    let disk = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::for_moves(&[("webhook_networks", "127.0.0.0/8"), ("target_directories", "/")]);
-    let (first, receiver, disk) = (&cluster.nodes[0], Receiver::start(), tempfile::tempdir().unwrap());
+    let (first, receiver) = (&cluster.nodes[0], Receiver::start());
     store_events(first);
     let (cursor, target) = (cursor_of(first), directory_target(first, disk.path()));
     create(first, "/webhooks", &json!({"url": receiver.url()}));
@@ -157,8 +159,9 @@ fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
 
 #[test]
 fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
+    let disk = tempfile::tempdir().unwrap();
     let cluster = Cluster::for_moves(&[("target_directories", "/")]);
-    let (first, second, disk) = (&cluster.nodes[0], &cluster.nodes[1], tempfile::tempdir().unwrap());
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
     let target = directory_target(first, disk.path());
     first.put("/cold/a", b"1");
     first.put("/large", &random_bytes(300_000, 1));

@@ -43,8 +43,9 @@ pub(super) fn wait_for_mirror(node: &Server, mirror: &str) {
 
 #[test]
 fn an_archive_needs_a_directory_that_the_backup_sees() {
+    let shared = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::replicated(2, &[("target_directories", "/")]);
-    let (node, shared) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    let node = &cluster.nodes[0];
     node.put("/a/file", b"a");
     node.put("/b/file", b"b");
     let own = tempfile::tempdir().unwrap();
@@ -75,8 +76,9 @@ fn an_archive_needs_a_directory_that_the_backup_sees() {
 
 #[test]
 fn a_mirror_repairs_the_last_request_of_a_primary_that_wakes_up() {
+    let disk = tempfile::tempdir().unwrap();
     let cluster = Cluster::replicated(2, &[("target_directories", "/")]);
-    let (first, second, disk) = (&cluster.nodes[0], &cluster.nodes[1], tempfile::tempdir().unwrap());
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
     let mirror = create(
         first,
         "/mirrors",
