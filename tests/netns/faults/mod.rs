@@ -98,24 +98,25 @@ impl Trial<'_> {
     /// Starts all processes that have ended, and waits until the groups have their replicas and answer.
     fn settle(&mut self) {
         let mut before = Vec::new();
-        wait("all groups have their replicas", || {
+        wait("all groups have their replicas, and nothing moves", || {
             self.site
                 .machines
                 .iter_mut()
                 .for_each(|machine| machine.start_all());
             let groups = self.site.groups();
-            if Site::has_all_copies(&groups, self.volumes.len()) {
+            if Site::has_all_copies(&groups, self.volumes.len()) && self.have_moves_ended() {
                 wait_for_answers(self.load);
-                return std::mem::replace(&mut before, groups) == before;
+                // A role may have moved during that wait, and left its group with one copy.
+                return std::mem::replace(&mut before, groups) == before && self.site.groups() == before;
             }
             before.clear();
             false
         });
-        wait("the moves have ended", || {
-            self.site
-                .operator(&["group", "list"])
-                .is_some_and(|listed| listed["moves"] == serde_json::json!([]))
-        });
+    }
+
+    fn have_moves_ended(&self) -> bool {
+        let listed = self.site.operator(&["group", "list"]);
+        listed.is_some_and(|listed| listed["moves"] == serde_json::json!([]))
     }
 
     fn cause(&mut self, fault: Fault, index: usize) {
@@ -389,9 +390,10 @@ impl Stage {
                 random,
                 plan,
             };
-            trial.settle();
             let mut left = Vec::new();
             for number in 1..=plan.faults {
+                // A role may return long after the last fault.
+                trial.settle();
                 if left.is_empty() {
                     left = FAULTS.into();
                 }
