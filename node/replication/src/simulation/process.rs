@@ -50,9 +50,7 @@ impl Process {
                 machine.waker.replace(Some(context.waker().clone()));
                 return Poll::Pending;
             }
-            world.running.set(node);
-            let has_ended = main.as_mut().poll(context).is_ready();
-            world.running.set(0);
+            let has_ended = world.on(node, || main.as_mut().poll(context).is_ready());
             if has_ended || machine.has_failed.get() || machine.storage.borrow().disk.is_down() {
                 return Poll::Ready(());
             }

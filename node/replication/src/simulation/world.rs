@@ -246,7 +246,7 @@ impl World {
         self.machines.get(&self.running.get())
     }
 
-    /// Runs a function with the disk of a node, outside its process.
+    /// Runs a function with the clock, the disk and the network of a node.
     pub(super) fn on<T>(&self, node: u64, run: impl FnOnce() -> T) -> T {
         self.running.set(node);
         let result = run();
