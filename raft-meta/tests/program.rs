@@ -92,6 +92,24 @@ async fn a_member_remembers_over_a_restart() {
     assert!(member.terminate().success());
 }
 
+#[tokio::test]
+async fn a_first_start_that_fails_while_it_creates_the_store_can_be_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let member = command(&data);
+    // The journal of a new store is longer than this limit.
+    let mut start = Command::new("sh");
+    start.args(["-c", "trap '' XFSZ; ulimit -f 1000; exec \"$@\"", "sh"]);
+    start.arg(member.get_program()).args(member.get_args());
+    start.envs(member.get_envs().map(|(name, value)| (name, value.unwrap())));
+    start.env("FILEGRID_META_SECRET_FILE", secret(&data));
+    let errors = String::from_utf8(start.output().unwrap().stderr).unwrap();
+    assert!(errors.contains("FileTooLarge"), "{errors}");
+    let member = Program::start(&data).await;
+    assert_eq!(member.enter().await, 1);
+    assert!(member.terminate().success());
+}
+
 /// Sends a request to the health server and returns the response.
 fn probe(port: u16, request: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();

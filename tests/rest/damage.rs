@@ -86,6 +86,28 @@ fn complete_logs_replace_a_missing_tree_and_its_copy() {
 }
 
 #[test]
+fn a_start_that_fails_while_it_creates_the_tree_can_be_repeated() {
+    let mut server = Server::start();
+    server.allow_log("the log no longer has the changes");
+    server.put("/a", b"a");
+    server.stop_in_order();
+    std::fs::remove_dir_all(server.data().join("tree")).unwrap();
+    std::fs::remove_file(server.data().join("tree.copy")).unwrap();
+    // The journal of a new tree is longer than this limit.
+    let mut start = Command::new("sh");
+    start.args(["-c", "ulimit -f 1000; exec \"$@\"", "sh"]);
+    start.arg(filegrid_harness::program());
+    for listener in ["listen", "listen-tls", "ftp", "ftps", "sftp", "admin", "metrics"] {
+        start.args([&format!("--{listener}"), "127.0.0.1:0"]);
+    }
+    let failed = start.arg("--data").arg(server.data()).output().unwrap();
+    let errors = String::from_utf8_lossy(&failed.stderr);
+    assert!(errors.contains("cannot use the local tree"), "{errors}");
+    server.start_again();
+    assert_eq!(server.get("/a").text(), "a");
+}
+
+#[test]
 fn a_missing_tree_and_copy_are_named_and_can_be_put_back() {
     let mut server = server();
     server.allow_log("the local tree");

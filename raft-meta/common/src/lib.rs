@@ -13,7 +13,7 @@ pub mod credentials;
 pub mod data_dir;
 pub mod data_version;
 pub mod expiry;
-pub mod fjall_cache;
+pub mod fjall_database;
 pub mod fjall_journal;
 pub mod imported_hash;
 pub mod key_file;

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use filegrid_common::fjall_cache::cache_bytes;
+use filegrid_common::fjall_database::open_keyspace;
 use filegrid_common::fjall_journal::sync_journal;
 use filegrid_tree::{View, ViewError, Visit};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable as _, Snapshot};
+use fjall::{Database, Keyspace, Readable as _, Snapshot};
 
 use crate::limits::{STORE_CACHE_BYTES, STORE_MEMTABLE_BYTES};
 use crate::state_machine::MachineError;
@@ -44,23 +44,9 @@ impl Drop for Directory {
 
 impl Live {
     pub(super) fn open(path: &Path) -> Result<Arc<Self>, MachineError> {
-        // fjall hands its journal to the kernel only when the buffer is full or at `persist`. A crash may lose
-        // the rest, which the Raft log then applies again.
-        let database = Database::builder(path)
-            .manual_journal_persist(true)
-            .cache_size(cache_bytes(STORE_CACHE_BYTES))
-            // A single worker would not flush a full memtable during a compaction, and the memtable would grow
-            // without a limit.
-            .worker_threads(2)
-            .open()
-            .map_err(broken)?;
-        let keyspace = database
-            .keyspace("rows", || {
-                KeyspaceCreateOptions::default()
-                    .manual_journal_persist(true)
-                    .max_memtable_size(STORE_MEMTABLE_BYTES)
-            })
-            .map_err(broken)?;
+        // A crash may lose the end of the journal, which the Raft log then applies again.
+        let opened = open_keyspace(path, "rows", STORE_CACHE_BYTES, STORE_MEMTABLE_BYTES);
+        let (database, keyspace) = opened.map_err(broken)?;
         Ok(Arc::new(Self {
             keyspace,
             database,

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use filegrid_common::atomic_file::sync_parent;
+use filegrid_common::fjall_database::is_unfinished;
 
 /// `errno` values that do not mean damage: ENOMEM, ENFILE and EMFILE.
 const NO_RESOURCES: [i32; 3] = [12, 23, 24];
@@ -28,11 +29,12 @@ pub fn is_panic_of_damage(place: Option<&Location<'_>>) -> bool {
     };
     let opened = OPENED.get().filter(|_| place.is_some_and(is_in_tree));
     // If the mark exists already, a rebuild has failed, and another start would fail too.
-    opened.is_some_and(|damage| !damage.is_noted() && damage.note().is_ok())
+    opened.is_some_and(|damage| damage.may_note() && damage.note().is_ok())
 }
 
 /// The mark file beside the tree. While it exists, a start rebuilds the tree.
 pub(super) struct Damage {
+    tree: PathBuf,
     mark: PathBuf,
     is_noted: AtomicBool,
 }
@@ -42,7 +44,11 @@ impl Damage {
     pub(super) fn of(tree: &Path) -> io::Result<Self> {
         let mark = tree.with_extension("rebuild");
         let is_noted = AtomicBool::new(mark.try_exists()?);
-        Ok(Self { mark, is_noted })
+        Ok(Self {
+            tree: tree.to_owned(),
+            mark,
+            is_noted,
+        })
     }
 
     /// Makes [`is_panic_of_damage`] mark this tree from now on.
@@ -55,9 +61,14 @@ impl Damage {
         self.is_noted.load(Ordering::Acquire)
     }
 
+    /// Returns false if the tree is marked, or unfinished: the next start creates that anew.
+    fn may_note(&self) -> bool {
+        !self.is_noted() && !is_unfinished(&self.tree)
+    }
+
     /// Marks the tree if an error means that it is damaged.
     pub(super) fn look_at(&self, error: &fjall::Error) {
-        if is_damage(error, &self.mark) && !self.is_noted() {
+        if is_damage(error, &self.mark) && self.may_note() {
             tracing::error!(%error, "the local tree is damaged; the next start rebuilds it from its copy and the logs");
             if let Err(error) = self.note() {
                 tracing::error!(path = %self.mark.display(), %error, "cannot mark the local tree as damaged");

@@ -215,4 +215,5 @@ fn check_copy(copies: &Copies) -> Result<(), KvError> {
         ));
     }
     checkpoint::read(copies.path(), |_, _| Ok(()))
+        .map_err(|error: CheckpointError| cannot_rebuild(&format!("{}: {error}", copies.path().display())))
 }

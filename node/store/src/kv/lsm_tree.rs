@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_common::fjall_cache::cache_bytes;
+use filegrid_common::fjall_database::open_keyspace;
 use filegrid_common::fjall_journal::sync_journal;
 use filegrid_tree::{View, ViewError, Visit};
-use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
+use fjall::{AbstractTree as _, Database, Keyspace, PersistMode, Readable, Snapshot};
 
 use super::KvError;
 use super::damage::Damage;
@@ -31,27 +31,14 @@ pub(super) struct LsmTree {
 impl LsmTree {
     /// Opens the tree in a directory, which is created if missing.
     pub(super) fn open(path: &Path, damage: &Arc<Damage>) -> Result<Self, KvError> {
-        let open = || {
-            let database = Database::builder(path)
-                .manual_journal_persist(true)
-                .cache_size(cache_bytes(TREE_CACHE_BYTES))
-                // A single worker would not flush memtables while it compacts, and memory would grow without a
-                // limit.
-                .worker_threads(2)
-                .open()?;
-            let keyspace = database.keyspace("tree", || {
-                KeyspaceCreateOptions::default()
-                    .manual_journal_persist(true)
-                    .max_memtable_size(TREE_MEMTABLE_BYTES)
-            })?;
-            Ok(Self {
-                directory: path.to_owned(),
-                database,
-                keyspace,
-                damage: Arc::clone(damage),
-            })
-        };
-        checked(damage, open())
+        let opened = open_keyspace(path, "tree", TREE_CACHE_BYTES, TREE_MEMTABLE_BYTES);
+        let (database, keyspace) = checked(damage, opened)?;
+        Ok(Self {
+            directory: path.to_owned(),
+            database,
+            keyspace,
+            damage: Arc::clone(damage),
+        })
     }
 
     /// Returns a view of the present rows.
