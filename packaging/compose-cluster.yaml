@@ -1,11 +1,11 @@
 # Cluster on one host for trials, for Docker Compose: three members, and two nodes with a copy of each file on both.
 # The first member creates the secret that all containers share.
 #
-#     docker load -i dist/filegrid-0.3.1-image-amd64.tar
+#     docker load -i dist/filegrid-0.4.0-image-amd64.tar
 #     docker compose -f packaging/compose-cluster.yaml up -d
 #     docker compose -f packaging/compose-cluster.yaml exec node-1 filegridctl node list
 x-common: &common
-  image: filegrid:0.3.1
+  image: filegrid:0.4.0
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
