@@ -3,6 +3,8 @@
 # The names of the scrape jobs must begin with "filegrid". critical: clients or files are affected, act now.
 # warning: act within a day.
 #
+# Each runbook_url leads to the manual that the packages install. If you serve the manual by HTTP, replace the prefix.
+#
 # increase() misses what a node counts before its first scrape, or before the first one after a long stop. The terms
 # with "unless" find that.
 groups:
@@ -16,7 +18,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           description: Start the process, or read its log for the reason why it stopped.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#alarms
 
       - alert: FilegridRestarts
         expr: resets(filegrid_log_written_bytes_total[1h]) >= 3
@@ -25,7 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in an hour"
           description: Read the log. If it says that the log is fenced, a write has failed, so check the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/logs.md#log-messages
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/logs.md#log-messages
 
       - alert: FilegridNotReady
         expr: filegrid_ready == 0
@@ -35,7 +37,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: Read its /readyz for the reason. A node that you have drained is not ready either.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#health
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#health
 
       - alert: FilegridNoLeader
         expr: filegrid_raft_leader_known == 0
@@ -45,7 +47,7 @@ groups:
         annotations:
           summary: The member {{ $labels.instance }} knows no leader
           description: Start the members that are down, and check the network between them.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#while-the-cluster-is-unreachable
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/cluster.md#while-the-cluster-is-unreachable
 
       - alert: FilegridCopiesMissing
         expr: filegrid_group_in_sync_replicas < filegrid_group_wanted_replicas
@@ -55,7 +57,7 @@ groups:
         annotations:
           summary: The group {{ $labels.group }} has too few copies
           description: Read filegridctl group list. Start the node that is down, or add one.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#lose-a-node
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#lose-a-node
 
       - alert: FilegridReplicaDamaged
         expr: >-
@@ -67,7 +69,7 @@ groups:
         annotations:
           summary: A disk of {{ $labels.instance }} has changed or lost bytes
           description: Another replica has supplied them. Replace the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#several-disks
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#several-disks
 
       - alert: FilegridSettingsDiffer
         expr: filegrid_replica_settings_differ > 0
@@ -77,7 +79,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has other settings or host keys than a node whose files it may have to serve"
           description: Make the settings equal that its log names.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/keep-copies.md#enable-groups
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#enable-groups
 
       - alert: FilegridDiskLow
         expr: filegrid_disk_low == 1
@@ -87,7 +89,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses uploads, because its disk is nearly full"
           description: Delete files, or enlarge the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#files-in-data
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/data.md#files-in-data
 
       - alert: FilegridDiskFillsUp
         expr: predict_linear(filegrid_disk_free_bytes[6h], 86400) < 0
@@ -97,7 +99,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: Delete files, or enlarge the disk.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#files-in-data
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/data.md#files-in-data
 
       - alert: FilegridChangesUnshipped
         expr: max by (instance) (filegrid_log_lag_milliseconds) > 60000
@@ -107,7 +109,7 @@ groups:
         annotations:
           summary: Changes of {{ $labels.instance }} wait for the metadata cluster
           description: Check the members and the network. After an hour the node refuses uploads.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#while-the-cluster-is-unreachable
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/cluster.md#while-the-cluster-is-unreachable
 
       - alert: FilegridChangesRejected
         expr: max by (node, log) (delta(filegrid_producer_rejected_changes[1d])) > 0
@@ -116,7 +118,7 @@ groups:
         annotations:
           summary: The metadata cluster has rejected changes of the node {{ $labels.node }}
           description: Read the reasons with "filegridctl cluster rejected".
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#alarms
 
       - alert: FilegridEntriesLost
         expr: >-
@@ -127,7 +129,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost files"
           description: List them with "filegridctl lost", and restore those that no mirror has from a backup.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/cluster.md#anti-entropy
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/cluster.md#anti-entropy
 
       - alert: FilegridFilesDamaged
         expr: >-
@@ -138,7 +140,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} has changed bytes of {{ $value | humanize }} files
           description: Check the disk. Find the files in the log, and restore them from a backup.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/back-up-and-restore.md#restore-single-files
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#restore-single-files
 
       - alert: FilegridHistoryDropped
         expr: >-
@@ -149,7 +151,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has dropped events of a history before their time'
           description: Find the association in the log, and raise its historyMaxBytes.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/history.md#limits
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/history.md#limits
 
       - alert: FilegridObjectsDamaged
         expr: >-
@@ -160,7 +162,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has found archived files with other bytes at their storage target'
           description: Find the objects in the log, and restore them at the target.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#damaged-content
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/data.md#damaged-content
 
       - alert: FilegridSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(filegrid_log_write_seconds_bucket[5m]))) > 0.5
@@ -170,7 +172,7 @@ groups:
         annotations:
           summary: "Writes to the disk of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           description: Uploads wait for these writes. Check the disk, and look for other programs that use it.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/data.md#durability
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/data.md#durability
 
       - alert: FilegridServerErrors
         expr: >-
@@ -182,7 +184,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of HTTP requests with 5xx"
           description: Search the access log for these responses. Each has a reason.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/logs.md#access-log
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/logs.md#access-log
 
       - alert: FilegridLoginsBlocked
         expr: sum by (instance) (increase(filegrid_logins_total{outcome="blocked"}[10m])) > 100
@@ -193,7 +195,7 @@ groups:
           description: >-
             List them with "filegridctl failures". If customers are among them, they may share the address of a proxy
             that trusted_proxies lacks.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/proxies.md#behind-a-load-balancer
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/proxies.md#behind-a-load-balancer
 
       - alert: FilegridWebhookBacklog
         expr: filegrid_webhook_lag_milliseconds > 3600000
@@ -205,7 +207,7 @@ groups:
           description: >-
             Find it with "filegridctl webhook list", and tell its owner. If many are behind, check the network and
             outbound_proxy.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/settings.md#outbound-connections
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/settings.md#outbound-connections
 
       - alert: FilegridMirrorBacklog
         expr: filegrid_mirror_lag_milliseconds > 3600000
@@ -215,7 +217,7 @@ groups:
         annotations:
           summary: A mirror on {{ $labels.instance }} is more than an hour behind
           description: Find it with "filegridctl mirror list", and the reason with "filegridctl mirror show".
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/guides/survive-a-lost-disk.md#prepare
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/survive-a-lost-disk.md#prepare
 
       - alert: FilegridMirrorDeletesHeld
         expr: filegrid_mirror_held_deletes > 0
@@ -224,7 +226,7 @@ groups:
         annotations:
           summary: "{{ $value }} deletes of mirrors on {{ $labels.instance }} wait for a confirmation"
           description: Ask the owner of the mirror to confirm them, or to restore the files.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/mirrors.md#safety-stop
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/mirrors.md#safety-stop
 
       - alert: FilegridMirrorConflicts
         expr: filegrid_mirror_conflicts > 0
@@ -233,7 +235,7 @@ groups:
         annotations:
           summary: "{{ $value }} objects of mirrors on {{ $labels.instance }} wait for a decision"
           description: They are newer than the data of the node, or belong to another mirror. Ask the owner to decide.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/mirrors.md#conflicts
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/mirrors.md#conflicts
 
       - alert: FilegridFlowJobsBlocked
         expr: filegrid_flow_jobs_blocked > 0
@@ -242,7 +244,7 @@ groups:
         annotations:
           summary: "{{ $value }} jobs of flows on {{ $labels.instance }} wait for a decision"
           description: Find the flow with "filegridctl flow list", and ask its owner to retry the jobs or give them up.
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/api/flows.md#failures
+          runbook_url: file:///usr/share/doc/filegrid/docs/api/flows.md#failures
 
       - alert: FilegridCertificateExpires
         expr: filegrid_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -254,4 +256,4 @@ groups:
           description: >-
             Replace the file. The process loads it within seconds. With acme_names, search the log for "cannot get a
             certificate".
-          runbook_url: https://github.com/filegrid/filegrid/blob/main/docs/operations/monitoring.md#alarms
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#alarms

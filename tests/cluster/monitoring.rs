@@ -13,7 +13,7 @@ use crate::cluster::member::Member;
 /// Labels that Prometheus adds to each series.
 const SCRAPE_LABELS: [&str; 2] = ["instance", "job"];
 /// Start of links from alerts to the documentation.
-const REPOSITORY: &str = "https://github.com/filegrid/filegrid/blob/main/";
+const MANUAL: &str = "file:///usr/share/doc/filegrid/";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -159,7 +159,7 @@ fn alerts_are_documented() {
         assert!(documented.contains(&format!("| `{name}` |")), "{name}");
     }
     for link in names_between(&alerts, "runbook_url: ", "\n") {
-        let (page, anchor) = link.strip_prefix(REPOSITORY).unwrap().split_once('#').unwrap();
+        let (page, anchor) = link.strip_prefix(MANUAL).unwrap().split_once('#').unwrap();
         let page = read(page);
         let headings = page.lines().filter(|line| line.starts_with('#'));
         let mut anchors = headings.map(|line| {

@@ -15,9 +15,8 @@ use crate::config::{self, Overrides};
 /// Comment at the beginning of the file.
 const HEAD: &str = concat!(
     "# Configuration of filegrid, written by `filegrid init`. A change applies at the next start.\n",
-    "# All other settings, with their defaults: ",
-    env!("CARGO_PKG_REPOSITORY"),
-    "/blob/main/node/filegrid.toml\n"
+    "# All other settings, with their defaults: /usr/share/doc/filegrid/filegrid.toml,\n",
+    "# or node/filegrid.toml in the source.\n"
 );
 
 /// Text of the configuration.
