@@ -1,6 +1,5 @@
 """Installs filegrid from the repository with the command of the guide, and uses it outside of the checkout."""
 
-import os
 import re
 import shlex
 import shutil
@@ -21,20 +20,11 @@ class CargoInstall(unittest.TestCase):
         """Returns the installed program. It is that of the last commit."""
         guide = (ROOT / "docs/guides/install.md").read_text().split("\n## From the source\n")[1]
         command = shlex.split(re.search(r"```sh\n(.*?)\n", guide).group(1))
-        # Cargo names its copies of a repository after the last part of the URL.
-        repository = directory / directory.name
-        repository.symlink_to(ROOT)
-        command[command.index("--git") + 1] = repository.as_uri()
-        # Cargo takes sources below its home for unchanged, and would use the crates of an earlier commit.
-        run("cargo", "clean", "--release", "--workspace", "--target-dir", ROOT / "target", cwd=ROOT)
-        run(*command, "--root", directory, "--target-dir", ROOT / "target", cwd=directory)
+        clone = directory / "clone"
+        run("git", "clone", "--quiet", ROOT, clone)
+        run(*command, "--root", directory, "--target-dir", ROOT / "target", cwd=clone)
         # The program must not read anything from its source.
-        home = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
-        copies = list(home.glob(f"git/*/{directory.name}-*"))
-        self.assertTrue(copies)
-        for copy in copies:
-            shutil.rmtree(copy)
-        repository.unlink()
+        shutil.rmtree(clone)
         return directory / "bin/filegrid"
 
     def test_installed_program_takes_an_upload_and_returns_it(self):

@@ -233,7 +233,7 @@ fn the_mirror_of_a_node_of_a_cluster_is_equal_after_kills() {
 
 /// Run it alone:
 ///
-/// `cargo test --release -p filegrid --test single_node -- --ignored --nocapture hundred_thousand`
+/// `cargo test --release --test single_node -- --ignored --nocapture hundred_thousand`
 #[test]
 #[ignore = "takes minutes; needs curl, rclone"]
 fn a_hundred_thousand_files_are_equal_after_kills() {

@@ -21,7 +21,7 @@ fn examples_run_as_they_stand() {
     let (script, printed) = node.at_home(&script(&std::fs::read_to_string(page).unwrap()));
     assert!(script.matches("target/release/loadtest").count() >= 7);
     let script = script
-        .replace("cargo build --release -p loadtest", "true")
+        .replace("cargo build --release", "true")
         .replace("target/release/loadtest", env!("CARGO_BIN_EXE_loadtest"))
         .replace("--duration 10s", "--duration 300ms --warm-up 0");
     let directory = tempfile::tempdir().unwrap();
