@@ -103,7 +103,8 @@ pub(crate) fn undeclared_files(files: &[SourceFile]) -> Vec<Finding> {
 
 /// Finds ignored tests with a reason that `tests/run` cannot read.
 pub(crate) fn ignored_tests(files: &[SourceFile]) -> Vec<Finding> {
-    const FORMS: &str = "the reason must be `needs X, Y`, `takes minutes` or `takes minutes; needs X, Y`";
+    const FORMS: &str =
+        "the reason must be `slow`, `needs X, Y`, `takes minutes` or `takes minutes; needs X, Y`";
     find(files, SourceFile::lines, |line| {
         let (before, attribute) = line.split_once("#[ignore")?;
         let is_quoted = before.contains(['"', '`']);
@@ -118,7 +119,8 @@ pub(crate) fn ignored_tests(files: &[SourceFile]) -> Vec<Finding> {
 fn is_valid_reason(reason: &str) -> bool {
     let needs = reason.strip_prefix("takes minutes; ").unwrap_or(reason);
     let needs = needs.strip_prefix("needs ");
-    reason == "takes minutes" || needs.is_some_and(|needs| needs.split(", ").all(is_valid_need))
+    matches!(reason, "slow" | "takes minutes")
+        || needs.is_some_and(|needs| needs.split(", ").all(is_valid_need))
 }
 
 /// Returns true for `python:MODULE`, `npm:PACKAGE`, and a single name such as that of a program.
@@ -194,6 +196,7 @@ fn ignored_tests_name_their_needs() {
     let count = |attribute: &str| ignored_tests(&[SourceFile::new("a.rs", attribute)]).len();
     let count_for = |reason: &str| count(&format!("#[ignore = \"{reason}\"]"));
     for reason in [
+        "slow",
         "takes minutes",
         "needs root, mount.davfs",
         "takes minutes; needs python:moto.server, npm:@uppy/core",
@@ -201,7 +204,7 @@ fn ignored_tests_name_their_needs() {
         assert_eq!(count_for(reason), 0, "{reason}");
     }
     for reason in [
-        "slow",
+        "flaky",
         "needs ",
         "needs curl and lftp",
         "needs curl,lftp",

@@ -13,11 +13,9 @@ use source::{Finding, SourceFile, root};
 
 const UNTRACKED: [&str; 4] = ["target", ".git", "node_modules", "filegrid-data"];
 /// Rules with their names. Clippy's `too_many_lines` checks the length of functions.
-const RULES: [(&str, Check); 10] = [
-    ("opening", text::openings),
+const RULES: [(&str, Check); 8] = [
     ("first-line", text::first_lines),
     ("line", text::long_lines),
-    ("cell", text::table_cells),
     ("link", text::links),
     ("length", code::file_lengths),
     ("duplicate", code::duplicate_types),

@@ -70,18 +70,6 @@ impl SourceFile {
         let lines = self.lines().into_iter().filter(|_| self.is_rust());
         lines.take_while(|(_, line)| *line != "mod tests {").collect()
     }
-
-    /// Returns the text of comments, or the lines of a page.
-    pub(crate) fn comments(&self) -> Lines<'_> {
-        if !self.is_rust() {
-            return self.lines();
-        }
-        let comments = self.lines().into_iter().filter_map(|(number, line)| {
-            let (_, comment) = line.split_once("//")?;
-            Some((number, comment.trim_start_matches(['/', '!', ' '])))
-        });
-        comments.collect()
-    }
 }
 
 /// Collects what `check` reports for the lines that `select` returns.
