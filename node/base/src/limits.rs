@@ -1,5 +1,9 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
+use std::time::Duration;
+
+use filegrid_common::backoff::Backoff;
+
 /// Longest path in the tree, part of the API contract (`PATH_MAX` of common clients).
 pub const PATH_MAX_BYTES: usize = 4096;
 
@@ -27,6 +31,9 @@ pub(crate) const RELAY_KEEPALIVE_S: u64 = 10;
 pub(crate) const RELAY_KEEPALIVE_EACH_S: u64 = 5;
 /// Unanswered TCP keep-alive probes after which another node counts as gone.
 pub(crate) const RELAY_KEEPALIVES_MAX_COUNT: u32 = 3;
+/// Pauses of a writer that io_uring wakes although its socket is full. A fast reader loses little time.
+pub(crate) const FALSE_WAKE_UP_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 /// Bytes read at a time from a file that is not in the page cache.
 pub const COLD_READ_BYTES: usize = 256 << 10;
 

@@ -1,7 +1,7 @@
 //! The runtime on epoll: tokio on the thread of the shard, and further threads for files.
 
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
@@ -33,13 +33,18 @@ pub(super) async fn ready(fd: &AsyncFd<OwnedFd>, interest: Interest, events: Pol
         coop::consume_budget().await;
         let mut event = fd.ready(interest).await?;
         // epoll reports only changes, and plain system calls may have used up the last one.
-        let mut polled = [PollFd::new(fd, events)];
-        if retry_on_intr(|| poll(&mut polled, Some(&Timespec::default())))? > 0 {
+        if is_ready(fd.as_fd(), events)? {
             return Ok(());
         }
         // A change after the poll is not lost: epoll reports it once this task waits.
         event.clear_ready();
     }
+}
+
+/// Returns true if a descriptor has one of `events` or an error. Does not wait.
+pub(super) fn is_ready(fd: BorrowedFd<'_>, events: PollFlags) -> io::Result<bool> {
+    let mut polled = [PollFd::new(&fd, events)];
+    Ok(retry_on_intr(|| poll(&mut polled, Some(&Timespec::default())))? > 0)
 }
 
 /// Runs a file operation in a thread. It runs to its end even if nobody waits for the result.

@@ -6,12 +6,13 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use super::aligned_buf::AlignedBuf;
+use super::ring_file::RingFile;
 use super::{epoll, runtime};
 
 /// An open file of this thread.
 pub struct File {
     /// The file on the ring; `None` on epoll.
-    ring: Option<monoio::fs::File>,
+    ring: Option<RingFile>,
     /// The file for plain system calls; on the ring a duplicate of its descriptor.
     plain: Arc<std::fs::File>,
 }
@@ -29,7 +30,7 @@ impl File {
             return Ok(Self { ring: None, plain });
         }
         let plain = Arc::new(file.try_clone()?);
-        let ring = Some(monoio::fs::File::from_std(file)?);
+        let ring = Some(RingFile::new(file)?);
         Ok(Self { ring, plain })
     }
 

@@ -3,9 +3,10 @@
 //! Only this folder names the runtimes: monoio on io_uring, and tokio with a pool of threads for files. A process uses
 //! one of them, see [`driver()`].
 //!
-//! Three properties of monoio shape this interface:
+//! Four properties of monoio shape this interface:
 //!
 //! - A cancelled `accept` or `open` leaks its descriptor, so both are plain system calls and never go to the ring.
+//! - A dropped file cancels its own close, so a plain system call closes it first.
 //! - A task that wakes itself while it runs goes to the front of the queue, so [`yield_now`] waits for the ring.
 //! - A pending operation owns its buffer, so sockets only poll, and an idle socket holds no buffer.
 
@@ -17,6 +18,7 @@ mod huge_page;
 mod listener;
 mod page_cache;
 mod readiness;
+mod ring_file;
 mod runtime;
 #[cfg(feature = "simulation")]
 mod simulated;

@@ -10,6 +10,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::{epoll, runtime};
+use crate::limits::FALSE_WAKE_UP_BACKOFF;
 
 /// A non-blocking descriptor that can be polled, which regular files cannot.
 pub(super) enum Pollable {
@@ -39,7 +40,17 @@ impl Pollable {
     /// Waits until a write can make progress: space or error.
     pub(super) async fn writable(&self) -> io::Result<()> {
         match self {
-            Self::IoUring(stream) => stream.writable(false).await,
+            Self::IoUring(stream) => {
+                let mut backoff = FALSE_WAKE_UP_BACKOFF;
+                loop {
+                    stream.writable(false).await?;
+                    // io_uring also completes each poll of a socket whose receiving direction has ended.
+                    if epoll::is_ready(self.as_fd(), PollFlags::OUT)? {
+                        return Ok(());
+                    }
+                    runtime::sleep(backoff.next_delay()).await;
+                }
+            }
             Self::Epoll(fd) => epoll::ready(fd, Interest::WRITABLE, PollFlags::OUT).await,
         }
     }

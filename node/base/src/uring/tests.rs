@@ -172,19 +172,49 @@ fn readers_wait_for_the_low_water_mark() {
     });
 }
 
+/// Sends until the peer has to read, and returns the number of bytes.
+async fn fill(socket: &Socket) -> usize {
+    let mut sent = 0;
+    // The kernel moves bytes to the peer for a while after the first refusal.
+    loop {
+        let bytes = socket.try_send(&[0; 1 << 16], false).unwrap();
+        sent += bytes.unwrap_or(0);
+        if bytes.is_none() && stays_pending(socket.writable()).await {
+            return sent;
+        }
+    }
+}
+
+#[test]
+fn a_half_closed_socket_is_writable_only_while_it_has_room() {
+    on_each_driver(|| async {
+        for is_closed_by_peer in [true, false] {
+            let (mut client, socket) = connected().await;
+            let mut sent = fill(&socket).await;
+            match is_closed_by_peer {
+                true => client.shutdown(std::net::Shutdown::Write).unwrap(),
+                false => socket.shutdown(std::net::Shutdown::Read),
+            }
+            socket.readable().await.unwrap();
+            while !stays_pending(socket.writable()).await {
+                let bytes = socket.try_send(&[0; 1 << 16], false).unwrap();
+                sent += bytes.expect("the writer was woken although the socket is full");
+            }
+            let reader = std::thread::spawn(move || {
+                client.read_exact(&mut vec![0; sent]).unwrap();
+                client
+            });
+            socket.writable().await.unwrap();
+            drop(reader.join().unwrap());
+        }
+    });
+}
+
 #[test]
 fn a_full_socket_is_writable_again_after_the_peer_has_read() {
     on_each_driver(|| async {
         let (mut client, socket) = connected().await;
-        let mut sent = 0;
-        // The kernel moves bytes to the peer for a while after the first refusal.
-        loop {
-            let bytes = socket.try_send(&[0; 1 << 16], false).unwrap();
-            sent += bytes.unwrap_or(0);
-            if bytes.is_none() && stays_pending(socket.writable()).await {
-                break;
-            }
-        }
+        let sent = fill(&socket).await;
         let reader = std::thread::spawn(move || {
             client.read_exact(&mut vec![0; sent]).unwrap();
             client
