@@ -138,8 +138,17 @@ async fn live(
     services.listen(context, sockets, relayed, moves)?;
     let _ = ready.send(Ok(ShardReady(Vec::new())));
     services.http.take_over(Rc::clone(&services.clients), handoffs);
-    background.run().await.map_err(|error| error.to_string())?;
-    services.drain(context).await;
+    if let Err(error) = background.run().await {
+        // No transfer can finish, but its client gets a reply.
+        futures::join!(services.drain(Duration::ZERO), services.drain_probes());
+        return Err(error.to_string());
+    }
+    let aborted = services
+        .drain(context.drain.get().copied().unwrap_or_default())
+        .await;
+    if aborted > 0 {
+        tracing::warn!(aborted, "aborted connections that did not finish in time");
+    }
     if let Some(activities) = activities {
         drained.wait_for_others(context.shared.shards).await;
         activities.close().await;
@@ -150,6 +159,7 @@ async fn live(
         committer.remove_dead_blobs().await;
         ends.push((*log, committer.close().await.map_err(|error| error.to_string())?));
     }
+    services.drain_probes().await;
     background.abort().await;
     Ok(ends)
 }
@@ -253,6 +263,8 @@ struct Services {
     ftp: Rc<FtpService>,
     /// Accepts connections of clients.
     clients: Rc<Acceptor>,
+    /// State of the connections for metrics and health checks, which drain last.
+    probes: Rc<exchange::Shard>,
 }
 
 impl Services {
@@ -342,6 +354,7 @@ impl Services {
             proxies: Arc::clone(&config.proxies),
         });
         Self {
+            probes: probe_state(context, &http),
             http: HttpServer {
                 shard: http,
                 api,
@@ -393,14 +406,7 @@ impl Services {
 
     /// Serves metrics and health checks, also while the shard drains.
     fn listen_for_probes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
-        let shard = Rc::new(exchange::Shard {
-            number: self.http.shard.number,
-            sweeper: start_sweeper(context.config.timeouts()),
-            drain: Drain::new(),
-            peers: Rc::clone(&self.http.shard.peers),
-            handshakes: Rc::clone(&self.http.shard.handshakes),
-            proxies: Arc::default(),
-        });
+        let shard = Rc::clone(&self.probes);
         let acceptor = Rc::new(Acceptor {
             admission: Arc::clone(&context.operators),
             drain: Rc::clone(&shard.drain),
@@ -414,15 +420,29 @@ impl Services {
         })
     }
 
-    /// Accepts nothing new, and lets running transfers finish until the deadline.
-    async fn drain(&self, context: &NodeContext) {
+    /// Accepts nothing new, and lets running transfers finish until the deadline. Returns the number of the others.
+    async fn drain(&self, deadline: Duration) -> usize {
         let sweepers = [Rc::clone(&self.http.shard.sweeper), Rc::clone(&self.ftp.sweeper)];
-        let deadline = context.drain.get().copied().unwrap_or_default();
-        let aborted = self.http.shard.drain.drain(&sweepers, deadline).await;
-        if aborted > 0 {
-            tracing::warn!(aborted, "aborted connections that did not finish in time");
-        }
+        self.http.shard.drain.drain(&sweepers, deadline).await
     }
+
+    /// Answers the probes that have arrived, and accepts no others.
+    async fn drain_probes(&self) {
+        let sweepers = [Rc::clone(&self.probes.sweeper)];
+        self.probes.drain.drain(&sweepers, Duration::ZERO).await;
+    }
+}
+
+/// Returns the state of the connections for metrics and health checks, beside that of `clients`.
+fn probe_state(context: &NodeContext, clients: &exchange::Shard) -> Rc<exchange::Shard> {
+    Rc::new(exchange::Shard {
+        number: clients.number,
+        sweeper: start_sweeper(context.config.timeouts()),
+        drain: Drain::new(),
+        peers: Rc::clone(&clients.peers),
+        handshakes: Rc::clone(&clients.handshakes),
+        proxies: Arc::default(),
+    })
 }
 
 /// Enforces the timeouts of connections until the sweeper is dropped.

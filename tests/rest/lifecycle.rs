@@ -244,12 +244,26 @@ fn a_stop_closes_idle_connections_and_lets_transfers_finish() {
 }
 
 #[test]
+fn a_stop_answers_a_client_that_is_in_its_tls_handshake() {
+    let mut server = Server::start_with_tls_client(&[]);
+    // The handshake begins with the first request.
+    let mut late = server.connect();
+    server.terminate();
+    filegrid_harness::poll(|| std::net::TcpStream::connect(("127.0.0.1", server.port)).is_err());
+    late.send(&request("", "GET", "/.well-known/jwks.json", &[], b""));
+    late.reply("GET").is_problem(503);
+    drop(late);
+    assert!(server.wait_for_end().success());
+}
+
+#[test]
 fn what_does_not_finish_by_the_deadline_is_cut_off_and_leaves_nothing() {
     let mut server = Server::start_with(&[("drain_s", "1")]);
     server.expect_log("did not finish in time");
     let (mut upload, _) = half_upload(&server);
     server.terminate();
     assert!(server.wait_for_end().success());
+    upload.reply("POST").is_problem(503);
     assert!(upload.is_closed());
     assert_eq!(blobs(server.data()), Vec::<PathBuf>::new());
     server.start_again();

@@ -46,6 +46,12 @@ impl<T> Sender<T> {
             .unbounded_send(message)
             .map_err(mpsc::TrySendError::into_inner)
     }
+
+    /// Returns true if the receiving end is gone.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
 }
 
 impl<T> Clone for Sender<T> {

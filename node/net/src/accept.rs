@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::io;
-use std::net::{Shutdown, SocketAddr};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::rc::Rc;
@@ -148,14 +148,10 @@ impl Acceptor {
                 }
                 continue;
             }
-            let (proxies, drain) = (Arc::clone(&self.proxies), Rc::clone(&self.drain));
+            let proxies = Arc::clone(&self.proxies);
             self.start(async move {
                 if !proxies.read_proxy_header(&mut socket).await {
                     return;
-                }
-                if drain.is_draining() {
-                    // `close_idle` has already run, so a connection without a request would stay open.
-                    socket.shutdown(Shutdown::Read);
                 }
                 match admission.admit_newcomer(&socket) {
                     Some(permit) => serve(socket, permit).await,

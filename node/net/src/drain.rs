@@ -44,7 +44,7 @@ impl Drain {
 
     /// Stops accepting, closes idle connections, and waits until the others have finished.
     ///
-    /// Accepts pending connections first. Closes the remaining ones after `deadline` and returns their number.
+    /// Accepts pending connections first. Cuts the remaining ones off after `deadline` and returns their number.
     pub async fn drain(&self, sweepers: &[Rc<TimeoutSweeper>], deadline: Duration) -> usize {
         self.draining.set(true);
         self.started.borrow_mut().drain(..).for_each(notify);
@@ -60,8 +60,8 @@ impl Drain {
         match select(all_closed, timeout).await {
             Either::Left(_) => 0,
             Either::Right((_, all_closed)) => {
-                let cut_off = self.open.get();
-                sweepers.iter().for_each(|sweeper| sweeper.close_all());
+                let new: usize = sweepers.iter().map(|sweeper| sweeper.cut_off()).sum();
+                let cut_off = self.open.get().saturating_sub(new);
                 let grace = std::pin::pin!(uring::sleep(Duration::from_millis(CUT_OFF_GRACE_MS)));
                 select(all_closed, grace).await;
                 cut_off

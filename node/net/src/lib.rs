@@ -28,7 +28,7 @@ pub use relay_header::{AccountRef, BadRelayHeader, RelayHeader, RelayPayload};
 pub use stream::Stream;
 pub use stream_reader::StreamReader;
 pub use stream_writer::StreamWriter;
-pub use timeouts::{ConnectionTimer, Phase, TimeoutError, TimeoutSweeper, Timeouts};
+pub use timeouts::{ConnectionTimer, LastReply, Phase, TimeoutError, TimeoutSweeper, Timeouts};
 pub use tls_connection::{HandshakeError, HandshakeLimiter, accept_tls, run_handshake};
 pub use trusted_proxies::{Parsed, parse as parse_proxy_header, parse_networks};
 pub use trusted_proxies::{Proxies, names_https};

@@ -223,7 +223,7 @@ fn a_connection_that_is_closed_by_us_has_not_ended() {
         let watch = sweeper.watch(Rc::clone(&socket));
         watch.enter(Phase::Body);
         let mut inbound = StreamReader::new(Stream::new(socket, None), watch, Vec::new());
-        sweeper.close_all();
+        sweeper.cut_off();
         inbound.receive_into(&mut [0; 64], u64::MAX).await.unwrap_err();
     })
     .unwrap();

@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
+use std::io::IoSlice;
 use std::net::Shutdown;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
@@ -12,11 +13,13 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use filegrid_base::access_log::RequestId;
 use filegrid_base::open_sessions::{OpenSession, Revocable};
 use filegrid_base::uring::{self, Socket};
 use futures::future::{Either, select};
 
-use crate::limits::{RUN_MAX_BYTES, SWEEP_INTERVAL_MS};
+use crate::Stream;
+use crate::limits::{FIRST_REQUEST_GRACE, RUN_MAX_BYTES, SWEEP_INTERVAL_MS};
 
 /// Number of checks without data after which a peer has paused: a quarter to half a second.
 const QUIET_TICKS: u32 = 2;
@@ -63,6 +66,16 @@ pub enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeoutError(pub Phase);
 
+/// Reply for a request that the deadline of a shutdown cuts off before its own reply has begun.
+pub struct LastReply {
+    /// Connection of the request.
+    pub stream: Weak<Stream>,
+    /// ID of the request.
+    pub request_id: RequestId,
+    /// Returns the bytes of the reply.
+    pub encode: fn(RequestId) -> Vec<u8>,
+}
+
 /// Timeout state of one connection.
 pub struct ConnectionTimer {
     socket: Rc<Socket>,
@@ -84,6 +97,11 @@ pub struct ConnectionTimer {
     session: RefCell<Option<Arc<OpenSession>>>,
     /// Right whose end interrupts a transfer.
     grant: RefCell<Option<Rc<dyn Revocable>>>,
+    /// True until the first request or command begins.
+    is_new: Cell<bool>,
+    is_draining: Cell<bool>,
+    last_reply: Cell<Option<LastReply>>,
+    has_sent_last_reply: Cell<bool>,
 }
 
 /// Wait for the peer, which ends when this is dropped.
@@ -109,11 +127,14 @@ impl Drop for Waiting<'_> {
 pub struct TimeoutSweeper {
     timeouts: Timeouts,
     watches: RefCell<Vec<Weak<ConnectionTimer>>>,
+    is_draining: Cell<bool>,
 }
 
 impl ConnectionTimer {
     /// Enters a phase and restarts its timeout.
     pub fn enter(&self, phase: Phase) {
+        self.is_new
+            .set(self.is_new.get() && matches!(phase, Phase::Idle | Phase::Handshake));
         self.phase.set(phase);
         self.waited_ticks.set(0);
         self.moved_bytes.set(0);
@@ -151,6 +172,23 @@ impl ConnectionTimer {
     /// Interrupts a transfer that waits for the peer if this right is revoked; `None` after the transfer.
     pub fn interrupt_with(&self, grant: Option<Rc<dyn Revocable>>) {
         self.grant.replace(grant);
+    }
+
+    /// Sets the reply for the case that a shutdown cuts the request off; `None` once its own reply begins.
+    pub fn answer_with(&self, reply: Option<LastReply>) {
+        self.last_reply.set(reply);
+    }
+
+    /// Returns true if a shutdown has sent the reply of [`ConnectionTimer::answer_with`].
+    #[must_use]
+    pub fn has_sent_last_reply(&self) -> bool {
+        self.has_sent_last_reply.get()
+    }
+
+    /// Returns true if the connection must close after the current reply, because its shard stops.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.get()
     }
 
     /// Waits until the peer has sent data. The time counts towards the timeout.
@@ -218,6 +256,27 @@ impl ConnectionTimer {
         self.socket.shutdown(Shutdown::Both);
     }
 
+    /// Sends the last reply, if the running request has had no other one.
+    ///
+    /// Its task is not cancelled, which could leave a change half done. It fails at the closed socket.
+    fn send_last_reply(&self) {
+        if let Some(reply) = self.last_reply.take()
+            && let Some(stream) = reply.stream.upgrade()
+        {
+            let bytes = (reply.encode)(reply.request_id);
+            // A client whose buffers are full does not read.
+            let sent = stream.try_send(&[IoSlice::new(&bytes)], false);
+            self.has_sent_last_reply.set(matches!(sent, Ok(Some(_))));
+            stream.end();
+        }
+    }
+
+    /// Returns true if a shutdown need not wait for a request on this connection.
+    fn is_idle(&self) -> bool {
+        let is_expected = self.is_new.get() && self.waited_ticks.get() <= ticks(FIRST_REQUEST_GRACE);
+        self.waiting.get() && self.phase.get() == Phase::Idle && !is_expected
+    }
+
     fn tick(&self, timeouts: &Timeouts) {
         let session = self.session.borrow();
         if session.as_ref().is_some_and(|session| session.must_end()) {
@@ -227,6 +286,9 @@ impl ConnectionTimer {
         drop(session);
         if !self.waiting.get() {
             return;
+        }
+        if self.is_draining.get() && self.is_idle() {
+            self.wake();
         }
         let is_revoked = || {
             self.grant
@@ -300,6 +362,7 @@ impl TimeoutSweeper {
         Rc::new(Self {
             timeouts,
             watches: RefCell::default(),
+            is_draining: Cell::new(false),
         })
     }
 
@@ -319,25 +382,40 @@ impl TimeoutSweeper {
             expired: Cell::new(None),
             session: RefCell::default(),
             grant: RefCell::default(),
+            is_new: Cell::new(true),
+            is_draining: self.is_draining.clone(),
+            last_reply: Cell::new(None),
+            has_sent_last_reply: Cell::new(false),
         });
         self.watches.borrow_mut().push(Rc::downgrade(&watch));
         watch
     }
 
-    /// Closes the connections that have no running request.
-    pub fn close_idle(&self) {
+    /// Closes the connections that have no running request, from now on. New ones get a moment for their first.
+    pub(crate) fn close_idle(&self) {
+        self.is_draining.set(true);
         self.each(|watch| {
-            let idle = matches!(watch.phase(), Phase::Idle | Phase::Login | Phase::Command);
-            if idle && watch.waiting.get() {
+            watch.is_draining.set(true);
+            let awaits_command = matches!(watch.phase(), Phase::Login | Phase::Command);
+            if watch.is_idle() || (awaits_command && watch.waiting.get()) {
                 // A request that the socket already holds is still read and served.
-                watch.socket.shutdown(Shutdown::Read);
+                watch.wake();
             }
         });
     }
 
-    /// Closes all connections.
-    pub(crate) fn close_all(&self) {
-        self.each(|watch| watch.close(watch.phase()));
+    /// Answers the running requests and closes their connections. Returns the number of new ones, which stay.
+    pub(crate) fn cut_off(&self) -> usize {
+        let mut new = 0;
+        self.each(|watch| {
+            if watch.is_new.get() {
+                new += 1;
+            } else {
+                watch.send_last_reply();
+                watch.close(watch.phase());
+            }
+        });
+        new
     }
 
     /// Checks timeouts until all other references to the sweeper are dropped.

@@ -15,7 +15,8 @@ use filegrid_base::{clock, shard_load};
 use filegrid_net::tls::{self, Tls};
 use filegrid_net::{
     Connection, ConnectionLimiter, ConnectionPermit, ConnectionTimer, Drain, Handoff, HandshakeError,
-    HandshakeLimiter, Phase, Proxies, RelayHeader, ShardSenders, Stream, TimeoutSweeper, accept_tls,
+    HandshakeLimiter, LastReply, Phase, Proxies, RelayHeader, ShardSenders, Stream, TimeoutSweeper,
+    accept_tls,
 };
 
 use super::body::Body;
@@ -32,6 +33,9 @@ pub const TOO_MANY_CONNECTIONS: &[u8] =
     Content-Length: 112\r\nRetry-After: 1\r\nConnection: close\r\n\r\n\
     {\"type\":\"about:blank\",\"title\":\"Service Unavailable\",\"status\":503,\
     \"detail\":\"too many connections\",\"rslt\":\"ERROR\"}";
+
+/// Detail for a request that had begun when the node stopped.
+const CUT_OFF: &str = "the node is stopping, and has executed this request completely or not at all";
 
 /// Handler of requests.
 pub trait Service: 'static {
@@ -163,14 +167,11 @@ async fn serve_handshake<S: Service>(
 ) {
     match accept_tls(&shard.handshakes, tls.http(), &socket, &watch, &early).await {
         Ok(accepted) => {
-            // A connection without a request is idle, and the node closes idle connections when it stops.
-            if !shard.drain.is_draining() {
-                let connection = Connection::new(socket, Some(accepted.session), watch, Vec::new());
-                if accepted.is_acme_challenge {
-                    return close_idle(&connection);
-                }
-                serve(shard, service, connection, None, permit).await;
+            let connection = Connection::new(socket, Some(accepted.session), watch, Vec::new());
+            if accepted.is_acme_challenge {
+                return close_idle(&connection);
             }
+            serve(shard, service, connection, None, permit).await;
         }
         Err(HandshakeError::Plain(unread)) => {
             let error = Error::BadRequest("this port requires TLS; use https://".to_owned());
@@ -238,16 +239,8 @@ async fn serve<S: Service>(
             permit.settle();
         }
         let draining = shard.drain.is_draining();
-        let crowded = origin.as_ref().is_some_and(|origin| origin.permit.is_none());
         let mut exchange = exchange(connection, &shard.proxies, head, origin, !draining);
-        let result = if draining {
-            Box::pin(service.refuse(&mut exchange, refusal("the node is stopping"))).await
-        } else if crowded {
-            Box::pin(service.refuse(&mut exchange, refusal("too many connections"))).await
-        } else {
-            // On the heap, so that a connection that waits for a request takes little memory.
-            Box::pin(service.call(&mut exchange)).await
-        };
+        let result = answer(&*service, &mut exchange, draining).await;
         if let Err(error) = &result {
             exchange.log.fail(error);
         }
@@ -262,7 +255,8 @@ async fn serve<S: Service>(
         exchange.leave();
         let keep = exchange.keep && done && discard_body(&mut exchange).await.is_ok();
         connection = exchange.connection;
-        if !keep || shard.drain.is_draining() {
+        // A further request that has been read gets its refusal.
+        if !keep || (shard.drain.is_draining() && connection.inbound.bytes().is_empty()) {
             if exchange.state == ResponseState::Done {
                 linger(connection).await;
             }
@@ -270,10 +264,57 @@ async fn serve<S: Service>(
         }
         if let Some(committer) = changes.count(exchange.committer)
             && let Some(target) = shard_load::better_shard(shard.number, committer, shard.peers.len())
+            && shard.peers.get(target).is_some_and(|peer| !peer.is_closed())
         {
             return hand_over(connection, relay, permit, &shard, target);
         }
     }
+}
+
+/// Handles or refuses a request. It gets `503` if the node stops or loses its log before the response begins.
+async fn answer<S: Service>(service: &S, exchange: &mut Exchange, is_draining: bool) -> Result<(), Error> {
+    let encode: fn(RequestId) -> Vec<u8> = if exchange.head.is_head() {
+        |request_id| encode_cut_off(request_id, false)
+    } else {
+        |request_id| encode_cut_off(request_id, true)
+    };
+    exchange.connection.watch.answer_with(Some(LastReply {
+        stream: Rc::downgrade(&exchange.connection.stream),
+        request_id: exchange.log.request_id,
+        encode,
+    }));
+    let origin = exchange.origin.as_ref();
+    let detail = if is_draining {
+        "the node is stopping"
+    } else if origin.is_some_and(|origin| origin.permit.is_none()) {
+        "too many connections"
+    } else {
+        // On the heap, so that a connection that waits for a request takes little memory.
+        let result = Box::pin(service.call(exchange)).await;
+        if exchange.connection.watch.has_sent_last_reply() {
+            exchange.status = problem::status(&refusal(CUT_OFF));
+            return result;
+        }
+        if !matches!(result, Err(Error::Fenced)) || !exchange.withdraw_response() {
+            return result;
+        }
+        exchange.close_after();
+        CUT_OFF
+    };
+    Box::pin(service.refuse(exchange, refusal(detail))).await
+}
+
+/// Encodes the response to a request that the deadline of a shutdown cuts off.
+fn encode_cut_off(request_id: RequestId, has_body: bool) -> Vec<u8> {
+    let mut out = Vec::new();
+    if let Some(reply) = problem::error_response(&refusal(CUT_OFF), request_id) {
+        let length = BodyLength::Exact(reply.body.len() as u64);
+        reply.head.write(&mut out, length, false, true, request_id);
+        if has_body {
+            out.extend_from_slice(&reply.body);
+        }
+    }
+    out
 }
 
 /// Reads the client of the next request from its relay header; `None` if the connection has to end.

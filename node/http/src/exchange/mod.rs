@@ -432,6 +432,7 @@ impl Exchange {
             _ => b"",
         };
         self.state = ResponseState::Done;
+        self.connection.watch.answer_with(None);
         self.connection.outbound.send(last, b"").await
     }
 
@@ -468,7 +469,7 @@ impl Exchange {
             .is_some_and(|len| len <= UNREAD_BODY_MAX_BYTES);
         let done = self.body.remaining() == Some(0);
         self.keep &= done || (small && !not_requested);
-        self.keep &= self.connection.watch.expired().is_none();
+        self.keep &= self.connection.watch.expired().is_none() && !self.connection.watch.is_draining();
     }
 
     /// Lists the request for the operator, because it may run for long. The home node lists relayed ones.
@@ -512,8 +513,9 @@ impl Exchange {
         }
     }
 
-    /// Counts body bytes towards the announced length.
+    /// Counts body bytes that are about to be sent towards the announced length.
     fn promise(&mut self, bytes: u64) -> Result<(), Error> {
+        self.connection.watch.answer_with(None);
         self.count(bytes);
         if let ResponseState::Exact(owed) = &mut self.state {
             *owed = owed

@@ -1,3 +1,5 @@
+mod drain;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::rc::Rc;
