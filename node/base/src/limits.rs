@@ -31,6 +31,9 @@ pub(crate) const RELAY_KEEPALIVE_S: u64 = 10;
 pub(crate) const RELAY_KEEPALIVE_EACH_S: u64 = 5;
 /// Unanswered TCP keep-alive probes after which another node counts as gone.
 pub(crate) const RELAY_KEEPALIVES_MAX_COUNT: u32 = 3;
+/// Silence after which another node counts as gone, whether the connection is idle or not.
+pub const RELAY_SILENCE_MAX: Duration =
+    Duration::from_secs(RELAY_KEEPALIVE_S + RELAY_KEEPALIVE_EACH_S * RELAY_KEEPALIVES_MAX_COUNT as u64);
 /// Pauses of a writer that io_uring wakes although its socket is full. A fast reader loses little time.
 pub(crate) const FALSE_WAKE_UP_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(1), Duration::from_millis(100));

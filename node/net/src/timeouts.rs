@@ -14,6 +14,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
+use filegrid_base::limits::RELAY_SILENCE_MAX;
 use filegrid_base::open_sessions::{OpenSession, Revocable};
 use filegrid_base::uring::{self, Socket};
 use futures::future::{Either, select};
@@ -102,6 +103,8 @@ pub struct ConnectionTimer {
     is_draining: Cell<bool>,
     last_reply: Cell<Option<LastReply>>,
     has_sent_last_reply: Cell<bool>,
+    /// True if the peer is a node, which reads at the pace of a client.
+    is_relay: Cell<bool>,
 }
 
 /// Wait for the peer, which ends when this is dropped.
@@ -172,6 +175,14 @@ impl ConnectionTimer {
     /// Interrupts a transfer that waits for the peer if this right is revoked; `None` after the transfer.
     pub fn interrupt_with(&self, grant: Option<Rc<dyn Revocable>>) {
         self.grant.replace(grant);
+    }
+
+    /// Lets the peer, another node, read as slowly as it likes. The connection closes if its machine is gone.
+    ///
+    /// A node that waits for a slow client reads in rare, large steps. It enforces the timeouts of that client itself.
+    pub fn trust_relay(&self) {
+        self.is_relay.set(true);
+        self.socket.allow_pauses();
     }
 
     /// Sets the reply for the case that a shutdown cuts the request off; `None` once its own reply begins.
@@ -284,6 +295,9 @@ impl ConnectionTimer {
             return self.close(Phase::Busy);
         }
         drop(session);
+        if self.is_relay.get() && self.socket.has_lost_peer(RELAY_SILENCE_MAX) {
+            return self.close(Phase::Busy);
+        }
         if !self.waiting.get() {
             return;
         }
@@ -308,7 +322,7 @@ impl ConnectionTimer {
         {
             waker.wake();
         }
-        if self.phase.get() == Phase::Busy {
+        if self.phase.get() == Phase::Busy || (self.phase.get() == Phase::Reply && self.is_relay.get()) {
             return;
         }
         self.waited_ticks.set(self.waited_ticks.get().saturating_add(1));
@@ -386,6 +400,7 @@ impl TimeoutSweeper {
             is_draining: self.is_draining.clone(),
             last_reply: Cell::new(None),
             has_sent_last_reply: Cell::new(false),
+            is_relay: Cell::new(false),
         });
         self.watches.borrow_mut().push(Rc::downgrade(&watch));
         watch

@@ -15,7 +15,9 @@ use rustix::net::{
 
 use super::readiness::Pollable;
 use super::sockopt::LastPacket;
-use crate::limits::{RELAY_KEEPALIVE_EACH_S, RELAY_KEEPALIVE_S, RELAY_KEEPALIVES_MAX_COUNT};
+use crate::limits::{
+    RELAY_KEEPALIVE_EACH_S, RELAY_KEEPALIVE_S, RELAY_KEEPALIVES_MAX_COUNT, RELAY_SILENCE_MAX,
+};
 
 /// A connected, non-blocking TCP socket of this thread.
 pub struct Socket {
@@ -98,6 +100,20 @@ impl Socket {
     /// Detects within half a minute that the other machine is gone, see [`notice_loss`].
     pub fn notice_loss(&self) {
         notice_loss(self.poll.as_fd());
+    }
+
+    /// Keeps the connection however long the peer reads nothing. The caller checks [`Socket::has_lost_peer`].
+    ///
+    /// The timeout of [`notice_loss`] also ends a connection whose peer answers, but has no room for more bytes.
+    pub fn allow_pauses(&self) {
+        // An error means that the connection is closed, or is not TCP.
+        let _ = sockopt::set_tcp_user_timeout(self.poll.as_fd(), 0);
+    }
+
+    /// Returns true if the other machine owes an acknowledgement, and has sent none for `silence`.
+    #[must_use]
+    pub fn has_lost_peer(&self, silence: Duration) -> bool {
+        super::sockopt::has_lost_peer(self.poll.as_fd(), silence)
     }
 
     /// Returns the descriptor, for instance for another shard.
@@ -277,8 +293,7 @@ pub fn notice_loss(fd: BorrowedFd<'_>) {
     let _ = sockopt::set_tcp_keepidle(fd, Duration::from_secs(RELAY_KEEPALIVE_S));
     let _ = sockopt::set_tcp_keepintvl(fd, Duration::from_secs(RELAY_KEEPALIVE_EACH_S));
     let _ = sockopt::set_tcp_keepcnt(fd, RELAY_KEEPALIVES_MAX_COUNT);
-    let timeout_s = RELAY_KEEPALIVE_S + RELAY_KEEPALIVE_EACH_S * u64::from(RELAY_KEEPALIVES_MAX_COUNT);
-    let timeout_ms = u32::try_from(timeout_s * 1000).unwrap_or(u32::MAX);
+    let timeout_ms = u32::try_from(RELAY_SILENCE_MAX.as_millis()).unwrap_or(u32::MAX);
     let _ = sockopt::set_tcp_user_timeout(fd, timeout_ms);
 }
 

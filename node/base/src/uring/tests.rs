@@ -226,6 +226,29 @@ fn a_full_socket_is_writable_again_after_the_peer_has_read() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_peer_that_is_gone_differs_from_one_that_does_not_read() {
+    let test = async || {
+        let silence = Duration::from_secs(1);
+        let ((_paused, waiting), (gone, lost)) = (connected().await, connected().await);
+        fill(&waiting).await;
+        sockopt::drop_packets(std::os::fd::AsFd::as_fd(&gone));
+        lost.send_all(b"anybody there?").await.unwrap();
+        let mut has_noticed = false;
+        for round in 0..300 {
+            assert!(!waiting.has_lost_peer(silence));
+            has_noticed |= lost.has_lost_peer(silence);
+            if has_noticed && round >= 40 {
+                return;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        panic!("the loss was not noticed");
+    };
+    run(None, test).unwrap();
+}
+
+#[test]
 fn an_address_is_taken_once_and_shared_from_then_on() {
     on_each_driver(|| async {
         let (address, held) = listen_first(loopback()).unwrap();

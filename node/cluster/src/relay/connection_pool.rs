@@ -219,6 +219,7 @@ impl NodeConnectionPool {
             }
         };
         let stream = Stream::new(socket, session);
+        receiving.trust_relay();
         sending.enter(Phase::Reply);
         Ok(NodeConnection {
             inbound: StreamReader::new(Rc::clone(&stream), Rc::clone(&receiving), Vec::new()),

@@ -205,6 +205,9 @@ pub async fn resume<S: Service>(shard: Rc<Shard>, service: Rc<S>, handoff: Hando
         Ok(socket) => {
             let socket = Rc::new(socket);
             let watch = shard.sweeper.watch(Rc::clone(&socket));
+            if handoff.clients.is_some() {
+                watch.trust_relay();
+            }
             let connection = Connection::new(socket, handoff.session, watch, handoff.unread);
             let relay = handoff.clients.map(|clients| Relay { clients, next: None });
             serve(shard, service, connection, relay, handoff.permit).await;

@@ -94,6 +94,7 @@ impl<S: Service> RelayServer<S> {
             return;
         };
         permit.settle();
+        connection.watch.trust_relay();
         let log = SessionLog {
             id: header.request_id,
             client: header.peer.ip().to_canonical(),
