@@ -236,6 +236,11 @@ impl DataConnection {
         })
     }
 
+    /// Leaves the timeout of a download to the node to which the client is connected.
+    pub(super) fn trust_relay(&self) {
+        self.connection.watch.trust_relay();
+    }
+
     fn count(&mut self, bytes: u64) {
         self.moved += bytes;
         if let Some(listed) = &self.listed {

@@ -22,6 +22,7 @@ mod control_connection;
 pub mod data_address;
 mod data_connection;
 mod file_commands;
+mod last_download;
 pub mod limits;
 pub mod line_reader;
 mod list_commands;

@@ -29,3 +29,7 @@ pub(crate) const FTP_UNIQUE_TRIES_MAX_COUNT: usize = 1000;
 ///
 /// Measured: 0.02 to 6 ms.
 pub(crate) const FTP_CLIENT_DEATH_MAX: Duration = Duration::from_millis(10);
+/// Bytes from the client of a download that are discarded at a time: 150 key updates of TLS.
+pub(crate) const FTP_DOWNLOAD_DISCARD_BYTES: usize = 4 << 10;
+/// Number of such reads between two commands after which the data connection is closed.
+pub(crate) const FTP_DOWNLOAD_DISCARDS_MAX_COUNT: usize = 32;

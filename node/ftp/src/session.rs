@@ -22,6 +22,7 @@ use super::abort::Abort;
 use super::command::FtpCommand;
 use super::control_connection::ControlConnection;
 use super::data_connection::{ControlAddresses, DataMode, DataSocketSender};
+use super::last_download::LastDownload;
 use super::line_reader::LineEvent;
 use super::list_commands::{Form, without_options};
 use super::relay_client::{FtpRelay, is_local_command};
@@ -41,6 +42,7 @@ pub(super) struct Session {
     pub(super) control: ControlConnection,
     pub(super) state: SessionState,
     pub(super) data_mode: DataMode,
+    pub(super) last_download: LastDownload,
     pub(super) ends: ControlAddresses,
     pub(super) account: Option<AccountPrincipal>,
     pub(super) handle: Rc<SessionHandle>,
@@ -151,6 +153,7 @@ impl Session {
             control: ControlConnection::new(connection, state.is_secure()),
             state,
             data_mode: DataMode::None,
+            last_download: LastDownload::default(),
             ends,
             account: None,
             handshakes: None,
@@ -262,10 +265,17 @@ impl Session {
         } else {
             Phase::Login
         };
+        let (control, download) = (&mut self.control, &mut self.last_download);
+        let line = async move {
+            match select(pin!(control.next(phase)), pin!(download.close_after_client())).await {
+                Either::Left((next, _)) => next,
+                Either::Right(((), next)) => next.await,
+            }
+        };
         let next = match &mut self.relay {
-            None => self.control.next(phase).await,
+            None => line.await,
             Some(relay) => {
-                let (next, unasked) = (pin!(self.control.next(phase)), pin!(relay.wait_for_end()));
+                let (next, unasked) = (pin!(line), pin!(relay.wait_for_end()));
                 match select(next, unasked).await {
                     Either::Left((next, _)) => next,
                     Either::Right((last, _)) => return last.into(),

@@ -11,6 +11,7 @@ use rustls::server::ServerConfig;
 
 use super::abort::Abort;
 use super::data_connection::{self, DataConnection, DataMode, TransferDirection};
+use super::last_download::LastDownload;
 use super::reply::FtpReply;
 use super::session::{CommandResult, Session};
 use super::session_state::Context;
@@ -192,8 +193,12 @@ impl Session {
         if self.control.reply(&FtpReply::new(150, intro)).await.is_err() {
             return Err(CommandResult::Disconnect);
         }
+        let is_relayed = self.data_sockets.is_some();
         let working = async {
             let mut data = DataConnection::start(socket, &ftp, tls, way).await?;
+            if is_relayed {
+                data.trust_relay();
+            }
             data.via = Some(via);
             data.listed = listed;
             data.files = Some(files);
@@ -228,7 +233,11 @@ impl Session {
         };
         let ftp = Rc::clone(&self.ftp);
         let opening = data_connection::open(plan, self.ends, &ftp.settings, abort);
-        Ok((self.watch_control(opening, abort).await?, tls))
+        let socket = self.watch_control(opening, abort).await?;
+        if tls.is_some() && way == TransferDirection::Out {
+            self.last_download = LastDownload::new(&socket);
+        }
+        Ok((socket, tls))
     }
 }
 
