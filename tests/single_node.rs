@@ -14,5 +14,6 @@ mod matrix;
 mod rest;
 mod sftp;
 mod targets;
+mod thresholds;
 mod tus;
 mod web;

@@ -20,6 +20,7 @@ mod operator_certificate;
 mod registry;
 mod relay;
 mod relay_ftp;
+mod relay_pauses;
 mod relay_sftp;
 mod restore;
 mod saved_files;

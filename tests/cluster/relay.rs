@@ -469,6 +469,29 @@ fn a_relayed_request_is_not_relayed_again() {
 }
 
 #[test]
+fn a_connection_between_nodes_survives_key_updates() {
+    let pair = Pair::start();
+    let bytes = random_bytes(3_000_000, 1);
+    let fields = [
+        ("Content-Type", "multipart/form-data; boundary=b0"),
+        ("Connection", "close"),
+    ];
+    let body = form(&[("f", "a", &bytes)], None);
+    let mut stream = pair.relay(&pair.home);
+    stream
+        .write_all(&relay_header(&json!({"Http": {"secure": true}})))
+        .unwrap();
+    for piece in request(&pair.home.token, "POST", "/api/upload", &fields, &body).chunks(50_001) {
+        stream.conn.refresh_traffic_keys().unwrap();
+        stream.write_all(piece).unwrap();
+    }
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).unwrap();
+    assert!(reply.starts_with("HTTP/1.1 200 "), "{reply}");
+    assert!(pair.other.get("/a").body == bytes);
+}
+
+#[test]
 fn a_node_that_says_nothing_is_given_up() {
     let pair = Pair::start_with(&[("relay_answer_s", "4")]);
     pair.other.put("/a", b"1");

@@ -493,6 +493,15 @@ fn open_gcs(
 mod tests {
     use super::*;
 
+    #[test]
+    fn parts_grow_so_that_their_number_stays_below_the_limit_of_stores() {
+        let threshold = PART_MIN_BYTES * PARTS_MAX_COUNT;
+        assert_eq!(part_bytes(threshold), PART_MIN_BYTES);
+        for size in [threshold + 1, 5 << 40] {
+            assert!(size.div_ceil(part_bytes(size)) <= PARTS_MAX_COUNT);
+        }
+    }
+
     fn s3(endpoint: Option<&str>, path_style: bool) -> String {
         bucket_endpoint(&S3Target {
             endpoint: endpoint.map(str::to_owned),

@@ -34,6 +34,11 @@ impl Connection {
         let _ = self.reader.get_mut().write_all(bytes);
     }
 
+    /// Replaces the keys of the connection, see [`Wire::update_keys`].
+    pub fn update_keys(&mut self) {
+        self.reader.get_mut().update_keys();
+    }
+
     /// Sends a head with `Expect: 100-continue`, and waits until the server reads the body.
     ///
     /// Otherwise a later request on another connection could overtake this one.

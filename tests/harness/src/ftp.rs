@@ -156,6 +156,11 @@ impl Ftp {
         client
     }
 
+    /// Replaces the keys of the control connection, see [`Wire::update_keys`].
+    pub fn update_keys(&mut self) {
+        self.reader.get_mut().update_keys();
+    }
+
     /// Sends bytes on the control connection.
     pub fn send(&mut self, bytes: &[u8]) {
         // The server may have closed the connection. The test then checks its last reply.

@@ -34,6 +34,16 @@ impl Wire {
         let _ = socket.shutdown(std::net::Shutdown::Write);
     }
 
+    /// Replaces the keys of TLS 1.3, and requests the server to replace its own.
+    #[track_caller]
+    pub fn update_keys(&mut self) {
+        let Self::Secure(stream) = self else {
+            panic!("not secure")
+        };
+        stream.conn.refresh_traffic_keys().unwrap();
+        stream.flush().unwrap();
+    }
+
     /// Creates a TLS stream that trusts only this certificate. Sessions are resumed.
     pub fn secure(stream: TcpStream, certificate: &Path) -> Self {
         static LAST: Mutex<Option<(Vec<u8>, Arc<ClientConfig>)>> = Mutex::new(None);

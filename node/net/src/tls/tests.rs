@@ -1,5 +1,6 @@
 //! Tests of the record layer against the client of rustls, in memory.
 
+mod between_nodes;
 mod forged;
 
 use std::io::{Read as _, Write as _};
