@@ -19,6 +19,7 @@ mod damage;
 mod deleted_association;
 mod downloads;
 mod entries;
+mod error_codes;
 mod examples;
 mod files;
 mod forge;

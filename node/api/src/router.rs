@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::safe_text::hide_secrets;
 use filegrid_files::UserFiles;
 use filegrid_http::exchange::{Exchange, Framing, RequestHead};
@@ -256,7 +257,8 @@ impl<S> Route<S> {
             let mut parameters = pairs(head.query().unwrap_or_default().as_bytes())?;
             if let Some((name, _)) = parameters.find(|(name, _)| !names.contains(&name.as_ref())) {
                 let name = shown_name(&name);
-                return Err(Error::BadRequest(format!("the parameter {name} is unknown")));
+                return Err(Error::BadRequest(format!("the parameter {name} is unknown"))
+                    .with(ErrorCode::UnknownField.at(name)));
             }
         }
         let encoding = head.header("content-encoding").unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::{ErrorCode, ErrorFacts};
 use filegrid_common::registry::{Access, Account, ApiUser, Registry, Scope, Scopes};
 use filegrid_tree::{Actor, AssociationId, TreePath};
 use uuid::Uuid;
@@ -349,7 +350,11 @@ impl Principal {
 /// Returns the error for a user without a scope.
 #[must_use]
 pub fn missing_scope(scope: Scope) -> Error {
-    Error::Forbidden(format!("this needs the scope {}", scope.name()))
+    let facts = ErrorFacts {
+        scope: Some(scope.name()),
+        ..ErrorCode::MissingScope.into()
+    };
+    Error::Forbidden(format!("this needs the scope {}", scope.name())).with(facts)
 }
 
 /// Returns the present rights of an API user or account that has begun something long ago.

@@ -145,9 +145,8 @@ fn a_token_works_until_its_user_changes() {
         ..UserChange::default()
     });
     let principal = check(&authenticator, &token).unwrap();
-    assert!(
-        matches!(principal.require(Scope::FileDelete), Err(Error::Forbidden(text)) if text.contains("file.delete"))
-    );
+    let refused = principal.require(Scope::FileDelete).map_err(Error::into_plain);
+    assert!(matches!(refused, Err(Error::Forbidden(text)) if text.contains("file.delete")));
     world.change_user(UserChange {
         enabled: Some(false),
         ..UserChange::default()

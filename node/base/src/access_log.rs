@@ -358,7 +358,7 @@ fn shown(text: &str) -> Cow<'_, str> {
 
 /// Logs or counts an error that the operator must know of. Call this when the client gets its reply.
 pub fn report_error(error: &Error, request: RequestId) {
-    match error {
+    match error.plain() {
         // Clients do not see the details of these errors, so the log must have them.
         Error::Damaged(_) | Error::Disk(_) | Error::Internal(_) => {
             tracing::error!(error = error.to_string(), %request, "request failed");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use filegrid_common::registry::RegistryError;
 use filegrid_tree::{TreeError, ViewError};
 
+use crate::error_code::{ErrorCode, ErrorFacts};
 use crate::limits::IDS_RETRY_S;
 
 /// Error of a request.
@@ -15,6 +16,8 @@ use crate::limits::IDS_RETRY_S;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The request is malformed (HTTP 400).
+    ///
+    /// A text of the form `FIELD: REASON` gives the problem its `field`, see `http/error_wording.rs`.
     #[error("{0}")]
     BadRequest(String),
     /// There is no token, or the credentials are wrong (401).
@@ -131,9 +134,9 @@ pub enum Error {
         /// Time after which the client may try again.
         retry_after: Duration,
     },
-    /// The change would exceed a quota (507). The text says which one.
-    #[error("{0}")]
-    QuotaExceeded(String),
+    /// The change would exceed a quota (507).
+    #[error("{}", .0.detail)]
+    QuotaExceeded(QuotaRefusal),
     /// The disk has reached its low-water mark (507).
     ///
     /// It comes from `http/upload_body.rs` if the announced length does not fit, from `store/blob.rs` if a growing file
@@ -156,9 +159,107 @@ pub enum Error {
     /// The client has disconnected and gets no reply.
     #[error("the client disconnected")]
     Disconnected,
+    /// Another error with a special code, see [`Error::with`].
+    #[error("{}", .0.plain)]
+    Coded(Box<CodedError>),
+}
+
+/// Error with a more specific code than that of its variant.
+#[derive(Debug)]
+pub struct CodedError {
+    /// The error without the code. It decides the text, and the status in each protocol.
+    pub plain: Error,
+    /// The code and its values.
+    pub facts: ErrorFacts,
+}
+
+/// Refusal of a change that would exceed a quota.
+#[derive(Debug, Clone)]
+pub struct QuotaRefusal {
+    /// Reason, for the client.
+    pub detail: String,
+    /// Setting with the quota: `maxBytes` or `maxFiles`.
+    pub field: &'static str,
+    /// Value of that setting.
+    pub limit: u64,
 }
 
 impl Error {
+    /// Gives the error a special code, which must have the same status.
+    ///
+    /// A pattern such as `Error::Conflict(_)` matches the result only through [`Error::plain`].
+    #[must_use]
+    pub fn with(self, facts: impl Into<ErrorFacts>) -> Self {
+        let (plain, facts) = (self.into_plain(), facts.into());
+        debug_assert_eq!(
+            plain.facts().map(|own| own.code.status()),
+            Some(facts.code.status())
+        );
+        Self::Coded(Box::new(CodedError { plain, facts }))
+    }
+
+    /// Returns the error without a special code.
+    #[must_use]
+    pub fn plain(&self) -> &Self {
+        match self {
+            Self::Coded(coded) => &coded.plain,
+            plain => plain,
+        }
+    }
+
+    /// Removes a special code.
+    #[must_use]
+    pub fn into_plain(self) -> Self {
+        match self {
+            Self::Coded(coded) => coded.plain,
+            plain => plain,
+        }
+    }
+
+    /// Returns the code of the error with its values; `None` if the client gets no reply.
+    #[must_use]
+    pub fn facts(&self) -> Option<ErrorFacts> {
+        let code = match self {
+            Self::Coded(coded) => return Some(coded.facts.clone()),
+            Self::UriTooLong { limit_bytes } => return Some(ErrorCode::UriTooLong.beyond(*limit_bytes)),
+            Self::QuotaExceeded(refusal) => {
+                let (limit, facts) = (Some(refusal.limit), ErrorCode::QuotaExceeded.at(refusal.field));
+                return Some(ErrorFacts { limit, ..facts });
+            }
+            Self::Fenced | Self::Disconnected => return None,
+            Self::BadRequest(_) => ErrorCode::BadRequest,
+            Self::Unauthorized(_) => ErrorCode::Unauthorized,
+            Self::InvalidToken(_) => ErrorCode::InvalidToken,
+            Self::CodeRequired => ErrorCode::CodeRequired,
+            Self::Forbidden(_) => ErrorCode::Forbidden,
+            Self::LoginRequired => ErrorCode::LoginRequired,
+            Self::NotFound(_) => ErrorCode::NotFound,
+            Self::MethodNotAllowed { .. } | Self::WrongEntry { .. } => ErrorCode::MethodNotAllowed,
+            Self::Timeout(_) => ErrorCode::Timeout,
+            Self::Conflict(_) => ErrorCode::Conflict,
+            Self::OtherAccount => ErrorCode::OtherAccount,
+            Self::CursorExpired => ErrorCode::CursorExpired,
+            Self::Gone(_) => ErrorCode::Gone,
+            Self::LengthRequired => ErrorCode::LengthRequired,
+            Self::PreconditionFailed | Self::ConditionFailed(_) | Self::UnsupportedVersion(_) => {
+                ErrorCode::PreconditionFailed
+            }
+            Self::TooLarge(_) => ErrorCode::TooLarge,
+            Self::UnsupportedMedia(_) | Self::UnsupportedEncoding(_) => ErrorCode::UnsupportedMedia,
+            Self::RangeNotSatisfiable { .. } => ErrorCode::RangeNotSatisfiable,
+            Self::Locked(_) => ErrorCode::Locked,
+            Self::TooManyRequests { .. } => ErrorCode::TooManyRequests,
+            Self::HeadTooLarge(_) => ErrorCode::HeadTooLarge,
+            Self::ChecksumMismatch => ErrorCode::ChecksumMismatch,
+            Self::Damaged(_) | Self::Disk(_) | Self::Internal(_) => ErrorCode::Internal,
+            Self::Gateway(_) => ErrorCode::BadGateway,
+            Self::Unavailable { .. } => ErrorCode::Unavailable,
+            Self::Restoring { .. } => ErrorCode::Restoring,
+            Self::StorageFull => ErrorCode::StorageFull,
+        };
+        Some(code.into())
+    }
+
     /// Returns the error for a request that the move of its association prevents.
     #[must_use]
     pub fn moving() -> Self {
@@ -172,7 +273,7 @@ impl Error {
     #[must_use]
     pub fn retry_helps(&self) -> bool {
         matches!(
-            self,
+            self.plain(),
             Self::TooManyRequests { .. }
                 | Self::Unavailable { .. }
                 | Self::Restoring { .. }

@@ -8,7 +8,7 @@
 //! | `shard_load` | the load of each shard, by which connections move |
 //! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
 //! | `primary` | the right to serve a group that has other replicas |
-//! | `error` | the error of a request |
+//! | `error`, `error_code` | the error of a request; its code for programs |
 //! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
 //! | `history` | stored form of events; the buffer of those that change no file |
 //! | `fair_queue`, `budget`, `rate_limit` | fair shares of time, memory and bandwidth |
@@ -20,6 +20,7 @@ pub mod budget;
 pub mod client_network;
 pub mod clock;
 pub mod error;
+pub mod error_code;
 pub mod fair_queue;
 pub mod history;
 pub mod limits;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use filegrid_auth::Scope;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_store::limits::{FILE_EXTENTS_MAX_COUNT, UPLOAD_PARTS_MAX_COUNT};
 use filegrid_store::{
     ChangeId, InlineBlob, OpenUpload, PinSet, QuotaLimit, StoreError, UploadCommand, UploadInfo, UploadOp,
@@ -270,7 +271,7 @@ impl ActiveUpload {
     pub async fn join(&mut self, ids: &[Id], joined: String) -> Result<(), Error> {
         if ids.len() > UPLOAD_PARTS_MAX_COUNT {
             let detail = format!("a file has at most {UPLOAD_PARTS_MAX_COUNT} parts");
-            return Err(Error::TooLarge(detail));
+            return Err(Error::TooLarge(detail).with(ErrorCode::TooLarge.beyond(UPLOAD_PARTS_MAX_COUNT)));
         }
         let (mut parts, mut extents) = (Vec::new(), Vec::new());
         for (number, id) in (1..=ids.len()).zip(ids) {

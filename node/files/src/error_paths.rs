@@ -9,6 +9,7 @@ pub fn hide_root(error: Error, root: &TreePath) -> Error {
     match error {
         Error::NotFound(text) => Error::NotFound(hide_root_in_text(text, root)),
         Error::Conflict(text) => Error::Conflict(hide_root_in_text(text, root)),
+        Error::Coded(coded) => hide_root(coded.plain, root).with(coded.facts),
         other => other,
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_store::{
@@ -85,7 +86,10 @@ impl UploadRoom {
         };
         Err(match self.unfinished_bytes() {
             0 => refused(refusal),
-            bytes => Error::QuotaExceeded(format!("{refusal}; unfinished uploads hold {bytes} bytes of it")),
+            bytes => {
+                let detail = format!("{refusal}; unfinished uploads hold {bytes} bytes of it");
+                Error::QuotaExceeded(refusal.limit.refusal(detail))
+            }
         })
     }
 
@@ -154,10 +158,10 @@ fn crowded(refusal: &Crowded) -> Error {
         ..
     } = refusal;
     match quota_owner(&refusal.owner) {
-        Some(owner) => Error::QuotaExceeded(format!(
+        Some(owner) => Error::QuotaExceeded(QuotaLimit::Bytes(*max_bytes).refusal(format!(
             "the quota of the {owner} is exceeded: it allows {max_bytes} bytes, and other uploads in progress hold \
              {other_bytes}; try again when they have ended"
-        )),
+        ))),
         None => StoreError::ShareFull.into(),
     }
 }
@@ -173,7 +177,8 @@ pub fn check_file_length(bytes: u64, max_bytes: u64) -> Result<(), Error> {
     }
     Err(Error::TooLarge(format!(
         "the file is longer than {max_bytes} bytes, which is the maximum here"
-    )))
+    ))
+    .with(ErrorCode::TooLarge.beyond(max_bytes)))
 }
 
 /// Source that reserves room for its bytes, and fails when there is none.

@@ -111,7 +111,7 @@ impl FtpReply {
     /// Creates the reply for an error; `None` if the connection has to end without a reply.
     #[must_use]
     pub fn of(error: &Error) -> Option<Self> {
-        let (code, text) = match error {
+        let (code, text) = match error.plain() {
             Error::StorageFull => (452, error.to_string()),
             Error::TooLarge(_) | Error::QuotaExceeded(_) => (552, error.to_string()),
             Error::Unavailable { .. } | Error::Restoring { .. } | Error::TooManyRequests { .. } => {
@@ -141,7 +141,11 @@ mod tests {
 
     #[test]
     fn an_exceeded_quota_is_told_from_a_full_disk() {
-        let reply = FtpReply::of(&Error::QuotaExceeded("the quota is exceeded".to_owned()));
+        let reply = FtpReply::of(&Error::QuotaExceeded(filegrid_base::error::QuotaRefusal {
+            detail: "the quota is exceeded".to_owned(),
+            field: "maxBytes",
+            limit: 1,
+        }));
         let text = reply.map(|reply| (reply.code, reply.lines.concat()));
         assert_eq!(text, Some((552, "the quota is exceeded".to_owned())));
         let reply = FtpReply::of(&Error::StorageFull);

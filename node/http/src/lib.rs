@@ -5,6 +5,7 @@
 pub mod conditional;
 pub mod content_headers;
 pub mod download;
+pub mod error_wording;
 pub mod exchange;
 pub mod limits;
 pub mod multipart;

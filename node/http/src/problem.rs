@@ -1,15 +1,17 @@
 //! HTTP responses for errors: `application/problem+json` (RFC 9457), with `rslt` for older clients.
 //!
-//! No other module maps errors to HTTP statuses.
+//! The status follows from the code of the error.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use filegrid_base::access_log::{RequestId, report_error};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorFacts;
 use serde::Serialize;
 
 use super::exchange::{Exchange, Response, ResponseHead};
+use crate::error_wording::facts_in_text;
 
 #[derive(Serialize)]
 struct Problem<'a> {
@@ -17,6 +19,8 @@ struct Problem<'a> {
     title: &'a str,
     status: u16,
     detail: &'a str,
+    #[serde(flatten)]
+    facts: ErrorFacts,
     rslt: &'a str,
     #[serde(rename = "requestId")]
     request_id: RequestId,
@@ -58,37 +62,14 @@ pub async fn send_adapted_error(
 /// Returns the status for an error, or `None` if the connection is to be closed without a response.
 #[must_use]
 pub fn status(error: &Error) -> Option<u16> {
-    Some(match error {
-        Error::BadRequest(_) => 400,
-        Error::Unauthorized(_) | Error::InvalidToken(_) | Error::CodeRequired => 401,
-        Error::Forbidden(_) | Error::LoginRequired => 403,
-        Error::NotFound(_) => 404,
-        Error::MethodNotAllowed { .. } | Error::WrongEntry { .. } => 405,
-        Error::Timeout(_) => 408,
-        Error::Conflict(_) | Error::OtherAccount => 409,
-        Error::CursorExpired | Error::Gone(_) => 410,
-        Error::LengthRequired => 411,
-        Error::PreconditionFailed | Error::ConditionFailed(_) | Error::UnsupportedVersion(_) => 412,
-        Error::TooLarge(_) => 413,
-        Error::UriTooLong { .. } => 414,
-        Error::UnsupportedMedia(_) | Error::UnsupportedEncoding(_) => 415,
-        Error::RangeNotSatisfiable { .. } => 416,
-        Error::Locked(_) => 423,
-        Error::TooManyRequests { .. } => 429,
-        Error::HeadTooLarge(_) => 431,
-        Error::ChecksumMismatch => 460,
-        Error::Damaged(_) | Error::Disk(_) | Error::Internal(_) => 500,
-        Error::Gateway(_) => 502,
-        Error::Unavailable { .. } | Error::Restoring { .. } => 503,
-        Error::StorageFull | Error::QuotaExceeded(_) => 507,
-        Error::Fenced | Error::Disconnected => return None,
-    })
+    error.facts().map(|facts| facts.code.status())
 }
 
 /// Returns the response for an error, or `None` if the connection is to be closed without one.
 #[must_use]
 pub fn error_response(error: &Error, request_id: RequestId) -> Option<Response> {
-    let status = status(error)?;
+    let facts = facts_in_text(error).or_else(|| error.facts())?;
+    let (status, error) = (facts.code.status(), error.plain());
     let shown = error.to_string();
     // The log has the details of internal errors; clients must not see them.
     let detail = if status == 500 {
@@ -111,6 +92,7 @@ pub fn error_response(error: &Error, request_id: RequestId) -> Option<Response> 
         title: reason(status),
         status,
         detail,
+        facts,
         rslt: "ERROR",
         request_id,
     };

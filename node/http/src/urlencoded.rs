@@ -1,6 +1,7 @@
 //! Decoder for `application/x-www-form-urlencoded` names and values in queries and forms.
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use form_urlencoded::Parse;
 use percent_encoding::percent_decode;
 
@@ -30,5 +31,8 @@ pub fn parameter(head: &RequestHead, name: &str) -> Result<String, Error> {
     pairs(head.query().unwrap_or_default().as_bytes())?
         .find(|(key, _)| key == name)
         .map(|(_, value)| value.into_owned())
-        .ok_or_else(|| Error::BadRequest(format!("the parameter {name} is missing")))
+        .ok_or_else(|| {
+            Error::BadRequest(format!("the parameter {name} is missing"))
+                .with(ErrorCode::MissingField.at(name))
+        })
 }

@@ -79,7 +79,7 @@ impl StatusError {
 /// Returns `None` if the outcome is unknown: the connection must then be closed without a reply.
 #[must_use]
 pub(crate) fn status_of(error: &Error) -> Option<StatusError> {
-    let code = match error {
+    let code = match error.plain() {
         Error::Fenced | Error::Disconnected => return None,
         Error::NotFound(_) => StatusCode::NoSuchFile,
         Error::Forbidden(_) | Error::Unauthorized(_) | Error::InvalidToken(_) => StatusCode::PermissionDenied,

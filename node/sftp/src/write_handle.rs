@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use filegrid_auth::session_log::Operation;
 use filegrid_base::clock;
-use filegrid_base::error::Error;
+use filegrid_base::error::{Error, QuotaRefusal};
 use filegrid_files::{ContinuedUpload, NewContent, UploadRoom, UploadTarget, log_unless_kept};
 use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath};
 
@@ -42,7 +42,7 @@ pub(super) struct Upload {
     /// Room for the file when the upload began; `None` before that.
     room: Option<UploadRoom>,
     /// Reason why the quota has refused a write. The file can then no longer be published.
-    refusal: Option<String>,
+    refusal: Option<QuotaRefusal>,
     /// True if the session has removed the file, which is then never published.
     is_removed: bool,
     /// Modification time that the client has set, in Unix milliseconds.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_tree::{TreeError, ViewError};
 
 use super::kv::KvError;
@@ -149,10 +150,13 @@ impl From<StoreError> for Error {
                 retry_after: Duration::from_secs(REMOTE_RETRY_S),
             },
             StoreError::Restoring { retry_after } => Self::Restoring { retry_after },
-            StoreError::TooManyUploads => Self::Conflict(error.to_string()),
-            StoreError::Quota(exceeded) => Self::QuotaExceeded(exceeded.to_string()),
-            StoreError::LinkEnded | StoreError::ShareUsedUp(_) | StoreError::ShareEntries(_) => {
-                Self::Gone(error.to_string())
+            StoreError::TooManyUploads => Self::Conflict(error.to_string())
+                .with(ErrorCode::LimitReached.beyond(UPLOAD_RESOURCES_MAX_COUNT)),
+            StoreError::Quota(exceeded) => Self::QuotaExceeded(exceeded.limit.refusal(exceeded.to_string())),
+            StoreError::LinkEnded => Self::Gone(error.to_string()).with(ErrorCode::LinkEnded),
+            StoreError::ShareUsedUp(_) => Self::Gone(error.to_string()).with(ErrorCode::LinkUsedUp),
+            StoreError::ShareEntries(max) => {
+                Self::Gone(error.to_string()).with(ErrorCode::LinkUsedUp.beyond(max))
             }
             StoreError::ShareFull | StoreError::TooManyAnchors => Self::TooLarge(error.to_string()),
             StoreError::Fenced => Self::Fenced,

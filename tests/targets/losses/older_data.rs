@@ -89,6 +89,8 @@ fn an_upload_by_a_share_link_replaces_no_newer_object() {
     poll(|| get(&office.node, &format!("{mirror}/conflicts"))["items"][0].is_object());
     assert_eq!(office.object("copy/in/scan").unwrap(), "first");
     assert_eq!(office.visit(&url, "third"), 410);
+    let ended = office.node.request("", "GET", &format!("{url}/info"), &[], b"");
+    assert_eq!(ended.json()["code"], "link-server-restored");
     let moves = json!({"Movelist": [{"from": "/in/scan", "to": "/in/second"}]});
     office.node.call("/api/move", moves);
     assert_eq!(office.ask("POST", &format!("{mirror}/recover")).status, 204);

@@ -85,9 +85,9 @@ impl Plan<'_> {
                 let checked = step
                     .section
                     .check_change(context, &self.planned, old, step.new.as_ref());
-                checked.await.map_err(|error| match error {
+                checked.await.map_err(|error| match error.plain() {
                     Error::Conflict(reason) => Error::Conflict(format!("{}: {reason}", step.pointer())),
-                    other => other,
+                    _ => error,
                 })?;
             }
         }

@@ -5,6 +5,8 @@
 use std::borrow::Cow;
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
+use filegrid_http::error_wording::{BODY, FieldFault};
 use filegrid_http::exchange::{Exchange, Response};
 use filegrid_http::problem;
 use serde::Serialize;
@@ -14,8 +16,6 @@ use crate::resources::Fields;
 use crate::response::to_json;
 use crate::{Api, internal};
 
-/// Start of the errors of the JSON parser.
-const BODY: &str = "the body: ";
 /// Faults that a response lists. A document could have hundreds of thousands.
 const FAULTS_MAX_COUNT: usize = 2000;
 /// Longest pointer in the summary, which reaches the log.
@@ -46,29 +46,29 @@ impl Faults {
     /// Notes an error at a place of the document.
     pub(super) fn push(&mut self, pointer: String, error: Error) {
         let is_full = |faults: &Vec<Fault>| faults.len() >= FAULTS_MAX_COUNT;
-        match error {
+        let detail = error.to_string();
+        match error.plain() {
             Error::BadRequest(_) if is_full(&self.invalid) => {}
             Error::Conflict(_) | Error::NotFound(_) if is_full(&self.conflicts) => {}
-            Error::BadRequest(detail) => self.invalid.push(Fault { pointer, detail }),
-            Error::Conflict(detail) | Error::NotFound(detail) => {
-                self.conflicts.push(Fault { pointer, detail })
-            }
-            Error::Forbidden(detail) => {
+            Error::BadRequest(_) => self.invalid.push(Fault { pointer, detail }),
+            Error::Conflict(_) | Error::NotFound(_) => self.conflicts.push(Fault { pointer, detail }),
+            Error::Forbidden(_) => {
+                let facts = error.facts().unwrap_or(ErrorCode::Forbidden.into());
                 self.fatal
-                    .get_or_insert(Error::Forbidden(format!("{pointer}: {detail}")));
+                    .get_or_insert(Error::Forbidden(format!("{pointer}: {detail}")).with(facts));
             }
-            other => drop(self.fatal.get_or_insert(other)),
+            _ => drop(self.fatal.get_or_insert(error)),
         }
     }
 
     /// Notes an error of the object at `pointer`, at the field that it names.
     pub(super) fn push_in(&mut self, pointer: &str, fields: &Fields, error: Error) {
-        let (text, variant): (_, fn(String) -> Error) = match error {
+        let (text, variant): (_, fn(String) -> Error) = match error.plain() {
             Error::BadRequest(text) => (text, Error::BadRequest),
             Error::Conflict(text) => (text, Error::Conflict),
-            other => return self.push(pointer.to_owned(), other),
+            _ => return self.push(pointer.to_owned(), error),
         };
-        let (path, detail) = locate(&text, fields);
+        let (path, detail) = locate(text, fields);
         let path: Vec<_> = path.iter().map(String::as_str).collect();
         self.push(
             format!("{pointer}{}", pointer_to(&path)),
@@ -155,7 +155,7 @@ pub(super) fn pointer_to(path: &[&str]) -> String {
 
 /// Returns the field that the parser has refused. Such a fault does not depend on other fields.
 pub(super) fn unparsed_field(error: &Error, fields: &Fields) -> Option<String> {
-    let Error::BadRequest(text) = error else {
+    let Error::BadRequest(text) = error.plain() else {
         return None;
     };
     let (path, _) = locate(text, fields);
@@ -165,20 +165,8 @@ pub(super) fn unparsed_field(error: &Error, fields: &Fields) -> Option<String> {
 
 /// Splits an error into the path of its field, as the document spells it, and the reason.
 fn locate<'t>(text: &'t str, fields: &Fields) -> (Vec<String>, &'t str) {
-    let text = text.strip_prefix(BODY).unwrap_or(text);
-    let is_path = |path: &str| {
-        path.bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"_.[]".contains(&byte))
-    };
-    let (path, reason) = text
-        .split_once(": ")
-        .filter(|(path, _)| is_path(path))
-        .unwrap_or(("", text));
-    let named = ["unknown field ", "missing field "].iter().find_map(|start| {
-        let name = reason.strip_prefix(start)?.split(',').next()?;
-        Some(name.trim_matches('`')).filter(|name| is_path(name))
-    });
-    let segments = path.split(['.', '[', ']']).chain(named);
+    let FieldFault { path, name, reason } = FieldFault::parse(text);
+    let segments = path.split(['.', '[', ']']).chain(name);
     let (mut found, mut object, mut list) = (Vec::new(), Some(fields), None::<&Vec<Value>>);
     for segment in segments.filter(|segment| !segment.is_empty()) {
         let field =

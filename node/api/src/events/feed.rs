@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::{clock, uring};
 use filegrid_files::events::{
@@ -115,7 +116,10 @@ impl FeedRequest {
                 "types" => types.push(value),
                 "paths" => paths.push(value),
                 "exclude" => exclude.get_or_insert_with(Vec::new).push(value),
-                other => return Err(Error::BadRequest(format!("the parameter {other} is unknown"))),
+                other => {
+                    return Err(Error::BadRequest(format!("the parameter {other} is unknown"))
+                        .with(ErrorCode::UnknownField.at(other)));
+                }
             }
         }
         // An empty value stands for an empty list.

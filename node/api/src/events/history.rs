@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::uring;
 use filegrid_files::UserFiles;
 use filegrid_files::events::{HistoryKey, HistoryPage, HistoryQuery};
@@ -156,7 +157,10 @@ impl HistoryRequest {
                         usize::try_from(query::number("limit", &value, 1..=max as u64)?).unwrap_or(max);
                 }
                 "cursor" => request.cursor = value.parse().map_err(|()| invalid("the cursor of a page"))?,
-                other => return Err(Error::BadRequest(format!("the parameter {other} is unknown"))),
+                other => {
+                    return Err(Error::BadRequest(format!("the parameter {other} is unknown"))
+                        .with(ErrorCode::UnknownField.at(other)));
+                }
             }
         }
         Ok(request)

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{Registry, ResourceKind};
 use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
@@ -53,7 +54,7 @@ impl ResourceSettings for BrandSettings {
         if !context.root.is_root() {
             let detail =
                 "the brand is that of the whole association, so it needs a user without a root directory";
-            return Err(Error::Forbidden(detail.to_owned()));
+            return Err(Error::Forbidden(detail.to_owned()).with(ErrorCode::RootRestricted));
         }
         let is_name = |name: &str| {
             (1..=BRAND_NAME_MAX_COUNT).contains(&name.trim().chars().count())

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use filegrid_auth::RegistryWriter;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_files::ShareSettings;
 
@@ -44,7 +45,8 @@ pub(super) fn check_room(
         let name = new.kind.name();
         return Err(Error::Conflict(format!(
             "the account has {ACCOUNT_RESOURCES_MAX_COUNT} {name}s, the maximum; delete one first"
-        )));
+        ))
+        .with(ErrorCode::LimitReached.beyond(ACCOUNT_RESOURCES_MAX_COUNT)));
     }
     for (owner, count, max) in [
         ("account", own_paths, ACCOUNT_SHARED_PATHS_MAX_COUNT),
@@ -54,7 +56,8 @@ pub(super) fn check_room(
             return Err(Error::Conflict(format!(
                 "the share links of the {owner} would have more than {max} paths, the maximum; \
                  delete links, or share a directory instead of its files"
-            )));
+            ))
+            .with(ErrorCode::LimitReached.beyond(max)));
         }
     }
     Ok(())

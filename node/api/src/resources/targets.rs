@@ -7,7 +7,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use filegrid_auth::{Principal, Scope};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{Registry, Resource, ResourceKind};
+use filegrid_http::error_wording::FieldFault;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse};
 use filegrid_lifecycle::{check_planned_target_change, check_target_change};
@@ -17,10 +19,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::json::settings_of;
+use super::json::{settings_of, write_fields};
 use super::kind::{OperatorRole, ResourceSettings, SettingsContext};
 use crate::admin::Admin;
 use crate::request::body;
+use crate::request::field_names::field_names;
 use crate::response::to_json;
 use crate::router::{Route, RouteRules};
 use crate::{Api, Engines, unavailable};
@@ -61,7 +64,7 @@ impl ResourceSettings for TargetSettings {
     fn check(&self, context: &SettingsContext<'_, TargetCredentials>) -> Result<(), Error> {
         let is_operators = context.association.is_nil();
         self.check_fields(context.credentials, is_operators)
-            .map_err(Error::BadRequest)?;
+            .map_err(|text| refusal(text, context.credentials))?;
         if !matches!(self.kind, TargetKind::Ftp(_)) {
             return Ok(());
         }
@@ -184,6 +187,17 @@ fn decode_target(header: &[u8]) -> Result<Resource, Error> {
     let json = BASE64_URL_SAFE_NO_PAD.decode(header).ok();
     let target = json.and_then(|json| serde_json::from_slice(&json).ok());
     target.ok_or_else(|| Error::BadRequest(format!("{CHANGED_TARGET}: expected a target")))
+}
+
+/// Returns the error for invalid settings. If it names a credential that the target lacks, that one is missing.
+fn refusal(text: String, credentials: &TargetCredentials) -> Error {
+    let path = FieldFault::parse(&text).path;
+    let present = write_fields(credentials).unwrap_or_default();
+    let mut names = field_names::<TargetCredentials>().iter();
+    match names.find(|name| **name == path && present.get(path).is_none_or(Value::is_null)) {
+        Some(name) => Error::BadRequest(text).with(ErrorCode::MissingField.at(name)),
+        None => Error::BadRequest(text),
+    }
 }
 
 /// Fails unless another node has agreed to the change of a target.

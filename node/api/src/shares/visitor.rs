@@ -192,10 +192,10 @@ impl Api {
 
 /// Removes the paths from an error: they begin above those that the visitor sees.
 fn without_paths(error: Error) -> Error {
-    match error {
+    match error.plain() {
         Error::NotFound(_) => missing_entry(),
         Error::Conflict(_) => Error::Conflict("the link does not allow this at the moment".to_owned()),
-        other => other,
+        _ => error,
     }
 }
 

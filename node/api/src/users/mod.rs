@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use filegrid_auth::{Principal, Scope, Scopes};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{ApiUser, RegistryCommand};
 use filegrid_http::exchange::Exchange;
 
@@ -137,7 +138,7 @@ impl Api {
         let own_ms = principal.owner_ends_ms(&self.registrar.current());
         if own_ms.is_some_and(|own_ms| !(1..=own_ms).contains(&end_ms.unwrap_or(0))) {
             let detail = "expiresAt: you can manage only API users that expire no later than yours";
-            return Err(Error::Forbidden(detail.to_owned()));
+            return Err(Error::Forbidden(detail.to_owned()).with(ErrorCode::Forbidden.at("expiresAt")));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! JSON of webhooks: bodies of requests, and the objects in responses.
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{Edit, ObjectId, Registry, Webhook, WebhookChange, WebhookFormat};
 use filegrid_webhooks::WebhookStatus;
 use serde::de::IgnoredAny;
@@ -85,6 +86,7 @@ impl WebhookRequest {
 
 pub(super) fn missing_url() -> Error {
     Error::BadRequest("url: a webhook needs the URL that receives the events".to_owned())
+        .with(ErrorCode::MissingField.at("url"))
 }
 
 /// Position from which events are delivered again. A request has one of the fields.
@@ -211,7 +213,10 @@ mod tests {
             ..WebhookChange::default()
         };
         assert_eq!(reset.unwrap(), defaults);
-        assert!(matches!(change(r#"{"url":null}"#), Err(Error::BadRequest(_))));
+        assert!(matches!(
+            change(r#"{"url":null}"#).map_err(Error::into_plain),
+            Err(Error::BadRequest(_))
+        ));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use filegrid_auth::{Principal, Scope, Scopes, rights_of_creator};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::{clock, uring};
 use filegrid_common::registry::Resource;
 use filegrid_store::{ShareLimits, ShareUsage, UploadLink, share_usage, uses_forgotten_at};
@@ -37,6 +38,8 @@ pub struct ShareStatus {
     usage: ShareUsage,
     /// Null while the link works.
     ended_reason: Option<String>,
+    /// Code of the error that visitors get; null while the link works.
+    ended_code: Option<ErrorCode>,
 }
 
 /// Returns the error for a share link that does not exist. The URL is a secret, so it is not repeated.
@@ -45,8 +48,8 @@ pub fn missing_share() -> Error {
     Error::NotFound("there is no such link".to_owned())
 }
 
-pub(super) fn ended(reason: &str) -> Error {
-    Error::Gone(format!("the link has ended: {reason}"))
+pub(super) fn ended(code: ErrorCode, reason: &str) -> Error {
+    Error::Gone(format!("the link has ended: {reason}")).with(code)
 }
 
 impl OpenShare {
@@ -54,7 +57,7 @@ impl OpenShare {
     pub(super) fn find(gate: &Gate, id: Uuid) -> Result<Self, Error> {
         let version = gate.registry().version();
         let resource = gate.registry().current().share(id).cloned();
-        let resource = resource.ok_or_else(|| ended("it was deleted"))?;
+        let resource = resource.ok_or_else(|| ended(ErrorCode::LinkEnded, "it was deleted"))?;
         let (settings, entries) = SharedEntries::read(gate.store(), &resource, false)?;
         Self::check(gate, resource, settings, entries).map(|share| Self { version, ..share })
     }
@@ -66,11 +69,12 @@ impl OpenShare {
         entries: SharedEntries,
     ) -> Result<Self, Error> {
         if !resource.enabled {
-            return Err(ended("it is disabled"));
+            return Err(ended(ErrorCode::LinkDisabled, "it is disabled"));
         }
         let (association, view) = (resource.association, gate.store().view());
         if settings.has_limit() && resource.created_at < uses_forgotten_at(view.as_ref(), association)? {
             return Err(ended(
+                ErrorCode::LinkServerRestored,
                 "the server was restored, and cannot know how much of its limits is used",
             ));
         }
@@ -83,7 +87,7 @@ impl OpenShare {
         let registry = gate.registry().current();
         let creator = rights_of_creator(&registry, association, (name, resource.account), scopes, &paths);
         let mut creator = creator.map_err(|error| match error {
-            Error::Forbidden(_) => ended("its creator has lost the right to it"),
+            Error::Forbidden(_) => ended(ErrorCode::LinkRightsLost, "its creator has lost the right to it"),
             other => other,
         })?;
         let mut directory = None;
@@ -106,7 +110,7 @@ impl OpenShare {
     fn check_time(&self) -> Result<(), Error> {
         let end_ms = self.settings.expires_at;
         if end_ms.is_some_and(|end_ms| end_ms <= clock::now_ms()) {
-            return Err(ended("it has expired"));
+            return Err(ended(ErrorCode::LinkExpired, "it has expired"));
         }
         Ok(())
     }
@@ -148,13 +152,13 @@ impl OpenShare {
     ) -> Result<(), Error> {
         if !self.resource.sealed.is_empty() && password_mark.is_some_and(|mark| mark != self.password_mark())
         {
-            return Err(ended("it has a new password"));
+            return Err(ended(ErrorCode::LinkEnded, "it has a new password"));
         }
         if self.until_ms() < until_ms {
             self.check_time()?;
         }
         if !entries.all(|(mark, path)| self.entries.has(mark, path)) {
-            return Err(ended("it has other paths"));
+            return Err(ended(ErrorCode::LinkEnded, "it has other paths"));
         }
         Ok(())
     }
@@ -176,7 +180,7 @@ impl OpenShare {
     fn upload_directory(&self) -> Result<&TreePath, Error> {
         let directory = self.directory.as_ref();
         let directory = directory.filter(|_| self.settings.access.can_upload());
-        directory.ok_or_else(|| ended("it takes no files any more"))
+        directory.ok_or_else(|| ended(ErrorCode::LinkEnded, "it takes no files any more"))
     }
 
     /// Compares a link that a running request has opened with the present one. Returns the present scopes.
@@ -185,7 +189,7 @@ impl OpenShare {
         present.check_begun((Some(self.password_mark()), self.until_ms()), self.entries.live())?;
         let (old, new) = (&self.settings, &present.settings);
         if (used.has(Scope::FileRead) || used.has(Scope::FileList)) && !new.access.can_read() {
-            return Err(ended("it shows no files any more"));
+            return Err(ended(ErrorCode::LinkEnded, "it shows no files any more"));
         }
         // A download that has begun has its files. Before that, others may have taken their paths.
         let mut is_outdated = used == Scopes::default() && !self.entries.paths().eq(present.entries.paths());
@@ -256,11 +260,16 @@ impl UserFiles {
         }
         let checked = OpenShare::check(gate, Arc::new(share.clone()), settings, entries);
         let checked = checked.and_then(|share| share.check_time().and(share.settings.check_uses(&usage)));
-        let ended_reason = match checked {
+        let ending = match checked {
             Ok(()) => None,
-            Err(Error::Gone(reason)) => Some(reason),
+            Err(error) if matches!(error.plain(), Error::Gone(_)) => Some(error),
             Err(other) => return Err(other),
         };
-        Ok((paths, ShareStatus { usage, ended_reason }))
+        let status = ShareStatus {
+            usage,
+            ended_reason: ending.as_ref().map(Error::to_string),
+            ended_code: ending.and_then(|error| error.facts()).map(|facts| facts.code),
+        };
+        Ok((paths, status))
     }
 }

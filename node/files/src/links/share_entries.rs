@@ -8,6 +8,7 @@ use std::collections::HashSet;
 
 use filegrid_auth::Scope;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::fair_queue::{Party, Slice};
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_store::{Anchor, AnchorState, Store, forgotten_share_row};
@@ -157,12 +158,13 @@ impl SharedEntries {
             _ if !self.is_complete => Err(Error::Gone(format!(
                 "the link is closed while more than {SHARE_DIRECTORIES_MAX_COUNT} directories are above its entries: \
                  move them up, or share fewer"
-            ))),
+            )).with(ErrorCode::LinkEnded)),
             _ if self.live().next().is_some() => Ok(()),
             Some((_, Err(AnchorState::MovedOut))) => Err(ended(
+                ErrorCode::LinkEntryMoved,
                 "the shared file or directory was moved out of its creator's reach",
             )),
-            _ => Err(ended("the shared file or directory was deleted")),
+            _ => Err(ended(ErrorCode::LinkEntryDeleted, "the shared file or directory was deleted")),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use filegrid_auth::{Scope, Scopes};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_common::limits::DESCRIPTION_MAX_BYTES;
 use filegrid_common::registry::Resource;
@@ -157,7 +158,10 @@ impl ShareSettings {
         if can_read || can_upload {
             return Ok(());
         }
-        Err(ended("it was used as often as its creator allows"))
+        Err(ended(
+            ErrorCode::LinkUsedUp,
+            "it was used as often as its creator allows",
+        ))
     }
 
     fn check_paths(&self, root: &TreePath) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 use filegrid_auth::{LinkId, LinkMethod, Scope, SecretBox, SignedLink, missing_link};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_store::{UploadLink, ended_link_row, uses_forgotten_at};
 use filegrid_tree::TreePath;
 
@@ -34,12 +35,13 @@ impl Gate {
     /// [`Error::Gone`] if the link has ended, [`Error::Forbidden`] if its creator has lost the right to it.
     pub fn link_grant(&self, link: &SignedLink) -> Result<Grant, Error> {
         if link.expires_at <= clock::now_ms() {
-            return Err(Error::Gone("the link has expired".to_owned()));
+            return Err(Error::Gone("the link has expired".to_owned()).with(ErrorCode::LinkExpired));
         }
         if link.created_at < uses_forgotten_at(self.store().view().as_ref(), link.association)? {
             return Err(Error::Gone(
                 "the link has ended: the server was restored after it was created".to_owned(),
-            ));
+            )
+            .with(ErrorCode::LinkServerRestored));
         }
         let upload = UploadLink {
             id: link.id.clone(),

@@ -12,6 +12,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use filegrid_base::budget::{Budget, Share};
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_store::PinnedFile;
 use filegrid_tree::{Actor, AssociationId, TreePath};
 use parking_lot::Mutex;
@@ -203,7 +204,8 @@ impl DownloadBuilder {
         if self.files.len() >= PREPARED_FILES_MAX_COUNT {
             return Err(Error::TooLarge(format!(
                 "more than {PREPARED_FILES_MAX_COUNT} files in one download"
-            )));
+            ))
+            .with(ErrorCode::TooLarge.beyond(PREPARED_FILES_MAX_COUNT)));
         }
         let bytes = PREPARED_FILE_BYTES + 2 * entry.name.len();
         self.kept.reserve(&mut self.memory, bytes)?;

@@ -30,9 +30,9 @@ use crate::problem;
 /// Response for connections beyond the limits.
 pub const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\n\
-    Content-Length: 112\r\nRetry-After: 1\r\nConnection: close\r\n\r\n\
+    Content-Length: 133\r\nRetry-After: 1\r\nConnection: close\r\n\r\n\
     {\"type\":\"about:blank\",\"title\":\"Service Unavailable\",\"status\":503,\
-    \"detail\":\"too many connections\",\"rslt\":\"ERROR\"}";
+    \"detail\":\"too many connections\",\"code\":\"unavailable\",\"rslt\":\"ERROR\"}";
 
 /// Detail for a request that had begun when the node stopped.
 const CUT_OFF: &str = "the node is stopping, and has executed this request completely or not at all";

@@ -35,7 +35,7 @@ impl Exchange {
         };
         let direction = Direction::of_request(self.log.operation, self.head.method());
         let files = match gate.enter(grant, client, direction).await {
-            Err(error @ Error::Forbidden(_)) => {
+            Err(error) if matches!(error.plain(), Error::Forbidden(_)) => {
                 self.log.fail(&error);
                 return Err(Error::InvalidToken("the token is not valid"));
             }

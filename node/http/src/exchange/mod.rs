@@ -33,6 +33,7 @@ use connection::Origin;
 use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{OpenSession, SessionWork};
 use filegrid_files::limits::LISTING_PIECE_BYTES;
@@ -231,7 +232,10 @@ impl Exchange {
     /// Fails if the body is longer than `max` bytes, malformed or too slow, if the memory budget is used up, or
     /// if the client has disconnected.
     pub async fn read_body(&mut self, max: usize) -> Result<Vec<u8>, Error> {
-        let too_large = || Error::TooLarge(format!("the body is longer than {max} bytes"));
+        let too_large = || {
+            Error::TooLarge(format!("the body is longer than {max} bytes"))
+                .with(ErrorCode::TooLarge.beyond(max))
+        };
         if self.body.remaining().is_some_and(|len| len > max as u64) {
             return Err(too_large());
         }

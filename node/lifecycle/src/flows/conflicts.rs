@@ -1,6 +1,7 @@
 //! Flows that cannot work together: cycles, rivals for one file, and the objects of mirrors.
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_common::registry::{Registry, Resource, ResourceKind, Row, RowChange};
 use filegrid_targets::ObjectPlace;
 use filegrid_tree::{AssociationId, TreePath};
@@ -199,32 +200,35 @@ pub(super) fn check_conflicts(
     let Some(own) = Reach::new(registry, (association, id), root, settings.clone()) else {
         return Ok(());
     };
-    let refuse = |text: String| Err(Error::Conflict(text));
+    let refuse = |code: ErrorCode, field: &str, reason: &str| {
+        Err(Error::Conflict(format!("{field}: {reason}")).with(code.at(field)))
+    };
     if own.from.contains(&own.to) && own.reads(&own.to) {
         return refuse(
-            "to: the flow would take its own results; choose a directory outside of from".to_owned(),
+            ErrorCode::FlowLoop,
+            "to",
+            "the flow would take its own results; choose a directory outside of from",
         );
     }
     let others: Vec<_> = Reach::all(registry, association)
         .filter(|flow| flow.id != id)
         .collect();
     if let Some(Reach { id, .. }) = find_cycle(&own, &others) {
-        return refuse(format!(
-            "to: the flow would feed itself through the flow {id}; choose another directory"
-        ));
+        let reason = format!("the flow would feed itself through the flow {id}; choose another directory");
+        return refuse(ErrorCode::FlowLoop, "to", &reason);
     }
     if let Some(Reach { id, .. }) = others.iter().find(|other| own.competes_with(other)) {
-        return refuse(format!(
-            "from: the flow {id} could take the same files, and one of the two removes them; choose another \
+        let reason = format!(
+            "the flow {id} could take the same files, and one of the two removes them; choose another \
              directory, or patterns with different beginnings or ends"
-        ));
+        );
+        return refuse(ErrorCode::FlowOverlap, "from", &reason);
     }
     for mirror in registry.resources_of(association, ResourceKind::Mirror) {
         if place_of_mirror(registry, mirror, None).is_some_and(|place| own.touches(&place)) {
             let id = mirror.id;
-            return refuse(format!(
-                "target: the mirror {id} keeps its objects at this place; choose another directory"
-            ));
+            let reason = format!("the mirror {id} keeps its objects at this place; choose another directory");
+            return refuse(ErrorCode::Conflict, "target", &reason);
         }
     }
     Ok(())

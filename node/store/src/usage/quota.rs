@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use filegrid_base::error::QuotaRefusal;
 use filegrid_common::registry::Limits;
 use filegrid_tree::TreePath;
 
@@ -73,6 +74,18 @@ pub struct QuotaExceeded {
 pub(crate) struct StoredAmount {
     bytes: u64,
     files: u64,
+}
+
+impl QuotaLimit {
+    /// Returns the refusal of a change that would exceed this limit.
+    #[must_use]
+    pub fn refusal(self, detail: String) -> QuotaRefusal {
+        let (field, limit) = match self {
+            Self::Bytes(max) => ("maxBytes", max),
+            Self::Files(max) => ("maxFiles", max),
+        };
+        QuotaRefusal { detail, field, limit }
+    }
 }
 
 impl Display for QuotaOwner {

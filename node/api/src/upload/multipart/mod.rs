@@ -8,6 +8,7 @@ mod part;
 mod receive_buffer;
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics;
 use filegrid_files::{UploadBatch, UploadRoom, UserFiles};
 use filegrid_http::exchange::Exchange;
@@ -140,10 +141,10 @@ impl MultipartUpload {
         }
         if head.filename.is_some() {
             if self.files.len() >= PARTS_MAX_COUNT {
-                return Err(Error::TooLarge(format!(
-                    "the upload has more than {} files",
-                    PARTS_MAX_COUNT
-                )));
+                return Err(
+                    Error::TooLarge(format!("the upload has more than {} files", PARTS_MAX_COUNT))
+                        .with(ErrorCode::TooLarge.beyond(PARTS_MAX_COUNT)),
+                );
             }
             path_below(&head)?;
             return Ok(OpenPart::file(head));

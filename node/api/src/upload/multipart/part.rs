@@ -1,6 +1,7 @@
 //! Multipart part that is being received.
 
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::metrics;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_files::limits::BUFFER_MIN_BYTES;
@@ -100,7 +101,8 @@ impl OpenPart {
             }
             Target::Meta(meta) if meta.len() + bytes > META_MAX_BYTES => Err(Error::TooLarge(format!(
                 "the field meta is longer than {META_MAX_BYTES} bytes"
-            ))),
+            ))
+            .with(ErrorCode::TooLarge.beyond(META_MAX_BYTES))),
             Target::Meta(meta) => {
                 meta.extend_from_slice(buffer.take(bytes));
                 Ok(())

@@ -5,6 +5,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, Engine as _, GeneralPurpose, GeneralPurposeConfig};
 use filegrid_auth::{LINK_PATH, SHARE_PATH};
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_http::exchange::{RequestHead, ResponseHead};
 use filegrid_http::upload_body::has_media_type;
 use filegrid_tree::TreePath;
@@ -155,7 +156,8 @@ impl Metadata {
         if field.len() > UPLOAD_METADATA_MAX_BYTES {
             return Err(Error::TooLarge(format!(
                 "Upload-Metadata is longer than {UPLOAD_METADATA_MAX_BYTES} bytes"
-            )));
+            ))
+            .with(ErrorCode::TooLarge.beyond(UPLOAD_METADATA_MAX_BYTES)));
         }
         let text =
             printable(field).ok_or_else(|| malformed("it has other characters than those of ASCII"))?;
