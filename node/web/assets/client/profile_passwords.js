@@ -21,7 +21,7 @@ async function savePassword({ currentPassword, newPassword, repeated }) {
   if (repeated !== newPassword) throw new FieldError("repeated", t("ownPasswordsDiffer"));
   const body = { currentPassword, password: newPassword };
   await changeAccount("PATCH", "/me", body, { password: currentPassword }).catch((error) => {
-    const isWrong = error.status !== undefined && error.message.includes("currentPassword");
+    const isWrong = error.field === "currentPassword";
     throw isWrong ? new FieldError("currentPassword", t("wrongOwnPassword")) : error;
   });
 }

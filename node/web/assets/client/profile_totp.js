@@ -35,7 +35,7 @@ function enrolmentForm({ secret, uri, qrCode, enrolment }, endOf, confirmed) {
     try {
       confirmed((await changeAccount("POST", "/me/totp/confirm", { code: input.value, enrolment })).recoveryCodes);
     } catch (/** @type {any} */ failure) {
-      const key = failure.status === 400 && (failure.message.startsWith("code") ? "totpCodeIsWrong" : "totpIsStale");
+      const key = failure.status === 400 && (failure.field === "code" ? "totpCodeIsWrong" : "totpIsStale");
       error.replaceChildren(key ? t(key) : reasonOf(failure));
       submit.disabled = false;
       input.focus();

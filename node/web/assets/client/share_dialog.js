@@ -28,7 +28,8 @@ import { showToast } from "/web/toasts.js";
  * @property {number | null} maxBytes
  * @property {number} createdAt
  * @property {string} createdBy
- * @property {{downloads: number, uploads: number, uploadedBytes: number, endedReason: string | null}} status
+ * @property {{downloads: number, uploads: number, uploadedBytes: number, endedReason: string | null,
+ *   endedCode?: string | null}} status
  */
 
 const DAY_MS = 86_400_000;

@@ -43,8 +43,8 @@ function useOf({ access, status, maxDownloads, maxUploads, maxBytes }) {
 }
 
 /** @param {Share} share */
-function stateOf({ expiresAt, status: { endedReason } }) {
-  if (endedReason) return twoLines(badge("idle", t("linkHasEnded")), explainEnding(endedReason) ?? endedReason);
+function stateOf({ expiresAt, status: { endedReason, endedCode } }) {
+  if (endedReason) return twoLines(badge("idle", t("linkHasEnded")), explainEnding(endedCode) ?? endedReason);
   const end = expiresAt ? t("linkUntil", { time: formatTime(expiresAt) }) : t("linkHasNoEnd");
   return twoLines(badge("good", t("linkWorks")), end);
 }

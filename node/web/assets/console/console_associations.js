@@ -171,7 +171,7 @@ export const ASSOCIATIONS = {
     ]
       .filter(Boolean)
       .join(" "),
-  faults: [[/handle .* is reserved/, "handle", "handleTaken"]],
+  faults: [{ code: "already-exists", field: "handle", setting: "handle", text: "handleTaken" }],
   facts: ({ id, home, copies, wantedCopies }) => [
     [t("associationKey"), code(id)],
     home && [say("home"), nodeLink(home)],

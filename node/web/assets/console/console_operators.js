@@ -47,6 +47,6 @@ export const OPERATORS = {
     { name: "name", isRequired: true },
     { name: "role", choices: ["operator", "viewer"], initial: "operator" },
   ],
-  faults: [[/exists/, "name", "nameTaken"]],
+  faults: [{ code: "already-exists", setting: "name", text: "nameTaken" }],
   created: ({ name, token }) => showValues(say("tokenOf", { name }), say("tokenText"), [[t("token"), token]]),
 };

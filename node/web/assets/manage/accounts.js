@@ -204,8 +204,8 @@ export const ACCOUNTS = {
     return removePassword ? { ...body, password: "" } : body;
   },
   faults: [
-    [/needs a Password/i, "password", "needsSecret"],
-    [/exists|is taken/, "username", "usernameTaken"],
+    { code: "missing-field", field: "password", setting: "password", text: "needsSecret" },
+    { code: "already-exists", setting: "username", text: "usernameTaken" },
   ],
   facts: (account) => [
     [say("login"), code(account.login)],

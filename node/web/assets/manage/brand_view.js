@@ -95,7 +95,7 @@ const BRANDS = {
     { name: "name", isRequired: true },
     { name: "logo", control: logoControl },
   ],
-  faults: [[/without a root directory/, "", "needsTop"]],
+  faults: [{ code: "root-restricted", text: "needsTop" }],
 };
 
 /**

@@ -195,8 +195,8 @@ export const FLOWS = {
       .filter(Boolean)
       .join(" "),
   faults: [
-    [/own results|feed itself/, "to.path", "feedsItself"],
-    [/could take the same files/, "from.path", "competes"],
+    { code: "flow-loop", setting: "to.path", text: "feedsItself" },
+    { code: "flow-overlap", setting: "from.path", text: "competes" },
   ],
   facts: ({ status }) => [
     status?.lastRunAt && [say("lastRun"), timeOf(status.lastRunAt)],

@@ -3,12 +3,21 @@
 import { reasonOf } from "/web/errors.js";
 import { FieldError } from "/web/form_fields.js";
 import { common } from "./resource_words.js";
-import { scopeNamesIn } from "./scopes.js";
+import { scopeName } from "./scopes.js";
 
 /** @typedef {import("./resource_types.js").Resource} Resource */
 /** @typedef {import("./resource_types.js").Setting} Setting */
 
 const REFUSALS = [400, 403, 404, 409, 413];
+
+/**
+ * Returns the fault of a resource that matches an error.
+ * @param {{code?: string, field?: string}} error
+ * @param {Resource} [resource]
+ */
+function knownFault(error, resource) {
+  return resource?.faults?.find(({ code, field }) => code === error.code && (!field || field === error.field));
+}
 
 /**
  * Returns the reason of an error that belongs to no setting.
@@ -18,24 +27,22 @@ const REFUSALS = [400, 403, 404, 409, 413];
  */
 export function explainFault(error, resource, otherwise) {
   if (!REFUSALS.includes(error.status)) return (otherwise ?? reasonOf)(error);
-  const known = resource?.faults?.find(([pattern]) => pattern.test(error.message));
-  if (resource && known) return resource.say(known[2]);
-  const names = error.status === 403 && scopeNamesIn(error.message).join(", ");
-  if (names) return common("lacksRights", { names });
+  const known = knownFault(error, resource);
+  if (resource && known) return resource.say(known.text);
+  if (error.code === "missing-scope") return common("lacksRights", { names: scopeName(error.scope) });
   if (otherwise) return otherwise(error);
-  if (error.status === 409 && /\b(at most|has|are) [\d,]{3,}\b/.test(error.message)) return common("tooMany");
+  if (error.code === "limit-reached") return common("tooMany");
   // The general reason of a conflict speaks of files.
   return error.status === 404 ? reasonOf(error) : common("reasonRefused", { detail: error.message });
 }
 
 /**
- * Returns the setting that a detail such as `paths[0]: …` or ``missing field `bucket` `` names.
- * @param {string} detail
+ * Returns the setting for a `field` such as `paths[0]`.
+ * @param {string} field
  * @param {Setting[]} settings
  */
-function settingIn(detail, settings) {
-  const named = /missing field `(\w+)`/.exec(detail) ?? /^(?:the body: )?([\w.]+)(?:\[\d+\][\w.]*)?[: ]/.exec(detail);
-  const name = named?.[1].toLowerCase();
+function settingOf(field, settings) {
+  const name = field.split("[")[0].toLowerCase();
   return (
     settings.find((one) => one.name.toLowerCase() === name) ??
     settings.find((one) => one.name.toLowerCase() === `${name}.path`)
@@ -48,17 +55,20 @@ function settingIn(detail, settings) {
  * @param {Resource} resource
  * @param {Setting[]} settings Those that the form shows.
  */
-export function placeFault(error, { say, faults = [] }, settings) {
+export function placeFault(error, resource, settings) {
   if (!REFUSALS.includes(error.status)) return error;
-  const known = faults.find(([pattern]) => pattern.test(error.message));
-  if (known) return new FieldError(known[1], say(known[2]));
-  const setting = settingIn(error.message, settings);
+  const { say } = resource;
+  const known = knownFault(error, resource);
+  if (known) return new FieldError(known.setting ?? "", say(known.text));
+  const setting = error.field && settingOf(error.field, settings);
   if (!setting || error.status === 403) return error;
   const key = setting.fault ?? `${setting.key ?? setting.name}Fault`;
-  const range = setting.type === "number" && /expected (\d+) to (\d+)/.exec(error.message);
-  let text = `${common("valueFault")} (${error.message.replace(/^(the body: )?[\w.]+: /, "")})`;
-  if (/: missing\b|missing field/.test(error.message)) text = common("missingFault");
-  else if (range) text = common("rangeFault", { min: Number(range[1]), max: Number(range[2]) });
+  // The text stands at the field, so it need not repeat the name.
+  let text = `${common("valueFault")} (${error.message.split(`${error.field}: `).at(-1)})`;
+  if (error.code === "missing-field") text = common("missingFault");
   else if (say.has(key)) text = say(key);
+  else if (error.code === "out-of-range" && setting.type === "number") {
+    text = common("rangeFault", { min: setting.min ?? 1, max: error.limit });
+  }
   return new FieldError(setting.name, text);
 }

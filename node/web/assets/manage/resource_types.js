@@ -34,6 +34,15 @@
  * @property {boolean} [isDangerous]
  */
 
+/**
+ * Error of the API that a resource explains.
+ * @typedef {object} Fault
+ * @property {string} code The `code` of the problem.
+ * @property {string} [field] Its `field`, if that matters.
+ * @property {string} [setting] Name of the setting at which a form shows the text.
+ * @property {string} text Key of the text.
+ */
+
 /** @typedef {{tone: "good" | "warn" | "bad" | "idle", text: string, reason?: string | null}} State */
 
 /**
@@ -53,7 +62,7 @@
  * @property {(body: Values, values: Values, item?: Item) => Values} [prepare] Completes the body of a request.
  * @property {(item: Item) => string | false} [warningOf] Returns what saving or enabling an item may destroy.
  * @property {(before: Item, after: Item, at: Collection) => string | false} [lossOf] Returns what a change may destroy.
- * @property {[RegExp, string, string][]} [faults] Detail of an error, name of its setting or "", and key of its text.
+ * @property {Fault[]} [faults] Errors for which it has texts of its own.
  * @property {(item: Item, at: Collection) => any[]} [facts] Returns `[label, value]` for what is no setting.
  * @property {(item: Item, at: Collection) => any[]} [actions] Returns each `Action` besides edit, disable and delete.
  * @property {(id: string, at: Collection, current: () => Item | undefined) => Part[]} [sections]

@@ -72,14 +72,6 @@ export function scopeName(scope) {
 }
 
 /**
- * Returns the names of the scopes that a text mentions.
- * @param {string} text
- */
-export function scopeNamesIn(text) {
-  return (text.match(/\b[a-z]+\.[a-z]+\b/g) ?? []).filter(say.has).map(scopeName);
-}
-
-/**
  * Returns the options of a field that grants scopes. Those that are granted stay, also if a later version has added
  * them: a change of another one must not remove them.
  * @param {string[]} offered

@@ -200,11 +200,12 @@ export const TARGETS = {
     const isMoved = STORE_ADDRESS.some((name) => before[name] !== after[name]);
     return isMoved && !STORE_SECRETS.some((name) => after[name]) && say("dropsSecretText");
   },
-  faults: [
-    [/^password: (send|missing)/, "password", "needsSecret"],
-    [/^accessKeyId: missing/, "accessKeyId", "needsSecret"],
-    [/^accountKey: send/, "accountKey", "needsSecret"],
-  ],
+  faults: ["password", "accessKeyId", "accountKey"].map((field) => ({
+    code: "missing-field",
+    field,
+    setting: field,
+    text: "needsSecret",
+  })),
   facts: ({ kind }) => [[say("kind"), say(`kind_${kind}`)]],
   actions: (target, at) => {
     /** @param {boolean} write */

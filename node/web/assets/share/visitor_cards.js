@@ -64,10 +64,10 @@ export function isEnd({ status }) {
 
 /**
  * Returns the reason why the link does not work, and what to do.
- * @param {Error} error
+ * @param {{code?: string}} error
  */
-export function endTextOf({ message }) {
-  return [explainEnding(message), t("goneText")].filter(Boolean).join(" ");
+export function endTextOf({ code }) {
+  return [explainEnding(code), t("goneText")].filter(Boolean).join(" ");
 }
 
 /**

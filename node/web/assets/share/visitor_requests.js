@@ -14,7 +14,9 @@ export class RequestError extends Error {
    * @param {string | null} retryAfter
    */
   constructor(status, text = "", retryAfter = null) {
-    super(detailOf(text) ?? `status ${status}`);
+    const { detail, code } = problemOf(text);
+    super(detail ?? `status ${status}`);
+    this.code = code;
     this.status = status;
     this.retryAfterS = Number(retryAfter) || 0;
   }
@@ -22,13 +24,13 @@ export class RequestError extends Error {
 
 /**
  * @param {string} text
- * @returns {string | undefined}
+ * @returns {{detail?: string, code?: string}}
  */
-function detailOf(text) {
+function problemOf(text) {
   try {
-    return JSON.parse(text).detail;
+    return JSON.parse(text) ?? {};
   } catch {
-    return undefined; // A proxy may have answered.
+    return {}; // A proxy may have answered.
   }
 }
 

@@ -17,14 +17,14 @@ const REASONS = {
   503: "reasonBusy",
 };
 
-/** Returns the limit that a request has met, which only the detail of the problem names. */
+/** Returns the limit that a request has met. */
 function quotaReasonOf(error, size) {
-  const [, limit, unit] = /allows (\d+) (bytes|files)/.exec(error.message) ?? [];
+  const { field, limit } = error;
   if (!limit) return t("reasonQuota");
-  if (unit === "files") return t("reasonFileCount", { count: Number(limit) });
-  const values = { limit: formatSize(Number(limit)), size: formatSize(size ?? 0) };
+  if (field === "maxFiles") return t("reasonFileCount", { count: limit });
+  const values = { limit: formatSize(limit), size: formatSize(size ?? 0) };
   if (size === undefined) return t("reasonBytes", values);
-  return t(size > Number(limit) ? "reasonAboveLimit" : "reasonNoRoom", values);
+  return t(size > limit ? "reasonAboveLimit" : "reasonNoRoom", values);
 }
 
 /**

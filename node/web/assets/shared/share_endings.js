@@ -1,4 +1,4 @@
-// Reasons why a share link has ended, in the language of the page. The server sends them as English sentences.
+// Reasons why a share link has ended, in the language of the page.
 
 import { addTexts, t } from "./texts.js";
 
@@ -12,23 +12,23 @@ addTexts({
   endedByRestore: ["The server was restored from a backup.", "Der Server wurde aus einer Sicherung wiederhergestellt."],
 });
 
-/** Words in the sentence of the server, by the key of the text. */
-const ENDINGS = {
-  endedByTime: "has expired",
-  endedByUse: "as often as",
-  endedByOwner: "is disabled",
-  endedByDeletion: "directory was deleted",
-  endedByMove: "was moved out",
-  endedByRights: "lost the right",
-  endedByRestore: "was restored",
-};
+/** Keys of the texts, by the code of the ending. */
+const ENDINGS = new Map([
+  ["link-expired", "endedByTime"],
+  ["link-used-up", "endedByUse"],
+  ["link-disabled", "endedByOwner"],
+  ["link-entry-deleted", "endedByDeletion"],
+  ["link-entry-moved", "endedByMove"],
+  ["link-rights-lost", "endedByRights"],
+  ["link-server-restored", "endedByRestore"],
+]);
 
 /**
  * Returns the reason as a sentence, or null if the page does not know it.
- * @param {string} reason `endedReason` of a link, or `detail` of a response with the status 410.
+ * @param {string | null} [code] `endedCode` of a link, or `code` of a response with the status 410.
  * @returns {string | null}
  */
-export function explainEnding(reason) {
-  const found = Object.entries(ENDINGS).find(([, words]) => reason.includes(words));
-  return found ? t(found[0]) : null;
+export function explainEnding(code) {
+  const key = ENDINGS.get(code ?? "");
+  return key ? t(key) : null;
 }
