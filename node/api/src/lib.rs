@@ -67,6 +67,7 @@ pub use self::events::send_activities;
 pub use self::health::HealthService;
 pub use self::list::tree::write_entry;
 pub use self::listeners::HttpServer;
+pub use self::openapi::{client_document, operator_document};
 
 /// Settings of the REST API. `node/filegrid.toml` documents them.
 #[derive(Debug, Clone)]

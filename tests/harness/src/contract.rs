@@ -5,21 +5,20 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use filegrid_api::{client_document, operator_document};
 use jsonschema::{Registry, Validator};
 use serde_json::{Value, json};
 
 use crate::connection::Response;
 
-const DOCUMENT: &str = include_str!("../../../node/api/src/openapi/openapi.json");
-const OPERATOR_DOCUMENT: &str = include_str!("../../../node/api/src/openapi/operator.json");
-const SHARED_SCHEMAS: &str = include_str!("../../../node/api/src/openapi/shared_schemas.json");
 /// URI under which the schemas refer to each other. Nothing requests it.
 const URI: &str = "https://filegrid.example/openapi.json";
 /// Longer bodies are lists with the same entries as shorter ones, and would slow down the tests.
 const BODY_MAX_BYTES: usize = 256 << 10;
 
-static CONTRACT: LazyLock<Contract> = LazyLock::new(|| Contract::load(DOCUMENT));
-static OPERATOR_CONTRACT: LazyLock<Contract> = LazyLock::new(|| Contract::load(OPERATOR_DOCUMENT));
+static CONTRACT: LazyLock<Contract> = LazyLock::new(|| Contract::load(&client_document("/").unwrap()));
+static OPERATOR_CONTRACT: LazyLock<Contract> =
+    LazyLock::new(|| Contract::load(&operator_document().unwrap()));
 
 struct Contract {
     document: Value,
@@ -28,10 +27,8 @@ struct Contract {
 }
 
 impl Contract {
-    fn load(document: &str) -> Self {
-        let mut document: Value = serde_json::from_str(document).unwrap();
-        let own = document["components"]["schemas"].as_object_mut().unwrap();
-        own.append(&mut serde_json::from_str(SHARED_SCHEMAS).unwrap());
+    fn load(document: &[u8]) -> Self {
+        let mut document: Value = serde_json::from_slice(document).unwrap();
         forbid_other_fields(&mut document["components"]["schemas"]);
         let registry = Registry::new().add(URI, document.clone()).unwrap();
         let registry = registry.prepare().unwrap();

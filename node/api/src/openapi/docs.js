@@ -204,7 +204,10 @@ function showDocument() {
   const statuses = Object.entries(responses.Error["x-statuses"]);
   const entries = statuses.flatMap(([status, cause]) => entry(status, "", ...blocks(cause)));
   const problem = element("dl", {}, ...fields(schemas.Problem, false));
-  const body = [element("h3", {}, "Body"), problem];
+  const codes = Object.entries(responses.Error["x-codes"]).flatMap(([code, { status, description }]) =>
+    entry(code, String(status), ...blocks(description)),
+  );
+  const body = [element("h3", {}, "Body"), problem, element("h3", {}, "Codes"), element("dl", {}, ...codes)];
   addSection("Errors", responses.Error.description, [element("dl", {}, ...entries), ...body]);
 }
 

@@ -1,8 +1,12 @@
 //! `GET /openapi.json` describes the API to programs, and `GET /docs` to people.
 //!
-//! `openapi.json` and `operator.json`, for the listener of operators, are written by hand. Each gets the schemas of
-//! `shared_schemas.json`. Tests compare the documents with the tables of routes, and the black-box tests validate each
-//! response against them. The page shows the document of its listener, which `docs.js` requests and formats.
+//! `openapi.json` and `operator.json`, for the listener of operators, are written by hand, and `documents` completes
+//! them. Tests compare the documents with the tables of routes, and the black-box tests validate each response against
+//! them. The page shows the document of its listener, which `docs.js` requests and formats.
+
+mod documents;
+mod ordered_json;
+mod resources;
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -12,17 +16,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_base::error::Error;
 use filegrid_http::exchange::{Exchange, Response, ResponseHead};
+use serde::de::DeserializeOwned;
 
 use crate::{Admin, Api};
 
-const DOCUMENT: &str = include_str!("openapi.json");
-const OPERATOR_DOCUMENT: &str = include_str!("operator.json");
-const SHARED_SCHEMAS: &str = include_str!("shared_schemas.json");
-/// Start of the schemas of a document.
-const SCHEMAS: &str = r#""schemas": {"#;
-/// Fields of the document that depend on the server.
-const VERSION: &str = r#""version": "0.0.0""#;
-const SERVERS: &str = r#""servers": [{"url": "/"}]"#;
+pub use self::documents::{client_document, operator_document};
 
 /// The page has the colours and controls of the web client.
 const STYLE: &str = concat!(
@@ -46,24 +44,18 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// Returns a document for a server with this URL.
-fn document(text: &str, url: &str) -> String {
-    let version = format!(r#""version": "{}""#, env!("CARGO_PKG_VERSION"));
-    let servers = format!(r#""servers": [{{"url": {}}}]"#, serde_json::Value::from(url));
-    let shared = SHARED_SCHEMAS.trim_end().trim_end_matches('}').trim_end();
-    let schemas = format!(r#""schemas": {shared},"#);
-    text.replacen(VERSION, &version, 1)
-        .replacen(SERVERS, &servers, 1)
-        .replacen(SCHEMAS, &schemas, 1)
+/// Parses a file of this folder.
+fn parse<T: DeserializeOwned>(name: &str, text: &str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| format!("cannot parse {name}: {error}"))
 }
 
 /// Returns the response with a document.
-fn document_response(head: ResponseHead, document: String) -> Response {
+fn document_response(head: ResponseHead, document: Vec<u8>) -> Response {
     Response {
         head: head
             .field("Content-Type", "application/json")
             .field("Cache-Control", "no-cache"),
-        body: Cow::Owned(document.into_bytes()),
+        body: Cow::Owned(document),
     }
 }
 
@@ -84,7 +76,7 @@ impl Api {
     pub(super) async fn openapi(&self, exchange: &mut Exchange) -> Result<(), Error> {
         // Clients of HTTP/1.0 may send no Host. The URL is then relative to that of the document.
         let url = self.base_url(exchange).unwrap_or_else(|_| "/".to_owned());
-        let response = document_response(self.head(exchange, 200), document(DOCUMENT, &url));
+        let response = document_response(self.head(exchange, 200), client_document(&url)?);
         exchange.reply(response).await
     }
 
@@ -96,8 +88,7 @@ impl Api {
 
 impl Admin {
     pub(super) async fn openapi(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let document = document(OPERATOR_DOCUMENT, "/");
-        let response = document_response(ResponseHead::new(200), document);
+        let response = document_response(ResponseHead::new(200), operator_document()?);
         exchange.reply(response).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use filegrid_base::error_code::ErrorCode;
 use filegrid_http::problem::reason;
 use serde_json::Value;
 
@@ -15,11 +16,11 @@ use crate::routes::ROUTES;
 type Facts = (Option<BTreeSet<String>>, BTreeSet<String>);
 
 fn parsed() -> Value {
-    serde_json::from_str(&document(DOCUMENT, "https://files.example.com")).unwrap()
+    serde_json::from_slice(&client_document("https://files.example.com").unwrap()).unwrap()
 }
 
 fn parsed_for_operators() -> Value {
-    serde_json::from_str(&document(OPERATOR_DOCUMENT, "/")).unwrap()
+    serde_json::from_slice(&operator_document().unwrap()).unwrap()
 }
 
 /// Follows a reference inside the document.
@@ -143,6 +144,57 @@ fn the_statuses_of_the_document_exist() {
             assert_ne!(reason(status.parse().unwrap()), "", "{status}");
         }
     }
+}
+
+#[test]
+fn the_documents_and_the_manual_list_the_error_codes() {
+    let manual = include_str!("../../../../docs/api/errors.md");
+    let (_, table) = manual
+        .split_once("| code | status | meaning |\n|---|---|---|\n")
+        .unwrap();
+    let listed: Vec<_> = table.lines().take_while(|line| !line.is_empty()).collect();
+    let row = |code: &ErrorCode| format!("| `{}` | {} | {} |", code.name(), code.status(), code.meaning());
+    assert_eq!(listed, ErrorCode::ALL.iter().map(row).collect::<Vec<_>>());
+    for document in [parsed(), parsed_for_operators()] {
+        let codes = &document["components"]["responses"]["Error"]["x-codes"];
+        assert_eq!(codes.as_object().unwrap().len(), ErrorCode::ALL.len());
+        for code in ErrorCode::ALL {
+            assert_eq!(codes[code.name()]["status"], code.status());
+            assert_ne!(reason(code.status()), "");
+        }
+    }
+}
+
+#[test]
+fn each_reference_has_a_target() {
+    fn check(root: &Value, value: &Value) {
+        assert!(resolve(root, value).get("x-derived").is_none());
+        let fields = value.as_object().into_iter().flat_map(|fields| fields.values());
+        for child in fields.chain(value.as_array().into_iter().flatten()) {
+            check(root, child);
+        }
+    }
+    for document in [parsed(), parsed_for_operators()] {
+        check(&document, &document);
+    }
+}
+
+#[test]
+fn the_document_keeps_the_order_of_its_sources() {
+    let text = String::from_utf8(client_document("/").unwrap()).unwrap();
+    let paths = [
+        "/apiaccess/auth",
+        "/api/upload",
+        "/flows",
+        "/flows/{id}",
+        "/flows/{id}/run",
+        "/docs",
+    ];
+    assert!(
+        paths
+            .map(|path| text.find(&format!("\"{path}\":{{")).unwrap())
+            .is_sorted()
+    );
 }
 
 #[test]

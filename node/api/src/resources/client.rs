@@ -37,7 +37,7 @@ pub(super) fn routes<S: ResourceSettings>() -> Vec<Route<Api>> {
 }
 
 /// Returns true if the list of a kind can have a second page. Clients of other lists follow no cursor.
-fn has_pages<S: ResourceSettings>() -> bool {
+pub(super) fn has_pages<S: ResourceSettings>() -> bool {
     S::KIND.max_count() > RESOURCES_PAGE_COUNT
 }
 

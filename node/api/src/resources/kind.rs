@@ -190,6 +190,7 @@ pub(crate) trait ResourceSettings: Serialize + DeserializeOwned + 'static {
 }
 
 /// Relation of the operator to a kind of resource.
+#[derive(Clone, Copy)]
 pub(crate) enum OperatorRole {
     /// The operator has no routes for it.
     None,

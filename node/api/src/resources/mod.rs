@@ -26,6 +26,8 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
+use filegrid_auth::Scope;
+use filegrid_common::registry::ResourceKind;
 use filegrid_files::ShareSettings;
 use filegrid_lifecycle::expectations::ExpectationSettings;
 use filegrid_lifecycle::flows::FlowSettings;
@@ -42,7 +44,7 @@ use crate::router::{Route, RouteRules};
 
 pub(crate) use self::brands::BrandSettings;
 pub(crate) use self::json::{Fields, ResourceRequest, settings_of, write_fields};
-pub(crate) use self::kind::{ResourceSettings, SettingsContext};
+pub(crate) use self::kind::{OperatorRole, ResourceSettings, SettingsContext};
 pub(crate) use self::providers::connection_to;
 
 /// All kinds of resources.
@@ -58,11 +60,22 @@ const KINDS: &[KindRoutes] = &[
     KindRoutes::of::<BrandSettings>(),
 ];
 
-/// Functions that return the routes of a kind, and its section in configurations.
+/// Functions that return the routes of a kind, its section in configurations, and its outline.
 struct KindRoutes {
     client: fn() -> Vec<Route<Api>>,
     operator: fn(RouteRules) -> Vec<Route<Admin>>,
     section: fn() -> Option<Box<dyn Section>>,
+    outline: fn() -> KindOutline,
+}
+
+/// Facts of a kind from which OpenAPI describes its standard operations.
+pub(crate) struct KindOutline {
+    pub(crate) kind: ResourceKind,
+    pub(crate) path: &'static str,
+    pub(crate) scope: Scope,
+    pub(crate) operator: OperatorRole,
+    /// True if the list for API users can have a second page.
+    pub(crate) has_pages: bool,
 }
 
 impl KindRoutes {
@@ -71,6 +84,13 @@ impl KindRoutes {
             client: client::routes::<S>,
             operator: operator::routes::<S>,
             section: section::of::<S>,
+            outline: || KindOutline {
+                kind: S::KIND,
+                path: S::PATH,
+                scope: S::SCOPE,
+                operator: S::OPERATOR,
+                has_pages: client::has_pages::<S>(),
+            },
         }
     }
 }
@@ -83,6 +103,11 @@ pub(crate) fn client_routes() -> Vec<Route<Api>> {
 /// Returns the sections of all kinds that configurations can have.
 pub(crate) fn resource_sections() -> impl Iterator<Item = Box<dyn Section>> {
     KINDS.iter().filter_map(|kind| (kind.section)())
+}
+
+/// Returns the outlines of all kinds.
+pub(crate) fn kind_outlines() -> impl Iterator<Item = KindOutline> {
+    KINDS.iter().map(|kind| (kind.outline)())
 }
 
 /// Returns the routes of all kinds for the operator.
