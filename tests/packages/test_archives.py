@@ -13,6 +13,8 @@ MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 
 class Archives(unittest.TestCase):
     NEEDS = "needs checkout, curl, dpkg-deb, file, netns"
+    if "FILEGRID_DIST_IS_DEBUG" not in os.environ:
+        NEEDS += ", qemu-aarch64-static"
 
     def test_programs_take_a_file_and_return_it(self):
         archives = sorted(DIST.glob("*-linux-*.tar.gz"))

@@ -1,6 +1,7 @@
 """Needs of tests, and whether this machine meets them.
 
-A test names its needs in one text: `needs curl, python:paramiko`, `takes minutes`, or `takes minutes; needs root`.
+A test names its needs in one text: `needs curl, python:paramiko`, `takes minutes`, `takes minutes; needs root`, or
+`slow`, which only keeps it out of plain `cargo test`.
 """
 
 import ctypes
@@ -12,7 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-TARGET = ROOT / "target"
+# In CI a link to the cache. Installed programs remember their paths, which must not depend on the checkout.
+TARGET = (ROOT / "target").resolve()
 
 
 @dataclass(frozen=True)
@@ -25,8 +27,8 @@ class Needs:
     @classmethod
     def parse(cls, text: str) -> "Needs":
         """Reads the text of a test, and raises ValueError if it has another form."""
-        if text == "takes minutes":
-            return cls(is_long=True, names=())
+        if text in ("slow", "takes minutes"):
+            return cls(is_long=text != "slow", names=())
         rest = text.removeprefix("takes minutes; ")
         if not rest.startswith("needs "):
             raise ValueError(f'"{text}" is no list of needs; expected a text such as "needs curl, root"')
@@ -38,7 +40,7 @@ class Needs:
 
 
 def search_path() -> str:
-    """Returns PATH with the directories that `install` fills."""
+    """Returns PATH with the directories that `install.py` fills."""
     later = ["/usr/sbin", "/sbin", TARGET / "debian/usr/bin", TARGET / "debian/usr/sbin", TARGET / "conda/bin"]
     # The Python with the installed packages must hide the one of the system.
     return os.pathsep.join(map(str, [TARGET / "python/bin", os.environ["PATH"], *later]))

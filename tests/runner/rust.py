@@ -1,14 +1,30 @@
-"""Runs the tests of Cargo. A test with needs is marked `#[ignore = "needs ..."]`."""
+"""Runs the tests of Cargo, by nextest if it is installed. A test with needs is marked `#[ignore = "needs ..."]`."""
 
 import re
+import shutil
 import subprocess
+import tempfile
 from collections import Counter
+from dataclasses import dataclass
 from pathlib import Path
+from xml.etree import ElementTree
 
 from needs import Needs
 from tally import Tally
 
 CARGO = ["cargo", "test", "--locked", "--workspace", "--no-fail-fast"]
+NEXTEST = ["cargo", "nextest", "run", "--locked", "--workspace", "--no-fail-fast", "--retries=0"]
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Tests that the options of a run select."""
+
+    workspace: Path
+    # A name repeats if several test programs have it.
+    names: list[str]
+    # Needs of the ignored ones.
+    needs: dict[str, Needs]
 
 
 def query(workspace: Path, *options: str) -> str:
@@ -21,51 +37,61 @@ def query(workspace: Path, *options: str) -> str:
 
 
 def names(workspace: Path, *options: str) -> list[str]:
-    """Lists tests. A name repeats if several test programs have it."""
+    """Lists tests."""
     return re.findall(r"^(\S+): test$", query(workspace, "--list", *options), re.MULTILINE)
 
 
-def obstacles(workspace: Path, tally: Tally) -> dict[str, str]:
-    """Returns the reason for each test that cannot run."""
+def select(workspace: Path, tally: Tally) -> Selection:
+    """Lists the selected tests with their needs."""
     ignored = names(workspace, "--ignored", tally.pattern)
     # Only a run prints the reasons.
     printed = query(workspace, "--exact", *ignored) if ignored else ""
     reasons = re.findall(r"^test (\S+)(?: - should panic)? \.\.\. ignored(?:, (.*))?$", printed, re.MULTILINE)
-    return {name: obstacle for name, reason in reasons if (obstacle := tally.obstacle(Needs.parse(reason)))}
+    needs = {name: Needs.parse(reason) for name, reason in reasons}
+    return Selection(workspace, ignored if tally.is_ignored_only else names(workspace, tally.pattern), needs)
 
 
-def run(workspace: Path, tally: Tally) -> None:
+def run(selection: Selection, tally: Tally) -> None:
     """Runs the selected tests that can run, and counts all selected ones."""
-    left_out = obstacles(workspace, tally)
-    selected = []
-    for name in names(workspace, tally.pattern):
+    left_out = {name: obstacle for name, needs in selection.needs.items() if (obstacle := tally.obstacle(needs))}
+    expected = []
+    for name in selection.names:
         if name in left_out:
             tally.leave_out(name, left_out[name])
         else:
-            selected.append(name)
-    if not selected:
+            expected.append(name)
+    if not expected:
         return
     # Cargo repeats the command line after a failure, so it has the shorter list.
-    choice = selected if tally.pattern else [f"--skip={name}" for name in left_out]
-    execute(workspace, tally, selected, "--tests", "--", "--include-ignored", "--exact", *choice)
-    if not tally.pattern:
-        execute(workspace, tally, [], "--doc")
+    choice = expected if tally.pattern else [word for name in left_out for word in ("--skip", name)]
+    options = ["--ignored" if tally.is_ignored_only else "--include-ignored", "--exact", *choice]
+    execute = run_nextest if shutil.which("cargo-nextest") else run_cargo
+    passed, status = execute(selection.workspace, options)
+    # A test without a result, such as one of a program that has crashed, counts as failed.
+    failed = sorted((Counter(expected) - Counter(passed)).elements())
+    tally.passed += len(passed)
+    tally.fail(failed or ([f"the runner, with status {status}"] if status else []))
 
 
-def execute(workspace: Path, tally: Tally, expected: list[str], *options: str) -> None:
-    """Runs Cargo and counts its results. A test of a program that has crashed counts as failed."""
-    passed = failed = 0
-    unconfirmed = Counter(expected)
-    command = [*CARGO, *options]
+def run_nextest(workspace: Path, options: list[str]) -> tuple[list[str], int]:
+    """Returns the tests that passed, and the exit status. .config/nextest.toml has the timeouts and the order."""
+    with tempfile.TemporaryDirectory() as directory:
+        report, settings = Path(directory, "report.xml"), Path(directory, "settings.toml")
+        settings.write_text(f'[profile.default.junit]\npath = "{report}"\n')
+        command = [*NEXTEST, f"--tool-config-file=runner:{settings}", "--", *options]
+        status = subprocess.run(command, cwd=workspace, check=False).returncode
+        cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
+        faults = {"failure", "error", "skipped", "flakyFailure", "flakyError"}
+        return [case.attrib["name"] for case in cases if not faults & {part.tag for part in case}], status
+
+
+def run_cargo(workspace: Path, options: list[str]) -> tuple[list[str], int]:
+    """Returns the tests that passed, and the exit status."""
+    command, lines = [*CARGO, "--tests", "--", "--show-output", *options], []
     with subprocess.Popen(command, cwd=workspace, stdout=subprocess.PIPE, text=True, errors="replace") as cargo:
         for line in cargo.stdout or ():
             print(line, end="", flush=True)
-            # The output of clients can split the line of a test, so these lines only supply the names.
-            if result := re.search(r"test (\S+)(?: - should panic)? \.\.\. ok", line):
-                unconfirmed[result[1]] -= 1
-            elif counts := re.search(r"test result: \w+\. (\d+) passed; (\d+) failed", line):
-                passed += int(counts[1])
-                failed += int(counts[2])
-    tally.passed += passed
-    if failures := max(failed, len(expected) - passed, int(cargo.returncode != 0)):
-        tally.fail(sorted(unconfirmed.elements()) or [f"cargo test {options[0]}"], failures)
+            lines.append(line)
+    # The output of clients can split the line of a test, but not this list at the end of each program.
+    lists = re.findall(r"^successes:\n((?:    \S+\n)+)", "".join(lines), re.MULTILINE)
+    return "".join(lists).split(), cargo.returncode

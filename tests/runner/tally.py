@@ -14,6 +14,8 @@ class Tally:
     # Text that the name of a selected test contains.
     pattern: str = ""
     is_long: bool = False
+    # Leaves out the tests that plain `cargo test` runs.
+    is_ignored_only: bool = False
     # In CI, a missing need fails a test instead of skipping it.
     is_strict: bool = False
     passed: int = 0
@@ -22,9 +24,13 @@ class Tally:
     # Lines on failed and skipped tests.
     lines: list[str] = field(default_factory=list)
 
+    def is_wanted(self, needs: Needs) -> bool:
+        """Returns false for a test that is left to a longer run."""
+        return self.is_long or not needs.is_long
+
     def obstacle(self, needs: Needs) -> str | None:
         """Returns the reason why a test cannot run, or None if it can."""
-        if needs.is_long and not self.is_long:
+        if not self.is_wanted(needs):
             return LEFT_FOR_LONG
         missing = needs.missing()
         return f"needs {', '.join(missing)}" if missing else None
@@ -32,14 +38,14 @@ class Tally:
     def leave_out(self, name: str, obstacle: str) -> None:
         """Counts a test that does not run."""
         if self.is_strict and obstacle != LEFT_FOR_LONG:
-            self.fail([f"{name}: {obstacle}"], 1)
+            self.fail([f"{name}: {obstacle}"])
         else:
             self.skipped += 1
             self.lines.append(f"skipped {name}: {obstacle}")
 
-    def fail(self, names: list[str], count: int) -> None:
+    def fail(self, names: list[str]) -> None:
         """Counts failed tests."""
-        self.failed += count
+        self.failed += len(names)
         self.lines += [f"FAILED {name}" for name in names]
 
     def is_success(self) -> bool:
