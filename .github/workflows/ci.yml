@@ -31,6 +31,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Keep compiled libraries and installed programs
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/filegrid
+            /usr/local/cargo/registry
+          key: ci-${{ github.event_name == 'schedule' && 'nightly' || 'push' }}-${{ hashFiles('Cargo.*', 'tests/runner/*') }}
       - name: Prepare git and Rust
         run: |
           git config --global --add safe.directory '*'
