@@ -2,10 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
+use filegrid_harness::long_line::LongLine;
 use filegrid_harness::process::{assert_success, run, spawn, ssh_with_password};
 use filegrid_harness::signal::SuspendedProcess;
+use filegrid_harness::ssh_channels::{SshChannels, run_clients, sftp_request};
 use filegrid_harness::{Server, directory, poll, random_bytes};
+use filegrid_sftp::field_reader::put_string;
 use serde_json::json;
 
 use crate::cluster::relay::{Pair, relay_header};
@@ -230,4 +234,47 @@ fn curl_ends_when_the_home_node_crashes_during_an_upload() {
     drop(input);
     poll(|| curl.try_wait().unwrap().is_some());
     assert_eq!(pair.home.get("/up").status, 404);
+}
+
+#[test]
+#[ignore = "slow"]
+fn relayed_channels_survive_rekeying() {
+    let (pair, _) = pair_with("RW", &[("test_ssh_rekey_bytes", "8000000")]);
+    let line = LongLine::start(pair.other.port_of("sftp"), Duration::from_millis(100));
+    let (large, small) = (random_bytes(60 << 20, 1), random_bytes(10 << 20, 2));
+    run_clients(async {
+        let client = SshChannels::connect(line.port, russh::client::Config::default()).await;
+        tokio::join!(
+            client.put_by_sftp("/large", &large),
+            client.put_by_scp("/small", &small)
+        );
+        let after_uploads = client.rekey_count();
+        let (sftp, scp) = tokio::join!(
+            client.get_by_sftp("/small", small.len()),
+            client.get_by_scp("/small")
+        );
+        assert!(sftp == small && scp == small);
+        assert!((1..client.rekey_count()).contains(&after_uploads));
+    });
+    assert!(pair.home.get("/large").body == large);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_home_node_does_not_pile_up_requests_of_a_client_that_reads_no_replies() {
+    let (pair, _) = pair("RW");
+    run_clients(async {
+        let client = SshChannels::connect_without_window(pair.other.port_of("sftp")).await;
+        let channel = client.start_sftp().await;
+        // Each reply repeats the path, and so is as long as its request.
+        let path = format!("/{}", "a".repeat(250)).repeat(15);
+        let requests = sftp_request(16, 1, |out| put_string(out, path.as_bytes())).repeat(250);
+        for _ in 0..200 {
+            let sent = tokio::time::timeout(Duration::from_secs(3), channel.data_bytes(requests.clone()));
+            if !matches!(sent.await, Ok(Ok(()))) {
+                return;
+            }
+        }
+        panic!("the nodes must stop taking requests");
+    });
 }

@@ -8,6 +8,8 @@ mod logins;
 mod open_files;
 mod openssh;
 mod partials;
+mod rekeying;
 mod requests;
 mod scp;
 mod stdio;
+mod windows;

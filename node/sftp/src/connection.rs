@@ -16,18 +16,20 @@ use filegrid_common::registry::Account;
 use filegrid_files::limits::LOGIN_FAILURES_MAX_COUNT;
 use russh::keys::{Algorithm, Certificate, HashAlg, PublicKey};
 use russh::server::{
-    Auth, ChannelOpenHandle, Handle, Handler, Msg, PublicKeyOffer, Response, Session, VerifiedPublicKey,
+    Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Response, Session, VerifiedPublicKey,
 };
-use russh::{Channel, ChannelId, ChannelOpenFailure, Disconnect, MethodSet, Pty};
+use russh::{Channel, ChannelId, ChannelOpenFailure, ChannelWriteHalf, Disconnect, MethodSet, Pty};
+use tokio::sync::watch;
 
 use super::certificate::{admits, is_accepted};
-use super::flow_control::{Flow, Replies};
+use super::channel_output::{ChannelOutput, STANDARD_ERROR};
+use super::flow_control::Flow;
 use super::open_connections::OpenConnection;
 use super::scp::command::Scp;
 use super::server::Shared;
 use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
-use crate::limits::SFTP_CHANNELS_MAX_COUNT;
+use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_UPLOADING_MIN_BYTES};
 
 /// Text for clients that request a shell or an unsupported command.
 const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
@@ -45,7 +47,10 @@ pub(super) struct Connection {
     refused_key: Option<(String, String)>,
     flow: Arc<Flow>,
     live: Arc<OpenConnection>,
-    channels: HashMap<ChannelId, Option<Serving>>,
+    /// Open channels without a session.
+    unused: HashMap<ChannelId, ChannelWriteHalf<Msg>>,
+    /// Open channels with a session.
+    channels: HashMap<ChannelId, Serving>,
     /// Number of sessions that are not over.
     running: Arc<AtomicUsize>,
     failures: u32,
@@ -54,6 +59,10 @@ pub(super) struct Connection {
 /// Session on a channel.
 struct Serving {
     intake: SessionInput,
+    /// Bytes that the client has sent.
+    received: u64,
+    /// Set when the client closes the channel.
+    is_closed: watch::Sender<bool>,
     /// Set when all replies are sent and the channel is closed.
     over: Arc<AtomicBool>,
     /// Held until the client ends an SFTP session. `None` for SCP, which the server ends.
@@ -83,6 +92,7 @@ impl Connection {
             refused_key: None,
             flow,
             live,
+            unused: HashMap::new(),
             channels: HashMap::new(),
             running: Arc::default(),
             failures: 0,
@@ -176,25 +186,33 @@ impl Connection {
         let Some((intake, replies)) = begun else {
             return false;
         };
+        let Some((mut output, is_closed)) = self.unused.remove(&channel).map(ChannelOutput::new) else {
+            return false;
+        };
         let running = Arc::clone(&self.running);
         running.fetch_add(1, Ordering::AcqRel);
         let over = Arc::new(AtomicBool::new(false));
         let serving = Serving {
             intake,
+            received: 0,
+            is_closed,
             over: Arc::clone(&over),
             sftp_wanted,
         };
-        self.channels.insert(channel, Some(serving));
+        self.channels.insert(channel, serving);
         let (handle, flow) = (session.handle(), Arc::clone(&self.flow));
         tokio::spawn(async move {
-            let refusal = send(&handle, channel, replies, &flow).await;
+            let refusal = output.send_replies(replies, &flow).await;
             let is_last = running.fetch_sub(1, Ordering::AcqRel) == 1;
-            if let Some(refusal) = refusal {
-                refuse(&handle, channel, refusal, is_last).await;
-            } else if is_last && is_wanted.strong_count() > 0 {
-                // libssh2 does not notice a closed channel, and would wait for replies. The client may be gone.
-                let reason = SESSION_ENDED.to_owned();
-                let _ = (handle.disconnect(Disconnect::ByApplication, reason, String::new())).await;
+            // libssh2 does not notice a closed channel, and would wait for replies.
+            let is_awaited = is_last && is_wanted.strong_count() > 0;
+            match refusal.or_else(|| is_awaited.then(|| SESSION_ENDED.to_owned())) {
+                // Clients show this text, and often not that of a channel. The client may be gone.
+                Some(reason) if is_last => {
+                    let _ = handle.disconnect(code_of(&reason), reason, String::new()).await;
+                }
+                Some(reason) => output.refuse(&reason).await,
+                None => {}
             }
             over.store(true, Ordering::Release);
         });
@@ -202,66 +220,31 @@ impl Connection {
     }
 
     /// Sends the supported protocols to the client and closes the channel.
-    fn turn_away(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), ConnectionError> {
+    async fn turn_away(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), ConnectionError> {
         session.channel_success(channel)?;
-        session.extended_data(channel, 1, NO_SHELL.as_bytes())?;
+        // Bytes beyond the window would stop all channels.
+        if let Some(writer) = self.unused.remove(&channel)
+            && writer.writable_packet_size().await >= NO_SHELL.len()
+        {
+            session.extended_data(channel, STANDARD_ERROR, NO_SHELL.as_bytes())?;
+        }
         session.exit_status_request(channel, 1)?;
         session.eof(channel)?;
         session.close(channel)?;
-        self.channels.remove(&channel);
         Ok(())
     }
 
     fn is_unused(&self, channel: ChannelId) -> bool {
-        matches!(self.channels.get(&channel), Some(None))
+        self.unused.contains_key(&channel)
     }
 }
 
-/// Sends replies while the client has a window, and joins small ones.
-///
-/// Returns the reason if the session was refused.
-async fn send(handle: &Handle, channel: ChannelId, mut replies: Replies, flow: &Flow) -> Option<String> {
-    while let Some(reply) = replies.next().await {
-        let bytes = reply.len();
-        // Waits while the client has no window.
-        if handle.data(channel, reply).await.is_err() {
-            return None;
-        }
-        replies.taken(bytes);
-        flow.touch();
+/// Returns the code of a message that ends the connection for this reason.
+fn code_of(reason: &str) -> Disconnect {
+    match reason {
+        TOO_MANY_SESSIONS => Disconnect::TooManyConnections,
+        _ => Disconnect::ByApplication,
     }
-    if flow.is_cut() {
-        return None;
-    }
-    let refusal = replies.refusal().map(str::to_owned);
-    if refusal.is_none() {
-        close(handle, channel, replies.exit_status()).await;
-    }
-    refusal
-}
-
-/// Refuses a session. `is_only` is true if the connection has no other one.
-async fn refuse(handle: &Handle, channel: ChannelId, reason: String, is_only: bool) {
-    if is_only {
-        // Clients show this text, and often not that of a channel.
-        let code = match reason.as_str() {
-            TOO_MANY_SESSIONS => Disconnect::TooManyConnections,
-            _ => Disconnect::ByApplication,
-        };
-        let sent = handle.disconnect(code, reason, String::new());
-        // The client may be gone.
-        let _ = sent.await;
-        return;
-    }
-    let _ = handle.extended_data(channel, 1, format!("{reason}\r\n")).await;
-    close(handle, channel, 1).await;
-}
-
-/// Closes a channel. The client may be gone.
-async fn close(handle: &Handle, channel: ChannelId, exit_status: u32) {
-    let _ = handle.exit_status_request(channel, exit_status).await;
-    let _ = handle.eof(channel).await;
-    let _ = handle.close(channel).await;
 }
 
 fn fingerprint_of(key: &PublicKey) -> String {
@@ -371,25 +354,29 @@ impl Handler for Connection {
         reply: ChannelOpenHandle,
         _: &mut Session,
     ) -> Result<(), ConnectionError> {
-        let is_over = |serving: &Serving| serving.over.load(Ordering::Acquire);
         self.channels
-            .retain(|_, serving| !serving.as_ref().is_some_and(is_over));
-        if self.channels.len() >= SFTP_CHANNELS_MAX_COUNT {
+            .retain(|_, serving| !serving.over.load(Ordering::Acquire));
+        if self.unused.len() + self.channels.len() >= SFTP_CHANNELS_MAX_COUNT {
             reply.reject(ChannelOpenFailure::ResourceShortage).await;
             return Ok(());
         }
-        self.channels.insert(channel.id(), None);
+        // russh would wait for somebody to read the other half.
+        let (_, writer) = channel.split();
+        self.unused.insert(writer.id(), writer);
         reply.accept().await;
         Ok(())
     }
 
     async fn channel_close(&mut self, channel: ChannelId, _: &mut Session) -> Result<(), ConnectionError> {
-        self.channels.remove(&channel);
+        self.unused.remove(&channel);
+        if let Some(serving) = self.channels.remove(&channel) {
+            serving.is_closed.send_replace(true);
+        }
         Ok(())
     }
 
     async fn channel_eof(&mut self, channel: ChannelId, _: &mut Session) -> Result<(), ConnectionError> {
-        if let Some(Some(serving)) = self.channels.get_mut(&channel) {
+        if let Some(serving) = self.channels.get_mut(&channel) {
             serving.sftp_wanted = None;
             serving.intake.end();
         }
@@ -402,17 +389,33 @@ impl Handler for Connection {
         data: &[u8],
         _: &mut Session,
     ) -> Result<(), ConnectionError> {
-        if let Some(Some(serving)) = self.channels.get_mut(&channel) {
+        if let Some(serving) = self.channels.get_mut(&channel) {
+            serving.received += data.len() as u64;
             serving.intake.take(data);
         }
+        self.flow.note_answered();
         if !self.flow.admit_queue() {
             return Err(ConnectionError::Flooded);
         }
         Ok(())
     }
 
-    fn adjust_window(&mut self, _: ChannelId, _: u32) -> u32 {
-        self.flow.window()
+    async fn window_adjusted(
+        &mut self,
+        _: ChannelId,
+        _: u32,
+        _: &mut Session,
+    ) -> Result<(), ConnectionError> {
+        self.flow.note_answered();
+        Ok(())
+    }
+
+    /// russh calls this after it has extended a window, and uses the result for the next one, of any channel.
+    fn adjust_window(&mut self, channel: ChannelId, current: u32) -> u32 {
+        let is_uploading = |serving: &&Serving| serving.received >= SFTP_UPLOADING_MIN_BYTES;
+        let uploading_count = self.channels.values().filter(is_uploading).count();
+        let window = |serving: &Serving| self.flow.window(serving.intake.backlog(), uploading_count);
+        self.channels.get(&channel).map_or(current, window)
     }
 
     async fn subsystem_request(
@@ -435,7 +438,7 @@ impl Handler for Connection {
         session: &mut Session,
     ) -> Result<(), ConnectionError> {
         if self.is_unused(channel) {
-            return self.turn_away(channel, session);
+            return self.turn_away(channel, session).await;
         }
         Ok(session.channel_failure(channel)?)
     }
@@ -448,7 +451,7 @@ impl Handler for Connection {
     ) -> Result<(), ConnectionError> {
         if self.is_unused(channel) {
             let Some(scp) = Scp::parse(line) else {
-                return self.turn_away(channel, session);
+                return self.turn_away(channel, session).await;
             };
             if self.begin(channel, session, SessionProtocol::Scp(scp)) {
                 return Ok(session.channel_success(channel)?);

@@ -1,9 +1,9 @@
 //! Flow control: limits queued requests and unsent replies of a connection.
 //!
-//! A connection is read while less than [`SFTP_REQUESTS_MAX_BYTES`] of its requests are queued. Beyond that,
-//! reading stops unless a session waits for the client to read replies: the client's window adjustment may
-//! lie behind further requests. Reading then continues, but the client gets nearly no window for more. A
-//! client that sends without a window is disconnected.
+//! A connection is read while less than [`SFTP_REQUESTS_MAX_BYTES`] of its requests are queued. The requests of a
+//! session that waits for the client to read replies do not count: the client's window adjustment may lie behind
+//! further requests. Such a session gets nearly no window for more, and a client that sends too many is
+//! disconnected.
 //!
 //! A distant client needs a window that is larger than the queue. The window costs no memory while reading
 //! can stop, because TCP holds the rest back. Requests that the node has to read beyond
@@ -25,15 +25,20 @@ use parking_lot::Mutex;
 
 use crate::limits::{
     SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES, SFTP_REQUESTS_FREE_BYTES,
-    SFTP_REQUESTS_MAX_BYTES, SFTP_REQUESTS_MEAN_MIN_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WIDE_WINDOW_BYTES,
-    SFTP_WINDOW_BYTES,
+    SFTP_REQUESTS_MAX_BYTES, SFTP_STREAM_STALLED_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WIDE_WINDOW_BYTES,
+    SFTP_WIDE_WINDOW_ROOM_BYTES, SFTP_WIDE_WINDOWS_MAX_BYTES, SFTP_WINDOW_BYTES, SSH_UNANSWERED_MAX_COUNT,
 };
+
+/// Buffers that russh fills for each message: one for its length, and one for the rest.
+const READS_PER_MESSAGE: usize = 2;
 
 /// Replaces a reservation of memory and returns its size, as [`BufferMemory::fit`] does.
 type Reserve = Box<dyn FnMut(usize) -> usize + Send>;
 
 /// State of a connection that its threads share.
 pub(super) struct Flow {
+    /// False for a plain stream, which has one session and no windows.
+    is_ssh: bool,
     /// Start of the connection.
     since: Instant,
     /// Time of the last request or reply, in milliseconds since the start.
@@ -42,12 +47,12 @@ pub(super) struct Flow {
     heard: AtomicUsize,
     /// Bytes of queued and running requests.
     queued: AtomicUsize,
-    /// Number of these requests.
-    requests: AtomicUsize,
-    /// Budget for the queue; `None` until a session runs on this node.
+    /// Reads since the last write, except those of data and window adjustments.
+    unanswered_reads: AtomicUsize,
+    /// Budget for the queue; `None` before the first session.
     budget: Mutex<Option<Reserve>>,
-    /// Number of sessions that wait for the client to read replies.
-    blocked: AtomicUsize,
+    /// Sessions that wait for the client to read replies.
+    blocked: Mutex<Vec<Arc<Backlog>>>,
     cut: AtomicBool,
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -55,25 +60,34 @@ pub(super) struct Flow {
     listed: OnceLock<Arc<OpenSession>>,
 }
 
-impl Default for Flow {
-    fn default() -> Self {
+impl Flow {
+    /// Creates the state of an SSH connection.
+    pub(super) fn of_ssh() -> Self {
+        Self::new(true)
+    }
+
+    /// Creates the state of a plain stream.
+    pub(super) fn of_stream() -> Self {
+        Self::new(false)
+    }
+
+    fn new(is_ssh: bool) -> Self {
         Self {
+            is_ssh,
             since: clock::monotonic(),
             active_ms: AtomicU64::default(),
             heard: AtomicUsize::default(),
             queued: AtomicUsize::default(),
-            requests: AtomicUsize::default(),
+            unanswered_reads: AtomicUsize::default(),
             budget: Mutex::default(),
-            blocked: AtomicUsize::default(),
+            blocked: Mutex::default(),
             cut: AtomicBool::default(),
             reader: AtomicWaker::default(),
             writer: AtomicWaker::default(),
             listed: OnceLock::new(),
         }
     }
-}
 
-impl Flow {
     /// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
     pub(super) async fn idle(&self, timeout: Duration) {
         loop {
@@ -115,22 +129,26 @@ impl Flow {
         self.heard.load(Ordering::Relaxed)
     }
 
-    /// Counts the bytes of a new request.
-    pub(super) fn queue(&self, bytes: usize) {
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        self.queued.fetch_add(bytes, Ordering::AcqRel);
+    /// Counts a read that has filled its buffer. Returns false if too many messages wait for a reply.
+    ///
+    /// russh does not tell its handler about a key exchange, nor about all messages. So they are counted here.
+    pub(super) fn admit_read(&self) -> bool {
+        !self.is_ssh
+            || self.unanswered_reads.fetch_add(1, Ordering::Relaxed)
+                < SSH_UNANSWERED_MAX_COUNT * READS_PER_MESSAGE
     }
 
-    /// Counts the bytes of a finished request, and resumes reading if there is room again.
-    pub(super) fn release(&self, bytes: usize) {
-        let before = self.queued.fetch_sub(bytes, Ordering::AcqRel);
-        self.requests.fetch_sub(1, Ordering::Relaxed);
-        if before > SFTP_REQUESTS_FREE_BYTES {
-            self.reserve_queue();
-        }
-        if before >= SFTP_REQUESTS_MAX_BYTES {
-            self.reader.wake();
-        }
+    /// Records that the last message needs no reply from russh.
+    pub(super) fn note_answered(&self) {
+        // Only the task of the connection changes this number.
+        let reads = self.unanswered_reads.load(Ordering::Relaxed);
+        self.unanswered_reads
+            .store(reads.saturating_sub(READS_PER_MESSAGE), Ordering::Relaxed);
+    }
+
+    /// Records a write, which contains all replies that russh may send.
+    pub(super) fn note_write(&self) {
+        self.unanswered_reads.store(0, Ordering::Relaxed);
     }
 
     /// Sets the budget for the queue, unless an earlier session has done so.
@@ -141,10 +159,7 @@ impl Flow {
     /// Returns true if the node may keep all queued requests, and reserves memory for them.
     pub(super) fn admit_queue(&self) -> bool {
         let queued = self.queued();
-        queued <= SFTP_REQUESTS_FREE_BYTES
-            || (queued <= SFTP_REQUESTS_CUT_OFF_BYTES
-                && self.requests.load(Ordering::Relaxed) <= queued / SFTP_REQUESTS_MEAN_MIN_BYTES
-                && self.reserve_queue())
+        queued <= SFTP_REQUESTS_FREE_BYTES || (queued <= SFTP_REQUESTS_CUT_OFF_BYTES && self.reserve_queue())
     }
 
     /// Fits the reservation to the queue. Returns false if the budget has no room.
@@ -155,14 +170,14 @@ impl Flow {
         budget.as_mut().map_or(0, |reserve| reserve(excess)) >= excess
     }
 
-    /// Returns true if the budget has room for a wide window. The queue must be within the free bytes.
+    /// Returns true if the queue needs no budget, and the budget has room for a wide window.
     fn has_room_for_wide_window(&self) -> bool {
-        let wanted = SFTP_REQUESTS_CUT_OFF_BYTES - SFTP_REQUESTS_FREE_BYTES;
-        self.budget.lock().as_mut().is_some_and(|reserve| {
-            let has_room = reserve(wanted) == wanted;
-            reserve(0);
-            has_room
-        })
+        self.queued() <= SFTP_REQUESTS_FREE_BYTES
+            && self.budget.lock().as_mut().is_some_and(|reserve| {
+                let has_room = reserve(SFTP_WIDE_WINDOW_ROOM_BYTES) == SFTP_WIDE_WINDOW_ROOM_BYTES;
+                reserve(0);
+                has_room
+            })
     }
 
     /// Returns the bytes of queued and running requests.
@@ -170,14 +185,27 @@ impl Flow {
         self.queued.load(Ordering::Acquire)
     }
 
-    /// Returns the window to grant to the client.
-    pub(super) fn window(&self) -> u32 {
-        if self.queued() >= SFTP_REQUESTS_MAX_BYTES {
+    /// Returns the window to grant for a session, if `uploading_count` channels share the wide windows.
+    pub(super) fn window(&self, session: &Backlog, uploading_count: usize) -> u32 {
+        let is_session = |blocked: &Arc<Backlog>| std::ptr::eq(Arc::as_ptr(blocked), session);
+        let is_blocked = self.blocked.lock().iter().any(is_session);
+        if session.bytes() >= SFTP_REQUESTS_MAX_BYTES {
             SFTP_TIGHT_WINDOW_BYTES
-        } else if self.blocked.load(Ordering::Acquire) == 0 && self.has_room_for_wide_window() {
-            SFTP_WIDE_WINDOW_BYTES
+        } else if !is_blocked && self.has_room_for_wide_window() {
+            let parts = u32::try_from(uploading_count.max(1)).unwrap_or(u32::MAX);
+            SFTP_WIDE_WINDOW_BYTES.min(SFTP_WIDE_WINDOWS_MAX_BYTES / parts)
         } else {
             SFTP_WINDOW_BYTES
+        }
+    }
+
+    /// Returns the bytes of requests behind unread replies that do not stop reading.
+    fn stalled(&self) -> usize {
+        let bytes: usize = self.blocked.lock().iter().map(|session| session.bytes()).sum();
+        if self.is_ssh {
+            bytes
+        } else {
+            bytes.min(SFTP_STREAM_STALLED_MAX_BYTES)
         }
     }
 
@@ -213,7 +241,8 @@ impl Flow {
     /// Returns `Ready` if the connection may be read, and otherwise wakes the task when it may.
     pub(super) fn poll_open(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.reader.register(cx.waker());
-        let full = self.queued() >= SFTP_REQUESTS_MAX_BYTES && self.blocked.load(Ordering::Acquire) == 0;
+        let excess = self.queued().checked_sub(SFTP_REQUESTS_MAX_BYTES);
+        let full = excess.is_some_and(|excess| excess >= self.stalled());
         if full && !self.is_cut() {
             Poll::Pending
         } else {
@@ -227,11 +256,41 @@ impl Flow {
     }
 }
 
+/// Queued and running requests of a session, which also count for its connection.
+pub(super) struct Backlog {
+    bytes: AtomicUsize,
+    flow: Arc<Flow>,
+}
+
+impl Backlog {
+    fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Acquire)
+    }
+
+    /// Counts the bytes of a new request.
+    pub(super) fn add(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.flow.queued.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    /// Counts the bytes of finished requests, and resumes reading if there is room again.
+    pub(super) fn release(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, Ordering::AcqRel);
+        let before = self.flow.queued.fetch_sub(bytes, Ordering::AcqRel);
+        if before > SFTP_REQUESTS_FREE_BYTES {
+            self.flow.reserve_queue();
+        }
+        if before >= SFTP_REQUESTS_MAX_BYTES {
+            self.flow.reader.wake();
+        }
+    }
+}
+
 /// Sending end for the replies of a session.
 pub(super) struct Outlet {
     replies: mpsc::UnboundedSender<Vec<u8>>,
     unsent: Arc<Unsent>,
-    flow: Arc<Flow>,
+    backlog: Arc<Backlog>,
 }
 
 /// State of the unsent replies.
@@ -261,12 +320,20 @@ pub(super) fn outlet(flow: Arc<Flow>) -> (Outlet, Replies) {
     let outlet = Outlet {
         replies: sender,
         unsent: Arc::clone(&unsent),
-        flow,
+        backlog: Arc::new(Backlog {
+            bytes: AtomicUsize::default(),
+            flow,
+        }),
     };
     (outlet, Replies { replies, unsent })
 }
 
 impl Outlet {
+    /// Returns the queued and running requests of the session.
+    pub(super) fn backlog(&self) -> &Arc<Backlog> {
+        &self.backlog
+    }
+
     /// Queues a reply. The caller must have waited for [`Outlet::room`] before the request.
     pub(super) fn send(&self, reply: Vec<u8>) {
         self.unsent.bytes.fetch_add(reply.len(), Ordering::AcqRel);
@@ -314,7 +381,7 @@ impl Outlet {
         if self.unsent.has_room(max_bytes) {
             return;
         }
-        let blocked = Blocked::new(&self.flow);
+        let blocked = Blocked::new(&self.backlog);
         std::future::poll_fn(|cx| {
             self.unsent.waker.register(cx.waker());
             if self.unsent.has_room(max_bytes) {
@@ -335,19 +402,20 @@ impl Unsent {
 }
 
 /// Counts a session as waiting for its client until dropped.
-struct Blocked<'a>(&'a Flow);
+struct Blocked<'a>(&'a Arc<Backlog>);
 
 impl<'a> Blocked<'a> {
-    fn new(flow: &'a Flow) -> Self {
-        flow.blocked.fetch_add(1, Ordering::AcqRel);
-        flow.reader.wake();
-        Self(flow)
+    fn new(session: &'a Arc<Backlog>) -> Self {
+        session.flow.blocked.lock().push(Arc::clone(session));
+        session.flow.reader.wake();
+        Self(session)
     }
 }
 
 impl Drop for Blocked<'_> {
     fn drop(&mut self) {
-        self.0.blocked.fetch_sub(1, Ordering::AcqRel);
+        let mut blocked = self.0.flow.blocked.lock();
+        blocked.retain(|session| !Arc::ptr_eq(session, self.0));
     }
 }
 
@@ -402,7 +470,7 @@ mod tests {
     #[test]
     fn only_a_finished_session_has_succeeded() {
         for (is_finished, status) in [(true, 0), (false, 1)] {
-            let (outlet, replies) = outlet(Arc::default());
+            let (outlet, replies) = outlet(Arc::new(Flow::of_ssh()));
             if is_finished {
                 outlet.finish();
             }
@@ -411,14 +479,19 @@ mod tests {
         }
     }
 
+    fn session_of(flow: &Arc<Flow>) -> Arc<Backlog> {
+        outlet(Arc::clone(flow)).0.backlog
+    }
+
     #[test]
     fn a_full_queue_stops_reading_unless_the_client_has_replies_to_take() {
-        let flow = Arc::new(Flow::default());
-        assert_eq!(flow.window(), SFTP_WINDOW_BYTES);
-        flow.queue(SFTP_REQUESTS_MAX_BYTES);
-        assert!(!is_open(&flow));
-        assert_eq!(flow.window(), SFTP_TIGHT_WINDOW_BYTES);
+        let flow = Arc::new(Flow::of_ssh());
         let (outlet, replies) = outlet(Arc::clone(&flow));
+        let session = outlet.backlog();
+        assert_eq!(flow.window(session, 1), SFTP_WINDOW_BYTES);
+        session.add(SFTP_REQUESTS_MAX_BYTES);
+        assert!(!is_open(&flow));
+        assert_eq!(flow.window(session, 1), SFTP_TIGHT_WINDOW_BYTES);
         outlet.send(vec![0; SFTP_REPLIES_MAX_BYTES]);
         let mut room = Box::pin(outlet.room());
         let mut cx = Context::from_waker(Waker::noop());
@@ -430,16 +503,41 @@ mod tests {
         replies.taken(1);
         assert!(room.as_mut().poll(&mut cx).is_ready());
         assert!(!is_open(&flow));
-        flow.release(1);
+        session.release(1);
         assert!(is_open(&flow));
-        flow.queue(1);
+        session.add(1);
         flow.cut();
         assert!(is_open(&flow), "an aborted connection was not read to its end");
     }
 
+    #[test]
+    fn a_blocked_session_changes_nothing_for_the_others() {
+        let (flow, _) = with_budget(usize::MAX);
+        let (paused, upload) = (session_of(&flow), session_of(&flow));
+        let _blocked = Blocked::new(&paused);
+        paused.add(SFTP_REQUESTS_MAX_BYTES);
+        assert_eq!(flow.window(&upload, 1), SFTP_WIDE_WINDOW_BYTES);
+        upload.add(SFTP_REQUESTS_MAX_BYTES - 1);
+        assert!(is_open(&flow));
+        upload.add(1);
+        assert!(!is_open(&flow));
+    }
+
+    #[test]
+    fn reading_a_plain_stream_stops_before_the_cut_off() {
+        let flow = Arc::new(Flow::of_stream());
+        let session = session_of(&flow);
+        let _blocked = Blocked::new(&session);
+        session.add(SFTP_STREAM_STALLED_MAX_BYTES);
+        assert!(is_open(&flow));
+        session.add(SFTP_REQUESTS_MAX_BYTES);
+        assert!(!is_open(&flow));
+        assert!(flow.queued() + SFTP_REQUESTS_MAX_BYTES < SFTP_REQUESTS_CUT_OFF_BYTES);
+    }
+
     /// Returns a flow with a budget of `max_bytes`, and the bytes that it has reserved.
-    fn with_budget(max_bytes: usize) -> (Flow, Arc<AtomicUsize>) {
-        let (flow, reserved) = (Flow::default(), Arc::new(AtomicUsize::new(0)));
+    fn with_budget(max_bytes: usize) -> (Arc<Flow>, Arc<AtomicUsize>) {
+        let (flow, reserved) = (Arc::new(Flow::of_ssh()), Arc::new(AtomicUsize::new(0)));
         let shared = Arc::clone(&reserved);
         flow.set_budget(move |wanted| {
             let granted = if wanted <= max_bytes { wanted } else { 0 };
@@ -452,39 +550,39 @@ mod tests {
     #[test]
     fn the_window_is_wide_while_the_budget_has_room_and_replies_are_read() {
         let (flow, reserved) = with_budget(usize::MAX);
-        assert_eq!(flow.window(), SFTP_WIDE_WINDOW_BYTES);
+        let session = session_of(&flow);
+        assert_eq!(flow.window(&session, 3), SFTP_WIDE_WINDOW_BYTES);
+        assert_eq!(flow.window(&session, 10), SFTP_WIDE_WINDOWS_MAX_BYTES / 10);
         assert_eq!(reserved.load(Ordering::Relaxed), 0);
-        let _blocked = Blocked::new(&flow);
-        assert_eq!(flow.window(), SFTP_WINDOW_BYTES);
-        assert_eq!(with_budget(1 << 20).0.window(), SFTP_WINDOW_BYTES);
+        let _blocked = Blocked::new(&session);
+        assert_eq!(flow.window(&session, 1), SFTP_WINDOW_BYTES);
+        let (short, _) = with_budget(1 << 20);
+        assert_eq!(short.window(&session_of(&short), 1), SFTP_WINDOW_BYTES);
     }
 
     #[test]
     fn a_long_queue_counts_against_the_budget() {
         let (flow, reserved) = with_budget(1000);
-        flow.queue(SFTP_REQUESTS_FREE_BYTES);
-        flow.queue(1000);
+        let session = session_of(&flow);
+        session.add(SFTP_REQUESTS_FREE_BYTES + 1000);
         assert!(flow.admit_queue());
         assert_eq!(reserved.load(Ordering::Relaxed), 1000);
-        flow.release(1000);
+        session.release(1000);
         assert_eq!(reserved.load(Ordering::Relaxed), 0);
-        flow.queue(1001);
+        session.add(1001);
         assert!(!flow.admit_queue());
     }
 
     #[test]
     fn no_budget_admits_a_flood() {
-        let (large, _) = with_budget(usize::MAX);
-        large.queue(SFTP_REQUESTS_CUT_OFF_BYTES + 1);
-        assert!(!large.admit_queue());
-        let (small, _) = with_budget(usize::MAX);
-        (0..=SFTP_REQUESTS_FREE_BYTES / 100).for_each(|_| small.queue(100));
-        assert!(!small.admit_queue());
+        let (flow, _) = with_budget(usize::MAX);
+        session_of(&flow).add(SFTP_REQUESTS_CUT_OFF_BYTES + 1);
+        assert!(!flow.admit_queue());
     }
 
     #[test]
     fn nobody_waits_for_a_client_that_has_gone() {
-        let (outlet, replies) = outlet(Arc::default());
+        let (outlet, replies) = outlet(Arc::new(Flow::of_ssh()));
         outlet.send(vec![0; SFTP_REPLIES_MAX_BYTES]);
         drop(replies);
         futures::executor::block_on(outlet.room());

@@ -195,7 +195,7 @@ impl Session {
             }
             self.files.pace().await?;
             let (upload, appends) = self.handles.writer(to).ok_or_else(no_handle)?;
-            let piece = QueuedRequest::new(piece, &self.flow);
+            let piece = QueuedRequest::new(piece, self.outlet.backlog());
             upload.write((!appends).then_some(at), piece, 0..read).await?;
             upload.settle().await;
             offset += read as u64;

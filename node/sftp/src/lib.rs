@@ -5,7 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `packet`, `attributes`, `reply` | pure parsers and formatters |
-//! | `host_keys`, `server`, `connection`, `throttled_stream`, `open_connections` | SSH |
+//! | `host_keys`, `server`, `connection`, `channel_output`, `throttled_stream`, `open_connections` | SSH |
 //! | `unix_socket`, `raw_session` | SFTP without SSH, for `filegrid sftp-stdio` |
 //! | `relay`, `reply_timeout` | sessions that run on the home node, and the timeout for its replies |
 //! | `session_input`, `queued_request`, `flow_control` | received bytes to queued requests, within limits |
@@ -18,6 +18,7 @@
 
 pub mod attributes;
 mod certificate;
+mod channel_output;
 mod connection;
 mod dir_handle;
 mod flow_control;

@@ -18,14 +18,14 @@ pub(super) async fn serve<S>(shared: &Arc<Shared>, client: Client, speaks: Sessi
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let flow = Arc::new(Flow::default());
+    let flow = Arc::new(Flow::of_stream());
     let live = OpenConnection::of(Arc::clone(&flow), client.account.clone());
     shared.connections.add(&live);
     let Some((intake, replies)) = SessionInput::begin(shared, speaks, client, &flow) else {
         return 1;
     };
     let (from, to) = tokio::io::split(ThrottledStream::new(stream, Arc::clone(&flow)));
-    let receiving = tokio::spawn(receive(from, intake));
+    let receiving = tokio::spawn(receive(from, intake, Arc::clone(&flow)));
     let idle = flow.idle(shared.settings.idle_timeout);
     let status = flow.cut_when(idle, send(to, replies, &flow)).await;
     receiving.abort();
@@ -33,12 +33,15 @@ where
 }
 
 /// Passes received bytes to the session until the client closes its side.
-async fn receive(mut from: impl AsyncRead + Unpin, mut intake: SessionInput) {
+async fn receive(mut from: impl AsyncRead + Unpin, mut intake: SessionInput, flow: Arc<Flow>) {
     let mut bytes = vec![0; SFTP_CHANNEL_PACKET_BYTES as usize];
     while intake.is_open()
         && let Ok(received @ 1..) = from.read(&mut bytes).await
     {
         intake.take(bytes.get(..received).unwrap_or_default());
+        if !flow.admit_queue() {
+            flow.cut();
+        }
     }
 }
 

@@ -20,12 +20,11 @@ use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_files::limits::RELAY_FRAME_MAX_BYTES;
 use filegrid_net::{AccountRef, RelayHeader, RelayPayload};
 use futures::StreamExt as _;
-use futures::channel::mpsc;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc as channel;
 
 use super::flow_control::{Flow, Outlet};
-use super::queued_request::QueuedRequest;
+use super::queued_request::RequestReceiver;
 use super::raw_session;
 use super::reply_timeout::{PacketCounter, ReplyTimer};
 use super::scp::command::{Line, Scp};
@@ -101,7 +100,7 @@ pub(super) async fn relay_session(
 async fn both_ways(
     (from, to): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     (timeout, is_slow): (Option<Duration>, &(impl Fn() -> bool + Sync)),
-    requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    requests: RequestReceiver,
     (outlet, flow): (&Outlet, &Flow),
 ) -> Result<(), String> {
     let asked = ReplyTimer::new();
@@ -138,7 +137,7 @@ async fn silence(asked: &ReplyTimer, timeout: Option<Duration>, is_slow: &(impl 
 async fn send(
     mut to: impl AsyncWrite + Unpin,
     (is_framed, asked): (bool, &ReplyTimer),
-    mut requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    mut requests: RequestReceiver,
     flow: &Flow,
 ) -> bool {
     while let Some(bytes) = requests.next().await.filter(|_| !flow.is_cut()) {

@@ -15,12 +15,12 @@ use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_common::registry::MovePhase;
 use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;
-use filegrid_files::log_of;
+use filegrid_files::{SharedGate, log_of};
 use filegrid_net::limits::{ACCEPT_RETRY_MS, PROXY_HEADER_TIMEOUT};
 use filegrid_net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, parse_proxy_header};
 use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
 use russh::server::run_stream;
-use russh::{MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
+use russh::{Limits, MethodKind, MethodSet, Preferred, SshId, cipher, compression, kex, mac};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Handle;
@@ -34,9 +34,9 @@ use super::service::SessionStart;
 use super::throttled_stream::ThrottledStream;
 use super::{relay, unix_socket};
 use crate::limits::{
-    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT, SFTP_STARTS_MAX_COUNT,
-    SFTP_STARTS_PER_NETWORK_MAX_COUNT, SFTP_WINDOW_BYTES, SSH_IDENTIFICATION_MAX_BYTES,
-    SSH_KEY_EXCHANGE_TIMEOUT,
+    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_FIRST_WINDOW_BYTES, SFTP_KEEPALIVES_MAX_COUNT,
+    SFTP_STARTS_MAX_COUNT, SFTP_STARTS_PER_NETWORK_MAX_COUNT, SSH_IDENTIFICATION_MAX_BYTES,
+    SSH_KEY_EXCHANGE_TIMEOUT, SSH_OUTPUT_MESSAGES_MAX_COUNT, SSH_REKEY_BYTES, SSH_REKEY_INTERVAL,
 };
 
 /// Supported authentication methods.
@@ -75,6 +75,8 @@ pub struct ServerParts {
     pub login: Arc<Login>,
     /// Connection limits of the node.
     pub admission: Arc<ConnectionLimiter>,
+    /// Buffer memory of the associations, for the requests of relayed sessions.
+    pub gate: SharedGate,
     /// Queues to the shards.
     pub shards: Vec<Sender<SessionStart>>,
     /// Number of logs, which determines the shard of an association.
@@ -94,6 +96,7 @@ pub(super) struct Shared {
     starts: Arc<ConnectionLimiter>,
     config: Arc<russh::server::Config>,
     pub(super) settings: SftpSettings,
+    gate: SharedGate,
     shards: Vec<Sender<SessionStart>>,
     logs: u8,
     peers: Option<Arc<NodeDialer>>,
@@ -143,6 +146,8 @@ impl Shared {
                 // A relayed session must not be relayed again: nodes with different registries would form a loop.
                 Ok(Some(_)) if start.client.is_relayed => return false,
                 Ok(Some(node)) => {
+                    let mut memory = self.gate.buffer_memory(start.client.account.association);
+                    start.flow.set_budget(move |bytes| memory.fit(bytes));
                     tokio::spawn(relay::relay_session(
                         Arc::clone(peers),
                         node,
@@ -205,6 +210,7 @@ impl Server {
             connections: Connections::default(),
             starts: ConnectionLimiter::new(usize::MAX, SFTP_STARTS_PER_NETWORK_MAX_COUNT),
             settings: parts.settings,
+            gate: parts.gate,
             shards: parts.shards,
             logs: parts.logs,
             peers: parts.peers,
@@ -332,7 +338,7 @@ fn accept(shared: &Arc<Shared>, stream: TcpStream, peer: SocketAddr) {
     let _ = stream.set_nodelay(true);
     // The thread that serves the socket must also be the one that polls it.
     let Ok(stream) = stream.into_std() else { return };
-    let flow = Arc::new(Flow::default());
+    let flow = Arc::new(Flow::of_ssh());
     let live = OpenConnection::new(Arc::clone(&flow), network, start);
     shared.connections.add(&live);
     shared.spawn(serve(Arc::clone(shared), stream, peer, permit, (flow, live)));
@@ -396,10 +402,11 @@ fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Conf
         // Clients request the list of authentication methods with `none` first.
         auth_rejection_time_initial: Some(Duration::ZERO),
         keys,
-        window_size: SFTP_WINDOW_BYTES,
+        limits: rekey_limits(),
+        window_size: SFTP_FIRST_WINDOW_BYTES,
         maximum_packet_size: SFTP_CHANNEL_PACKET_BYTES,
         channel_buffer_size: 1,
-        event_buffer_size: 2,
+        event_buffer_size: SSH_OUTPUT_MESSAGES_MAX_COUNT,
         preferred: preferred(settings.old_clients),
         max_auth_attempts: SFTP_AUTH_TRIES_MAX_COUNT,
         inactivity_timeout: Some(settings.idle_timeout),
@@ -408,6 +415,16 @@ fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Conf
         nodelay: true,
         ..russh::server::Config::default()
     }
+}
+
+/// Returns the thresholds for renewing the keys. Tests lower them by two variables, which are no settings.
+fn rekey_limits() -> Limits {
+    let lowered = |name: &str| std::env::var(name).ok()?.parse::<u32>().ok();
+    let bytes = lowered("FILEGRID_TEST_SSH_REKEY_BYTES").map_or(usize::MAX, |bytes| bytes as usize);
+    let time =
+        lowered("FILEGRID_TEST_SSH_REKEY_MS").map_or(Duration::MAX, |ms| Duration::from_millis(ms.into()));
+    let bytes = bytes.min(SSH_REKEY_BYTES);
+    Limits::new(bytes, bytes, time.min(SSH_REKEY_INTERVAL))
 }
 
 const KEX: [kex::Name; 7] = [

@@ -10,10 +10,9 @@ use filegrid_base::mailbox::Mailbox;
 use filegrid_base::uring;
 use filegrid_files::Gate;
 use filegrid_net::Drain;
-use futures::channel::mpsc;
 
 use super::flow_control::{Flow, Outlet};
-use super::queued_request::QueuedRequest;
+use super::queued_request::RequestReceiver;
 use super::scp::command::Scp;
 use super::session;
 
@@ -37,7 +36,7 @@ pub(super) struct Client {
 pub struct SessionStart {
     pub(super) speaks: SessionProtocol,
     pub(super) client: Client,
-    pub(super) requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    pub(super) requests: RequestReceiver,
     pub(super) outlet: Outlet,
     pub(super) flow: Arc<Flow>,
 }

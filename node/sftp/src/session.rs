@@ -17,14 +17,13 @@ use filegrid_files::{Client, Failure, Grant, UserFiles, hide_root};
 use filegrid_net::limits::RUN_MAX_BYTES;
 use filegrid_tree::{Protocol, TreePath};
 use futures::StreamExt as _;
-use futures::channel::mpsc;
 use futures::future::{Either, select};
 
 use super::flow_control::{Flow, Outlet};
 use super::handles::{Handles, OpenHandle};
 use super::packet::{HandleId, Packet, PacketError, Request};
 use super::pending_changes::PendingChanges;
-use super::queued_request::QueuedRequest;
+use super::queued_request::{QueuedRequest, RequestReceiver};
 use super::reply::{SftpReply, StatusCode, StatusError, status_of};
 use super::scp;
 use super::scp::command::Scp;
@@ -121,7 +120,7 @@ pub(super) async fn serve(sftp: Rc<SftpService>, start: SessionStart) {
 }
 
 impl Session {
-    async fn run(&mut self, mut requests: mpsc::UnboundedReceiver<QueuedRequest>) {
+    async fn run(&mut self, mut requests: RequestReceiver) {
         let sftp = Rc::clone(&self.sftp);
         let mut stopping = pin!(sftp.drain.begun());
         let mut replies_memory = self.files.buffer_memory();
@@ -157,7 +156,7 @@ impl Session {
         }
     }
 
-    async fn run_scp(&mut self, requests: mpsc::UnboundedReceiver<QueuedRequest>, scp: &Scp) {
+    async fn run_scp(&mut self, requests: RequestReceiver, scp: &Scp) {
         let (sftp, flow) = (Rc::clone(&self.sftp), Arc::clone(&self.flow));
         let stopping = async {
             sftp.drain.begun().await;

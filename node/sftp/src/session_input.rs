@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use futures::channel::mpsc;
-
-use super::flow_control::{Flow, Replies, outlet};
+use super::flow_control::{Backlog, Flow, Replies, outlet};
 use super::packet_reader::PacketReader;
-use super::queued_request::QueuedRequest;
+use super::queued_request::{RequestSender, request_queue};
 use super::server::Shared;
 use super::service::{Client, SessionProtocol, SessionStart};
 
@@ -15,7 +13,8 @@ pub(super) struct SessionInput {
     /// `None` for SCP, whose bytes are not split.
     frames: Option<PacketReader>,
     /// `None` after the end of the input.
-    requests: Option<mpsc::UnboundedSender<QueuedRequest>>,
+    requests: Option<RequestSender>,
+    backlog: Arc<Backlog>,
     flow: Arc<Flow>,
 }
 
@@ -27,8 +26,9 @@ impl SessionInput {
         client: Client,
         flow: &Arc<Flow>,
     ) -> Option<(Self, Replies)> {
-        let (requests, received) = mpsc::unbounded();
         let (outlet, replies) = outlet(Arc::clone(flow));
+        let backlog = Arc::clone(outlet.backlog());
+        let (requests, received) = request_queue(&backlog);
         let frames = matches!(speaks, SessionProtocol::Sftp).then(PacketReader::default);
         let start = SessionStart {
             speaks,
@@ -40,6 +40,7 @@ impl SessionInput {
         let intake = Self {
             frames,
             requests: Some(requests),
+            backlog,
             flow: Arc::clone(flow),
         };
         shared.start(start).then_some((intake, replies))
@@ -51,10 +52,7 @@ impl SessionInput {
             return;
         };
         self.flow.touch();
-        let push = |packet| {
-            // The session may have ended.
-            let _ = requests.unbounded_send(QueuedRequest::new(packet, &self.flow));
-        };
+        let push = |packet| requests.send(packet);
         let pushed = match &mut self.frames {
             Some(frames) => frames.push(bytes, push),
             None => {
@@ -66,6 +64,11 @@ impl SessionInput {
             tracing::debug!(%error, "SFTP session ended by an invalid packet");
             self.end();
         }
+    }
+
+    /// Returns the queued and running requests of the session.
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
     }
 
     /// Ends the input. The session finishes the queued requests.

@@ -41,6 +41,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for ThrottledStream<S> {
         let before = out.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, out);
         self.flow.hear(out.filled().len() - before);
+        if read.is_ready() && out.remaining() == 0 && !self.flow.admit_read() {
+            let reason = "the client sends messages but does not complete the key exchange";
+            return Poll::Ready(Err(io::Error::other(reason)));
+        }
         read
     }
 }
@@ -49,6 +53,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ThrottledStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.flow.watch_writing(cx);
         self.check()?;
+        self.flow.note_write();
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

@@ -99,12 +99,14 @@ pub(super) fn create_context(
     let host_keys = config.addresses.sftp.map(open_host_keys).transpose()?;
     let security = config.metadata.security(registry.host())?;
     let node_tls = security.as_ref().and_then(NodeTls::of).map(Arc::new);
+    let gate = SharedGate::new(Arc::clone(&registry), Arc::clone(&login.activities));
     let ssh = sftp::ServerParts {
         host_keys,
         settings: config.sftp.clone(),
         data: config.data.clone(),
         login: Arc::clone(&login),
         admission: Arc::clone(&clients),
+        gate: gate.clone(),
         shards: ssh_shards,
         logs,
         peers: security.map(|security| NodeDialer::new(security, Arc::clone(&registry))),
@@ -114,7 +116,7 @@ pub(super) fn create_context(
         role: role.clone(),
         router: seat.router.clone(),
         disk: seat.disk.clone(),
-        gate: SharedGate::new(Arc::clone(&registry), Arc::clone(&login.activities)),
+        gate,
         shared,
         closed,
         first_sequences,

@@ -6,8 +6,9 @@
 use filegrid_base::budget::Share;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_store::limits::INLINE_MAX_BYTES;
+use filegrid_tree::AssociationId;
 
-use super::UserFiles;
+use super::{SharedGate, UserFiles};
 use crate::limits::{BUFFER_MIN_BYTES, BUFFERS_ASSOCIATION_MAX_BYTES};
 
 /// Size of a buffer for the largest inline blob, and one block to detect that more follows.
@@ -24,8 +25,16 @@ impl UserFiles {
     /// Returns the account of a buffer.
     #[must_use]
     pub fn buffer_memory(&self) -> BufferMemory {
+        self.0.gate.0.shared.buffer_memory(self.association())
+    }
+}
+
+impl SharedGate {
+    /// Returns the account of a buffer, also for an association whose files are on another node.
+    #[must_use]
+    pub fn buffer_memory(&self, association: AssociationId) -> BufferMemory {
         BufferMemory {
-            share: self.0.gate.0.shared.buffers.share(self.association()),
+            share: self.buffers.share(association),
             bytes: 0,
         }
     }

@@ -7,16 +7,15 @@ use filegrid_base::error::Error;
 use filegrid_files::hide_root_in_text;
 use filegrid_tree::TreePath;
 use futures::StreamExt as _;
-use futures::channel::mpsc;
 
 use super::super::flow_control::{Flow, Outlet};
-use super::super::queued_request::QueuedRequest;
+use super::super::queued_request::{QueuedRequest, RequestReceiver};
 use super::command::Line;
 use crate::limits::SCP_LINE_MAX_BYTES;
 
 /// Bytes from and to the client.
 pub(super) struct Pipe {
-    requests: mpsc::UnboundedReceiver<QueuedRequest>,
+    requests: RequestReceiver,
     pub(super) outlet: Rc<Outlet>,
     flow: Arc<Flow>,
     root: TreePath,
@@ -43,7 +42,7 @@ impl From<Error> for Stop {
 
 impl Pipe {
     pub(super) fn new(
-        requests: mpsc::UnboundedReceiver<QueuedRequest>,
+        requests: RequestReceiver,
         outlet: Rc<Outlet>,
         flow: Arc<Flow>,
         root: TreePath,
@@ -109,7 +108,7 @@ impl Pipe {
         let part = bytes.bytes().get(from..end).unwrap_or_default().to_vec();
         let length = part.len();
         self.arrived = Some((bytes, end));
-        Some((QueuedRequest::new(part, &self.flow), 0..length))
+        Some((QueuedRequest::new(part, self.outlet.backlog()), 0..length))
     }
 
     /// Sends the byte for success.

@@ -9,19 +9,13 @@ mod source;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures::channel::mpsc;
-
 use self::channel_io::{Pipe, Stop};
 use self::command::{Scp, Way};
-use super::queued_request::QueuedRequest;
+use super::queued_request::RequestReceiver;
 use super::session::Session;
 
 /// Serves a channel until its end.
-pub(super) async fn serve(
-    session: &mut Session,
-    requests: mpsc::UnboundedReceiver<QueuedRequest>,
-    scp: &Scp,
-) {
+pub(super) async fn serve(session: &mut Session, requests: RequestReceiver, scp: &Scp) {
     let (outlet, flow) = (Rc::clone(&session.outlet), Arc::clone(&session.flow));
     let mut pipe = Pipe::new(requests, outlet, flow, session.files.root().clone());
     let done = match scp.way {
