@@ -17,6 +17,7 @@ mod passive;
 mod real_stores;
 mod recalls;
 mod recovery;
+mod rekeying;
 mod retention;
 mod servers;
 mod skipped_backups;

@@ -11,23 +11,25 @@ use parking_lot::Mutex;
 use russh::client::{self, AuthResult, Handle, KeyboardInteractiveAuthResponse};
 use russh::keys::{Algorithm, HashAlg, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
 use russh::{Preferred, cipher};
-use tokio::io::BufReader;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use super::keys::{ExpectedHostKey, decrypt_private_key};
+use super::read_ahead::ReadAhead;
 use super::requests::SftpRequests;
 use crate::error::TargetError;
 use crate::settings::{SftpTarget, TargetCredentials};
 
 /// Window of the SSH channel: bytes that the server may send before we extend it.
+///
+/// While it renews the keys, russh accepts twice as many on the whole connection. So open no second channel.
 const WINDOW_BYTES: u32 = 8 << 20;
 /// Longest SSH message, which fits the 35,000 bytes that every server accepts.
 const MESSAGE_BYTES: u32 = 32 << 10;
 /// Queued messages. A full window has fewer, so that the connection never blocks.
 const MESSAGES_MAX_COUNT: usize = 1024;
-/// Buffer of the socket. The SSH library reads the length of each message separately.
-const READ_BYTES: usize = 64 << 10;
+/// Bytes that are read while a write waits: a window, and the heads of its messages.
+const READ_AHEAD_MAX_BYTES: usize = 2 * WINDOW_BYTES as usize;
 /// Interval of messages on a silent connection. After three without a reply it is closed.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 /// Questions of a login by dialogue. Each one gets a copy of the password.
@@ -155,7 +157,7 @@ impl SftpConnection {
             expected,
             seen: Arc::clone(&self.seen),
         };
-        let stream = BufReader::with_capacity(READ_BYTES, stream);
+        let stream = ReadAhead::new(stream, READ_AHEAD_MAX_BYTES);
         match client::connect_stream(Arc::new(config), stream, check).await {
             Ok(handle) => Ok(handle),
             Err(russh::Error::UnknownKey) => Err(self.unknown_key()),

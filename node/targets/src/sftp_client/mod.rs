@@ -3,6 +3,7 @@
 mod connection;
 pub(super) mod keys;
 mod partner_files;
+mod read_ahead;
 mod remote_files;
 mod reply;
 mod requests;
