@@ -420,7 +420,7 @@ impl Services {
         })
     }
 
-    /// Accepts nothing new, and lets running transfers finish until the deadline. Returns the number of the others.
+    /// Accepts nothing new, and lets transfers finish until the deadline. Returns how many it cuts off.
     async fn drain(&self, deadline: Duration) -> usize {
         let sweepers = [Rc::clone(&self.http.shard.sweeper), Rc::clone(&self.ftp.sweeper)];
         self.http.shard.drain.drain(&sweepers, deadline).await

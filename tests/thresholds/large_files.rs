@@ -15,7 +15,7 @@ const GIB_4: usize = 1 << 32;
 /// Length of the files.
 const LENGTH: usize = GIB_4 + 3_000_000;
 
-/// Content that repeats with a period that does not divide 4 GiB, so that a truncated offset finds other bytes.
+/// Content whose period does not divide 4 GiB, so that a truncated offset finds other bytes.
 struct Content(Vec<u8>);
 
 impl Content {
@@ -63,7 +63,7 @@ fn upload_by_tus(server: &Server, content: &Content) {
     assert_eq!(tus::offset_of(&last), LENGTH);
 }
 
-/// Lets Python read an archive of `/large` and a file behind it, from a copy that has only its two ends.
+/// Lets Python read an archive of `/large` and another file, from a copy of its two ends.
 fn check_archive(server: &Server) {
     server.put("/small", b"behind 4 GiB");
     let prepared = server.call("/api/download/prepare", json!({"Filelist": ["/large", "/small"]}));

@@ -10,7 +10,7 @@ use filegrid_base::uring::Socket;
 
 use crate::limits::{FTP_DOWNLOAD_DISCARD_BYTES, FTP_DOWNLOAD_DISCARDS_MAX_COUNT};
 
-/// Keeps the socket of a download open. A session has one, so a client that closes none gains no descriptors.
+/// Keeps the socket of a download open. A session keeps only one, which limits its descriptors.
 #[derive(Default)]
 pub(super) struct LastDownload(Option<Rc<Socket>>);
 
@@ -19,7 +19,7 @@ impl LastDownload {
         Self(Some(Rc::clone(socket)))
     }
 
-    /// Closes the socket once the client has closed its end. Never returns, and must run after the transfer.
+    /// Closes the socket once the client has done so. Never returns, and must run after the transfer.
     pub(super) async fn close_after_client(&mut self) {
         if let Some(socket) = &self.0 {
             // A transfer that has failed in its handshake has not done this.

@@ -10,7 +10,7 @@ pub(crate) const SWEEP_INTERVAL_MS: u64 = 250;
 ///
 /// Clients repeat a request if a connection that they reuse is closed, but not if a new one is.
 pub(crate) const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
-/// Time after the deadline of a shutdown in which uploads remove their blobs, and new connections get `503`.
+/// Time after a shutdown's deadline in which uploads remove their blobs, and new clients get `503`.
 pub(crate) const CUT_OFF_GRACE_MS: u64 = 1000;
 /// First buffer of a TLS connection that is not idle: the longest record fits.
 pub(crate) const TLS_BUFFER_MIN_BYTES: usize = 20 << 10;

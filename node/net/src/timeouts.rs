@@ -177,7 +177,7 @@ impl ConnectionTimer {
         self.grant.replace(grant);
     }
 
-    /// Lets the peer, another node, read as slowly as it likes. The connection closes if its machine is gone.
+    /// Lets the peer, another node, read at any pace. The connection closes if its machine is gone.
     ///
     /// A node that waits for a slow client reads in rare, large steps. It enforces the timeouts of that client itself.
     pub fn trust_relay(&self) {
@@ -406,7 +406,7 @@ impl TimeoutSweeper {
         watch
     }
 
-    /// Closes the connections that have no running request, from now on. New ones get a moment for their first.
+    /// Closes the connections without a running request. New ones get a moment for their first.
     pub(crate) fn close_idle(&self) {
         self.is_draining.set(true);
         self.each(|watch| {
@@ -419,7 +419,7 @@ impl TimeoutSweeper {
         });
     }
 
-    /// Answers the running requests and closes their connections. Returns the number of new ones, which stay.
+    /// Answers running requests and closes their connections. Returns the number of new ones, which stay.
     pub(crate) fn cut_off(&self) -> usize {
         let mut new = 0;
         self.each(|watch| {

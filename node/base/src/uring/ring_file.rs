@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{DupFlags, dup3, retry_on_intr};
 
-/// A file of monoio. Its drop closes the file by a system call, and leaves monoio a placeholder to close.
+/// A file of monoio whose drop closes it by a system call, and leaves monoio a placeholder.
 pub(super) struct RingFile {
     file: monoio::fs::File,
     placeholder: &'static OwnedFd,

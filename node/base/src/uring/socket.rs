@@ -102,7 +102,7 @@ impl Socket {
         notice_loss(self.poll.as_fd());
     }
 
-    /// Keeps the connection however long the peer reads nothing. The caller checks [`Socket::has_lost_peer`].
+    /// Keeps the connection while the peer reads nothing. The caller checks [`Socket::has_lost_peer`].
     ///
     /// The timeout of [`notice_loss`] also ends a connection whose peer answers, but has no room for more bytes.
     pub fn allow_pauses(&self) {

@@ -274,7 +274,7 @@ async fn serve<S: Service>(
     }
 }
 
-/// Handles or refuses a request. It gets `503` if the node stops or loses its log before the response begins.
+/// Handles or refuses a request. It gets `503` if the node stops before the response begins.
 async fn answer<S: Service>(service: &S, exchange: &mut Exchange, is_draining: bool) -> Result<(), Error> {
     let encode: fn(RequestId) -> Vec<u8> = if exchange.head.is_head() {
         |request_id| encode_cut_off(request_id, false)

@@ -1,4 +1,4 @@
-//! Tests of connections while their shard stops. Client and server share a thread, which fixes the order.
+//! Tests of connections while their shard stops. One thread runs both ends, which fixes the order.
 
 use std::cell::Cell;
 
