@@ -91,6 +91,8 @@ pub(crate) const SILENT_MEMBER_AVOIDED_S: u64 = 8;
 pub(crate) const MEMBERS_CHANGE_TIMEOUT_S: u64 = 330;
 /// Payload of one append request; a single longer entry may exceed it.
 pub(crate) const APPEND_MAX_BYTES: usize = 2 << 20;
+/// Longest request that shares a connection with heartbeats: delays them by 130 ms at 1 Mbit/s.
+pub(crate) const SHORT_REQUEST_MAX_BYTES: usize = 16 << 10;
 /// Bytes of commands that are applied on the current thread, without a hand-over: some 0.5 ms.
 pub(crate) const APPLY_INLINE_MAX_BYTES: usize = 64 << 10;
 

@@ -114,12 +114,14 @@ impl<S: Service> MemberServer<S> {
             Some(listen) => Some(Listener::bind(listen.address, listen.security.clone()).await?),
             None => None,
         };
-        let carrier: Arc<dyn Transport> = match &config.listen {
-            Some(listen) => {
-                let us = Identity::member(config.id);
-                Arc::new(Dialer::new(&config.cluster, us, listen.security.clone()))
+        let new_transport = || -> Arc<dyn Transport> {
+            match &config.listen {
+                Some(listen) => {
+                    let us = Identity::member(config.id);
+                    Arc::new(Dialer::new(&config.cluster, us, listen.security.clone()))
+                }
+                None => Arc::new(NoTransport),
             }
-            None => Arc::new(NoTransport),
         };
         let options = MemberOptions {
             id: config.id,
@@ -128,7 +130,7 @@ impl<S: Service> MemberServer<S> {
             timing: config.timing,
             retention: config.retention,
         };
-        let started = Member::start(options, log, machine, carrier).await;
+        let started = Member::start(options, log, machine, new_transport).await;
         let member = started.map_err(|error| error.to_string())?;
         let mut server = Self {
             service: Arc::new(service(&member)),

@@ -1,6 +1,6 @@
 //! A running member.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -18,6 +18,7 @@ use super::options::{MemberOptions, StartError, config};
 use super::proposer::{Batch, EntryProposer, ProposalResult, ProposeError, Proposer, destination};
 use super::retry::{AttemptError, retry};
 use super::rpc_handler::RaftHandler;
+use super::split_transport::SplitTransport;
 use super::status::Status;
 use super::type_config::{Commands, Raft, addresses_of};
 use crate::limits::COMMAND_MAX_BYTES;
@@ -50,7 +51,8 @@ pub(super) struct Inner {
 impl Member {
     /// Starts a member on a log whose writer is running.
     ///
-    /// The only member, or the first one of a new cluster, stands for election at once.
+    /// The only member, or the first one of a new cluster, stands for election at once. Each call of
+    /// `new_transport` must return a transport with connections of its own.
     ///
     /// # Errors
     ///
@@ -59,16 +61,20 @@ impl Member {
         options: MemberOptions,
         log: Log,
         machine: Arc<dyn StateMachine>,
-        carrier: Arc<dyn Transport>,
+        new_transport: impl Fn() -> Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
+        let carrier: Arc<dyn Transport> = Arc::new(SplitTransport::new(new_transport));
         let config = config(&options)?;
         let applier = Applier::new(machine);
         let failed = |error: &dyn std::error::Error| StartError::Raft(error.to_string());
         let state_machine = OpenraftAdapter::new(Arc::clone(&applier))?;
         let (removed, is_removed) = watch::channel(false);
+        let started = Arc::new(OnceLock::new());
         let network = Network {
             carrier: Arc::clone(&carrier),
             removed,
+            member: Arc::clone(&started),
+            heartbeat_interval: Duration::from_millis(options.timing.heartbeat_ms),
         };
         let vote = log.state().vote;
         let resumed = vote
@@ -100,6 +106,7 @@ impl Member {
                 paused,
             }),
         };
+        started.get_or_init(|| Arc::downgrade(&member.inner));
         member.initialize().await?;
         let inner = &member.inner;
         tokio::spawn(log_compaction::run(

@@ -19,6 +19,7 @@ mod rpc_handler;
 pub(crate) mod runtime;
 mod service;
 mod snapshot;
+mod split_transport;
 mod status;
 #[cfg(test)]
 pub(crate) mod tests;

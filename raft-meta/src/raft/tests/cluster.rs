@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use filegrid_common::rpc::{Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service};
+use filegrid_common::rpc::{
+    Dialer, Identity, ItemSender, Listener, Method, RpcError, Security, Service, Transport,
+};
 use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -130,11 +132,10 @@ impl Cluster {
             timing: Timing::default(),
             retention: self.retention,
         };
-        let dialer = Dialer::new("test", Identity::member(id), Security::Plain);
+        let new_dialer =
+            || -> Arc<dyn Transport> { Arc::new(Dialer::new("test", Identity::member(id), Security::Plain)) };
         let machine = Arc::new(host.machine.clone());
-        let member = Member::start(options, log, machine, Arc::new(dialer))
-            .await
-            .unwrap();
+        let member = Member::start(options, log, machine, new_dialer).await.unwrap();
         let service = MemberService::new(member.clone(), Arc::new(Nothing));
         let serving = tokio::spawn(listener.serve(id, "test", Arc::new(service)));
         host.running = Some(Running {

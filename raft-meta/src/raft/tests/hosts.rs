@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_common::rpc::{Destination, Identity, Service};
+use filegrid_common::rpc::{Destination, Service, Transport};
 use filegrid_journal::sim::{Faults, Random};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Nothing;
 use super::machine::MemoryMachine;
-use super::net::{SharedNet, SimTransport};
+use super::net::{SharedNet, SimConnections};
 use crate::log::disk::sim::SimDisk;
 use crate::log::{Log, LogOptions};
 use crate::raft::{Member, MemberOptions, MemberService, Retention, Timing};
@@ -67,6 +67,11 @@ pub(crate) struct SimCluster<M> {
 
 impl<M: SimMachine> SimCluster<M> {
     pub(crate) fn new(seed: u64, machine: impl Fn() -> M) -> Rc<Self> {
+        Self::with_members(seed, MEMBERS, machine)
+    }
+
+    /// Creates a cluster of another size. Random faults, restores and `settle` cover only [`MEMBERS`] of them.
+    pub(super) fn with_members(seed: u64, count: u64, machine: impl Fn() -> M) -> Rc<Self> {
         let host = |id| Host {
             disk: SimDisk::new(seed * 10 + id, Faults::default()),
             machine: machine(),
@@ -75,7 +80,7 @@ impl<M: SimMachine> SimCluster<M> {
         Rc::new(Self {
             net: SharedNet::new(seed),
             seed,
-            hosts: RefCell::new((1..=MEMBERS).map(|id| (id, host(id))).collect()),
+            hosts: RefCell::new((1..=count).map(|id| (id, host(id))).collect()),
             random: RefCell::new(Random::new(seed ^ 0xface)),
         })
     }
@@ -101,14 +106,18 @@ impl<M: SimMachine> SimCluster<M> {
         (1..=MEMBERS).map(to).collect()
     }
 
+    pub(super) fn ids(&self) -> Vec<u64> {
+        self.hosts.borrow().keys().copied().collect()
+    }
+
     pub(crate) async fn start_all(self: &Rc<Self>) {
-        for id in 1..=MEMBERS {
+        for id in self.ids() {
             self.start(id).await;
         }
     }
 
     /// Starts a member. That must succeed: injected faults of its disk end with the power cut or kill.
-    async fn start(self: &Rc<Self>, id: u64) {
+    pub(super) async fn start(self: &Rc<Self>, id: u64) {
         let seed = self.seed;
         let (disk, machine) = {
             let hosts = self.hosts.borrow();
@@ -124,11 +133,11 @@ impl<M: SimMachine> SimCluster<M> {
             .unwrap_or_else(|error| panic!("seed {seed}: member {id} cannot open its log: {error}"));
         let hosts = Rc::clone(self);
         tokio::task::spawn_local(writer.run_in_task(move || sleep(Duration::from_micros(hosts.dice(3000)))));
-        let members = Self::destinations().into_iter();
+        let members = self.ids().into_iter();
         let options = MemberOptions {
             id,
             address: String::new(),
-            first_members: Some(members.map(|to| (to.member, to.address)).collect()),
+            first_members: Some(members.map(|id| (id, format!("member-{id}"))).collect()),
             timing: Timing::default(),
             retention: Retention {
                 persist_after_entries: 30,
@@ -136,12 +145,8 @@ impl<M: SimMachine> SimCluster<M> {
                 ..Retention::default()
             },
         };
-        let carrier = Arc::new(SimTransport {
-            at: id,
-            us: Identity::member(id),
-            net: self.net.clone(),
-        });
-        let member = Member::start(options, log, machine.machine(), carrier)
+        let new_transport = || -> Arc<dyn Transport> { Arc::new(SimConnections::new(id, &self.net)) };
+        let member = Member::start(options, log, machine.machine(), new_transport)
             .await
             .unwrap_or_else(|error| panic!("seed {seed}: member {id} cannot start: {error}"));
         let service = MemberService::new(member.clone(), machine.application(&member));
@@ -159,7 +164,7 @@ impl<M: SimMachine> SimCluster<M> {
     }
 
     /// Takes the power from members.
-    async fn end(&self, ids: &[u64]) {
+    pub(super) async fn end(&self, ids: &[u64]) {
         let mut ended = Vec::new();
         for id in ids {
             self.net.get().services.remove(id);

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use filegrid_common::rpc::Identity;
+use filegrid_common::rpc::Transport;
 use filegrid_journal::sim::Faults;
 use openraft::SnapshotMeta;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio::time::{sleep, timeout};
 
 use super::machine::MemoryMachine;
-use super::net::{SharedNet, SimTransport};
+use super::net::{SharedNet, SimConnections};
 use super::play::play;
 use crate::log::disk::sim::SimDisk;
 use crate::log::record::{Entry, EntryId, EntryKind, Vote};
@@ -129,12 +129,9 @@ fn a_start_removes_the_entries_that_a_snapshot_has_replaced() {
                 id: 1,
                 ..MemberOptions::default()
             };
-            let carrier = Arc::new(SimTransport {
-                at: 1,
-                us: Identity::member(1),
-                net: SharedNet::new(0),
-            });
-            let member = Member::start(options, log.clone(), Arc::new(machine), carrier).await;
+            let new_transport =
+                || -> Arc<dyn Transport> { Arc::new(SimConnections::new(1, &SharedNet::new(0))) };
+            let member = Member::start(options, log.clone(), Arc::new(machine), new_transport).await;
             member.unwrap().stop().await;
             assert_eq!(log.last(), Some(expected), "the log ended with {last:?}");
             let log = open(&disk.power_cycle(Faults::default()));

@@ -35,6 +35,11 @@ impl MemoryMachine {
         self.with(|disk| disk.live.rows.values().cloned().collect())
     }
 
+    /// Returns the number of applied commands.
+    pub(crate) fn count(&self) -> usize {
+        self.with(|disk| disk.live.rows.len())
+    }
+
     pub(crate) fn snapshots_taken(&self) -> u64 {
         self.with(|disk| disk.snapshots_taken)
     }

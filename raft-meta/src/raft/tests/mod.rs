@@ -5,7 +5,9 @@ mod install;
 pub(crate) mod machine;
 pub(crate) mod net;
 pub(crate) mod play;
+mod scenario;
 mod simulation;
+mod slow_links;
 mod suite;
 
 pub(crate) use self::cluster::Nothing;

@@ -9,7 +9,7 @@ use filegrid_common::rpc::{CallError, Destination, Identity, Method, Service, Tr
 use filegrid_journal::sim::Random;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The connected members, and the faults of the network.
 pub(crate) struct Net {
@@ -19,6 +19,12 @@ pub(crate) struct Net {
     pub(crate) cut_links: BTreeSet<[u64; 2]>,
     /// One message in `lost_one_in` is lost; 0 for none.
     pub(crate) lost_one_in: u64,
+    /// True if each message takes 2 ms and none is duplicated, so that a test decides the order of events.
+    pub(crate) is_steady: bool,
+    /// Sender, receiver and method of the messages that members cannot send.
+    pub(crate) blocked: BTreeSet<(u64, u64, Method)>,
+    /// Bytes per second at which other members can send to a member. Other links have no limit.
+    pub(crate) bandwidths: BTreeMap<u64, u32>,
     /// Counter of restores. Earlier messages do not arrive: no connection survives a restore.
     pub(crate) world: u64,
     random: Random,
@@ -44,6 +50,9 @@ impl SharedNet {
             cut: BTreeSet::new(),
             cut_links: BTreeSet::new(),
             lost_one_in: 30,
+            is_steady: false,
+            blocked: BTreeSet::new(),
+            bandwidths: BTreeMap::new(),
             world: 0,
             random: Random::new(seed),
         })))
@@ -56,6 +65,9 @@ impl SharedNet {
 
 impl Net {
     fn delay(&mut self) -> Duration {
+        if self.is_steady {
+            return Duration::from_millis(2);
+        }
         // Sometimes longer than a heartbeat interval.
         let max_us = if self.random.one_in(50) { 400_000 } else { 4000 };
         Duration::from_micros(self.random.below(max_us))
@@ -110,6 +122,7 @@ impl Transport for SimTransport {
                 // Connections do not duplicate messages, and only Raft's own messages have to tolerate it. But
                 // a message that was given up as lost may still arrive late.
                 let again = match (method < Method::PROPOSE, lost) {
+                    _ if net.is_steady => None,
                     (true, _) => net.random.one_in(10).then(|| net.delay()),
                     (false, true) => {
                         let late = Duration::from_millis(net.random.below(3000));
@@ -141,5 +154,54 @@ impl Transport for SimTransport {
             sleep(back).await;
             answer.unwrap_or_else(|_| Err(gone()))
         })
+    }
+}
+
+/// One connection of a member to each other one. A message waits until the earlier ones have been transmitted.
+pub(crate) struct SimConnections {
+    transport: SimTransport,
+    /// Time at which each connection has transmitted all its messages.
+    busy_until: Mutex<BTreeMap<u64, Instant>>,
+}
+
+impl SimConnections {
+    pub(crate) fn new(member: u64, net: &SharedNet) -> Self {
+        Self {
+            transport: SimTransport {
+                at: member,
+                us: Identity::member(member),
+                net: net.clone(),
+            },
+            busy_until: Mutex::default(),
+        }
+    }
+}
+
+impl Transport for SimConnections {
+    fn call(
+        &self,
+        to: &Destination,
+        method: Method,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, CallError>> {
+        let length = u32::try_from(body.len()).unwrap();
+        let call = self.transport.call(to, method, body);
+        let net = self.transport.net.get();
+        if net.blocked.contains(&(self.transport.at, to.member, method)) {
+            return Box::pin(async { Err(CallError::Unreachable("the link is blocked".to_owned())) });
+        }
+        let Some(bandwidth) = net.bandwidths.get(&to.member) else {
+            return call;
+        };
+        let mut busy_until = self.busy_until.lock();
+        let busy_until = busy_until.entry(to.member).or_insert_with(Instant::now);
+        let arrival = Instant::now().max(*busy_until) + Duration::from_secs(1) * length / *bandwidth;
+        *busy_until = arrival;
+        // A queued message is transmitted even if its sender stops waiting.
+        let sent = tokio::spawn(async move {
+            sleep_until(arrival).await;
+            call.await
+        });
+        Box::pin(async { sent.await.unwrap() })
     }
 }
