@@ -204,6 +204,14 @@ fn done(text: String, what: &str, id: u64) -> CommandOutput {
 fn show(cluster: &str, view: &Status, told: &[MemberStatus]) -> CommandOutput {
     let leader = view.leader.map_or("none".to_owned(), |leader| leader.to_string());
     let mut text = format!("cluster {cluster}, term {}, leader {leader}\n", view.term);
+    let joint = view.joint.as_ref().map(|joint| {
+        let _ = writeln!(
+            text,
+            "the voters are changing from {:?} to {:?}; until then, the cluster needs a majority of each list",
+            joint.old, joint.new
+        );
+        json!({ "oldVoters": joint.old, "newVoters": joint.new })
+    });
     let mut members = Vec::new();
     for member in &view.members {
         let own = told.iter().find(|(at, _)| at.member == member.id);
@@ -230,7 +238,7 @@ fn show(cluster: &str, view: &Status, told: &[MemberStatus]) -> CommandOutput {
     }
     CommandOutput::new(
         text,
-        json!({ "cluster": cluster, "term": view.term, "leader": view.leader, "members": members }),
+        json!({ "cluster": cluster, "term": view.term, "leader": view.leader, "members": members, "joint": joint }),
     )
 }
 
@@ -281,4 +289,27 @@ fn add_unknown(report: &mut CommandOutput, why: &str) {
 
 fn seconds(ms: u64) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
+}
+
+#[cfg(test)]
+mod tests {
+    use filegrid_meta::raft::JointVoters;
+
+    use super::*;
+
+    #[test]
+    fn the_status_shows_a_joint_configuration() {
+        let mut view = Status::default();
+        assert!(show("test", &view, &[]).json["joint"].is_null());
+        view.joint = Some(JointVoters {
+            old: vec![1, 2, 3],
+            new: vec![1, 2],
+        });
+        let shown = show("test", &view, &[]);
+        assert_eq!(
+            shown.json["joint"],
+            json!({ "oldVoters": [1, 2, 3], "newVoters": [1, 2] })
+        );
+        assert!(shown.text.contains("from [1, 2, 3] to [1, 2]"), "{}", shown.text);
+    }
 }

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use filegrid_common::rpc::{Destination, Method, Transport};
 use openraft::LogIdOptionExt;
 use openraft::error::{CheckIsLeaderError, RaftError};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use super::applier::{Applier, OpenraftAdapter};
 use super::log_compaction;
@@ -38,6 +38,8 @@ pub(super) struct Inner {
     proposer: Proposer,
     pub(super) carrier: Arc<dyn Transport>,
     rpc: RaftHandler,
+    /// Locked while a task changes the members, which can take two entries.
+    pub(super) changing_members: Mutex<()>,
     /// Set if this member led when it stopped.
     ///
     /// Contains that term, and the number of entries in the log at the restart.
@@ -101,6 +103,7 @@ impl Member {
                 log,
                 proposer,
                 carrier,
+                changing_members: Mutex::new(()),
                 resumed,
                 removed: is_removed,
                 paused,
@@ -115,6 +118,7 @@ impl Member {
             inner.options.retention,
         ));
         tokio::spawn(log_leader_changes(inner.raft.clone()));
+        tokio::spawn(member.clone().complete_interrupted_changes());
         if !inner.options.address.is_empty() {
             tokio::spawn(member.clone().announce_address());
         }

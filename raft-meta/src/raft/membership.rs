@@ -1,13 +1,15 @@
 //! Adding, promoting and removing members, and transfer of leadership.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::rpc::{CallError, Destination, Method, RpcError};
 use futures::future::join_all;
-use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, ServerState};
 
+use super::leadership;
 use super::member::{Inner, Member};
 use super::retry::{AttemptError, retry};
 use super::status::Status;
@@ -182,21 +184,61 @@ impl Member {
         &self,
         change: ChangeMembers<u64, MemberAddress>,
     ) -> Result<(), AttemptError<MembersError>> {
-        let error = match self.inner.raft.change_membership(change, false).await {
-            Ok(_) => return Ok(()),
-            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => match error {
-                ChangeMembershipError::InProgress(_) => {
-                    let why = "another change of the members is in progress";
-                    return Err(AttemptError::NotNow(why.to_owned()));
-                }
+        let in_progress = || AttemptError::NotNow("another change of the members is in progress".to_owned());
+        let _changing = self
+            .inner
+            .changing_members
+            .try_lock()
+            .map_err(|_| in_progress())?;
+        let is_removal = matches!(
+            change,
+            ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_)
+        );
+        let raft = &self.inner.raft;
+        let error = match leadership::wait_for_reply(raft, raft.change_membership(change, false)).await {
+            Some(Ok(_)) => return Ok(()),
+            Some(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => match error {
+                ChangeMembershipError::InProgress(_) => return Err(in_progress()),
                 error => MembersError::Refused(error.to_string()),
             },
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
-                MembersError::NotNow("another member leads".to_owned())
+            // The next leader may complete the change. It would then refuse a repeated removal, whereas the
+            // repetition of any other change succeeds without effect.
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) | None => {
+                if is_removal {
+                    MembersError::Unknown("the leader has changed; check cluster status".to_owned())
+                } else {
+                    MembersError::NotNow("another member leads".to_owned())
+                }
             }
-            Err(RaftError::Fatal(error)) => MembersError::Unknown(error.to_string()),
+            Some(Err(RaftError::Fatal(error))) => MembersError::Unknown(error.to_string()),
         };
         Err(AttemptError::Final(error))
+    }
+
+    /// Ends each joint configuration that this member leads and that no request is about to end.
+    ///
+    /// openraft proposes the second entry of a change only from the future that proposed the first. That future
+    /// ends with its leader, and with the connection of its client. Runs until the member stops.
+    pub(super) async fn complete_interrupted_changes(self) {
+        let pause = Duration::from_millis(self.inner.options.timing.heartbeat_ms);
+        let mut server = self.inner.raft.server_metrics();
+        loop {
+            let joint = server.wait_for(|server| {
+                let configurations = server.membership_config.membership().get_joint_config();
+                server.state == ServerState::Leader && configurations.len() > 1
+            });
+            let has_stopped = joint.await.is_err();
+            // The last report of a stopped member can still show it as the leader of a joint configuration.
+            if has_stopped || server.has_changed().is_err() {
+                return;
+            }
+            // openraft applies a change to the new voters, so an empty change leaves just them.
+            let completion = ChangeMembers::AddVoterIds(BTreeSet::new());
+            if self.try_set_members(completion).await.is_ok() {
+                tracing::info!("completed an interrupted change of the members");
+            }
+            tokio::time::sleep(pause).await;
+        }
     }
 
     /// Waits until a member lacks only a few entries. The caller sets a timeout.

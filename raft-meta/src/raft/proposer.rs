@@ -13,6 +13,7 @@ use futures::stream::FuturesUnordered;
 use openraft::error::{ClientWriteError, ForwardToLeader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
+use super::leadership;
 use super::retry::{AttemptError, retry};
 use super::type_config::{Answers, Commands, MemberAddress, Raft};
 use crate::limits::{
@@ -240,17 +241,19 @@ impl EntryProposer {
         let unknown = |why: &str| Ok(Err(ProposeError::Unknown(why.to_owned())));
         // An error means that the member has stopped, which the next call reports.
         let _ = self.paused.clone().wait_for(|paused| !paused).await;
+        leadership::check(&self.raft)?;
         let Ok(receiver) = self.raft.client_write_ff(commands).await else {
             return unknown("the member has failed");
         };
-        match receiver.await {
-            Ok(Ok(response)) => Ok(Ok(Batch {
+        match leadership::wait_for_reply(&self.raft, receiver).await {
+            Some(Ok(Ok(response))) => Ok(Ok(Batch {
                 index: response.log_id.index,
                 answers: response.data,
             })),
-            Ok(Err(ClientWriteError::ForwardToLeader(to))) => Err(destination(to)),
-            Ok(Err(error @ ClientWriteError::ChangeMembershipError(_))) => unknown(&error.to_string()),
-            Err(_) => unknown("the member is stopping"),
+            // openraft also redirects after it has truncated the entry here. Another member may still commit its copy.
+            Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) | None => unknown("the leader has changed"),
+            Some(Ok(Err(error @ ClientWriteError::ChangeMembershipError(_)))) => unknown(&error.to_string()),
+            Some(Err(_)) => unknown("the member is stopping"),
         }
     }
 }

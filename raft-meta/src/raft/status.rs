@@ -20,6 +20,15 @@ pub struct MemberStatus {
     pub entries: Option<u64>,
 }
 
+/// Voters of a joint configuration. While it lasts, commits and elections need a majority of each list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JointVoters {
+    /// IDs of the voters before the change.
+    pub old: Vec<u64>,
+    /// IDs of the voters after the change.
+    pub new: Vec<u64>,
+}
+
 /// Status of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Status {
@@ -41,6 +50,8 @@ pub struct Status {
     pub quorum_ms: Option<u64>,
     /// All members of the cluster.
     pub members: Vec<MemberStatus>,
+    /// Set while a change of the voters is in progress. Members of 0.3.1 do not report it.
+    pub joint: Option<JointVoters>,
 }
 
 impl Status {
@@ -86,6 +97,13 @@ impl Status {
                     entries: entries(id),
                 })
                 .collect(),
+            joint: match membership.get_joint_config().as_slice() {
+                [old, .., new] => Some(JointVoters {
+                    old: old.iter().copied().collect(),
+                    new: new.iter().copied().collect(),
+                }),
+                [] | [_] => None,
+            },
         }
     }
 
@@ -98,6 +116,9 @@ impl Status {
     ///
     /// Member (8), term (8), leader (9), role, entries (8), applied (8), persisted (8), quorum (9), number of
     /// members (4), each: ID (8), address, voter (1), entries (9).
+    ///
+    /// Then 0, or 1 and the old and the new voters of a joint configuration, each as their number (4) and IDs (8
+    /// each). Version 0.3.1 does not write this part. Readers ignore bytes after the parts that they know.
     #[must_use]
     pub fn write(&self) -> Bytes {
         let mut to = BytesMut::new();
@@ -116,6 +137,11 @@ impl Status {
             to.put_u8(u8::from(member.voter));
             put_option(&mut to, member.entries);
         }
+        to.put_u8(u8::from(self.joint.is_some()));
+        for voters in self.joint.iter().flat_map(|joint| [&joint.old, &joint.new]) {
+            to.put_u32_le(u32::try_from(voters.len()).unwrap_or(u32::MAX));
+            voters.iter().for_each(|voter| to.put_u64_le(*voter));
+        }
         to.freeze()
     }
 
@@ -133,6 +159,7 @@ impl Status {
             persisted: from.try_get_u64_le().ok()?,
             quorum_ms: get_option(from)?,
             members: Vec::new(),
+            joint: None,
         };
         for _ in 0..from.try_get_u32_le().ok()? {
             status.members.push(MemberStatus {
@@ -142,8 +169,17 @@ impl Status {
                 entries: get_option(from)?,
             });
         }
+        if from.try_get_u8().is_ok_and(|is_joint| is_joint == 1) {
+            let (old, new) = (get_ids(from)?, get_ids(from)?);
+            status.joint = Some(JointVoters { old, new });
+        }
         Some(status)
     }
+}
+
+fn get_ids(from: &mut impl Buf) -> Option<Vec<u64>> {
+    let count = from.try_get_u32_le().ok()?;
+    (0..count).map(|_| from.try_get_u64_le().ok()).collect()
 }
 
 fn put_option(to: &mut impl BufMut, number: Option<u64>) {
@@ -178,11 +214,25 @@ mod tests {
                 voter: true,
                 entries: Some(12),
             }],
+            joint: None,
         };
         let bytes = status.write();
-        assert_eq!(Status::read(bytes.clone()), Some(status));
-        for end in 0..bytes.len() {
-            assert_eq!(Status::read(bytes.slice(..end)), None);
+        assert_eq!(Status::read(bytes.clone()).as_ref(), Some(&status));
+        let joint = Status {
+            joint: Some(JointVoters {
+                old: vec![1, 2, 3],
+                new: vec![1, 2],
+            }),
+            ..status.clone()
+        };
+        let joint_bytes = joint.write();
+        assert_eq!(Status::read(joint_bytes.clone()), Some(joint));
+        // The status of 0.3.1 ends after the members. Any other part of a status is malformed.
+        let old_length = 106;
+        assert_eq!(joint_bytes[..old_length], bytes[..old_length]);
+        for end in 0..joint_bytes.len() {
+            let expected = (end == old_length).then(|| status.clone());
+            assert_eq!(Status::read(joint_bytes.slice(..end)), expected, "{end} bytes");
         }
     }
 }

@@ -2,6 +2,7 @@ mod cluster;
 mod forwarding;
 pub(crate) mod hosts;
 mod install;
+mod leader_changes;
 pub(crate) mod machine;
 pub(crate) mod net;
 pub(crate) mod play;

@@ -1,0 +1,148 @@
+//! Tests of commands and changes of membership that are in progress when the leader changes.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use filegrid_common::rpc::Method;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::play::play;
+use super::scenario::{Cluster, PATIENCE, start, until};
+use crate::raft::{JointVoters, Member, MembersChange, ProposalResult, ProposeError};
+
+/// Longer than the time in which a member that has heard from a leader grants no vote.
+const LEASE: Duration = Duration::from_millis(1500);
+
+/// Runs the removal of a voter up to the joint configuration. It gets no further, since nobody polls it.
+async fn begin_removal(leader: &Member, id: u64) -> Pin<Box<impl Future>> {
+    let entries = leader.status().entries;
+    let mut removal = Box::pin(leader.change(MembersChange::Remove(id)));
+    tokio::select! {
+        biased;
+        () = until("the change begins", || leader.status().entries > entries) => {}
+        ended = &mut removal => panic!("{ended:?}"),
+    }
+    sleep(Duration::from_secs(1)).await;
+    removal
+}
+
+async fn wait_for_removal(cluster: &Cluster, removed: u64) {
+    for member in cluster.running() {
+        until("the change is completed", || {
+            let status = member.status();
+            status.id == removed
+                || (status.joint.is_none() && status.members.iter().all(|one| one.id != removed))
+        })
+        .await;
+    }
+}
+
+#[test]
+fn a_new_leader_completes_a_change_of_membership() {
+    play(0, async {
+        let (cluster, leader, followers) = start(5).await;
+        let member = cluster.member(leader).unwrap();
+        let _removal = begin_removal(&member, followers[0]).await;
+        let old = cluster.ids();
+        let new = old.iter().copied().filter(|id| *id != followers[0]).collect();
+        let joint = Some(JointVoters { old, new });
+        for member in cluster.running() {
+            assert_eq!(member.status().joint, joint);
+        }
+        cluster.end(&[leader]).await;
+        wait_for_removal(&cluster, followers[0]).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn the_leader_completes_a_change_of_membership_whose_client_has_left() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        let member = cluster.member(leader).unwrap();
+        drop(begin_removal(&member, followers[0]).await);
+        wait_for_removal(&cluster, followers[0]).await;
+        cluster.stop().await;
+    });
+}
+
+/// Proposes a command in a task, and gives it the time to become an entry.
+async fn begin_proposal(
+    member: Member,
+    command: &'static [u8],
+) -> JoinHandle<Result<ProposalResult, ProposeError>> {
+    let proposal = tokio::spawn(async move { member.propose(command).await });
+    sleep(Duration::from_millis(50)).await;
+    proposal
+}
+
+async fn elect(member: &Member) {
+    let elected = timeout(PATIENCE, async {
+        while member.check_leader().is_err() {
+            member.elect().await.unwrap();
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    elected.await.unwrap();
+}
+
+/// The case of figure 8 in the Raft paper: an entry that one leader has replaced is committed by the next one.
+#[test]
+fn a_command_whose_entry_was_truncated_is_not_applied_twice() {
+    play(0, async {
+        let (cluster, first, followers) = start(5).await;
+        let (second, third) = (followers[0], followers[1]);
+        let member = |id| cluster.member(id).unwrap();
+        for member in cluster.running() {
+            member.inner.raft.runtime_config().elect(false);
+        }
+        // The entries of the first leader reach only the third one, and those of the second only the first.
+        for to in followers {
+            let blocked = &mut cluster.net.get().blocked;
+            blocked.extend((to != third).then_some((first, to, Method::APPEND)));
+            blocked.insert((second, to, Method::APPEND));
+            blocked.insert((first, to, Method::PROPOSE));
+        }
+        let proposal = begin_proposal(member(first), b"once").await;
+        sleep(LEASE).await;
+        elect(&member(second)).await;
+        assert_eq!(member(first).status().leader, Some(second));
+        cluster.end(&[second]).await;
+        cluster.net.get().blocked.clear();
+        elect(&member(third)).await;
+
+        let outcome = timeout(PATIENCE, proposal).await.unwrap().unwrap();
+        member(third).propose(b"last").await.unwrap();
+        let expected: [&[u8]; 3] = [b"first", b"once", b"last"];
+        assert_eq!(cluster.machine(third).commands(), expected);
+        assert!(matches!(outcome, Err(ProposeError::Unknown(_))), "{outcome:?}");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn proposals_end_if_a_snapshot_replaces_their_entries() {
+    play(0, async {
+        let (cluster, leader, followers) = start(3).await;
+        let member = cluster.member(leader).unwrap();
+        cluster.net.get().cut.insert(leader);
+        // As many entries as may be in flight.
+        let proposals = [
+            begin_proposal(member.clone(), b"one").await,
+            begin_proposal(member.clone(), b"two").await,
+        ];
+        sleep(Duration::from_secs(10)).await;
+        cluster.fill_and_purge([followers[0], followers[1]]).await;
+        sleep(Duration::from_secs(1)).await;
+        cluster.net.get().cut.clear();
+        cluster.wait_for_commands(61).await;
+        assert_eq!(cluster.machine(leader).snapshots_taken(), 1);
+        for proposal in proposals {
+            let outcome = timeout(PATIENCE, proposal).await.unwrap().unwrap();
+            assert!(matches!(outcome, Err(ProposeError::Unknown(_))), "{outcome:?}");
+        }
+        timeout(PATIENCE, member.propose(b"last")).await.unwrap().unwrap();
+        cluster.stop().await;
+    });
+}
