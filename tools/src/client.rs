@@ -51,7 +51,7 @@ impl OperatorClient {
         self.request(PRODUCERS, b"null".to_vec()).await
     }
 
-    /// Proposes a change of the registry. May propose it twice, so the command must be idempotent.
+    /// Proposes a change of the registry. Does not repeat it after an attempt with an unknown outcome.
     ///
     /// The inner error is a refusal of the registry.
     pub(crate) async fn propose(
@@ -67,6 +67,8 @@ impl OperatorClient {
     }
 
     /// Sends a request to one member after the other until one replies.
+    ///
+    /// A change of the registry is sent again only if the earlier attempts certainly had no effect.
     pub(crate) async fn retry(&self, method: Method, body: Vec<u8>) -> Result<Vec<u8>, String> {
         // True if an attempt without a reply may have been carried out.
         let mut may_be_done = false;
@@ -93,7 +95,8 @@ impl OperatorClient {
                 }
             };
             // An attempt at the deadline would hide this cause behind a timeout.
-            if Instant::now() + 2 * pause >= deadline {
+            let is_late = Instant::now() + 2 * pause >= deadline;
+            if is_late || (may_be_done && method == REGISTER) {
                 return Err(if may_be_done {
                     format!("{why}; the outcome is unknown, check the state before a retry")
                 } else {

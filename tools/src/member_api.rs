@@ -62,7 +62,6 @@ impl MemberApi {
     pub(crate) fn change(&self, command: &RegistryCommand) -> Result<(), String> {
         let refused = self.registry()?.resolve(command).err();
         refused.map_or(Ok(()), |refusal| Err(refusal.to_string()))?;
-        // The command was valid a moment ago, so a refusal may concern a repetition after a lost reply.
         let done = self.runtime.block_on(async {
             let author = Author::of_kind("operator", clock::now_ms());
             let is_old = has_old_process(&self.operator.client).await == Some(true);
@@ -73,8 +72,7 @@ impl MemberApi {
             };
             self.operator.propose(&command).await
         })?;
-        done.map(drop)
-            .map_err(|refusal| format!("{refusal}; an earlier attempt may have succeeded, check the state"))
+        done.map(drop).map_err(|refusal| refusal.to_string())
     }
 
     /// Deletes a disabled association, or has its home node delete it.

@@ -5,6 +5,7 @@
 mod backup;
 mod certificates;
 mod init;
+mod lost_reply;
 mod members;
 mod without_node;
 
