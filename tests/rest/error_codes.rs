@@ -215,6 +215,19 @@ fn refusals_at_a_limit_state_it() {
 }
 
 #[test]
+fn a_body_that_is_too_long_gets_the_maximum() {
+    let server = Server::start();
+    let refused = server.request(
+        &server.token,
+        "POST",
+        "/api/delete",
+        &[],
+        &vec![b' '; (4 << 20) + 1],
+    );
+    assert_facts(&refused, 413, &json!({"code": "too-large", "limit": 4 << 20}));
+}
+
+#[test]
 fn a_full_quota_names_its_setting_and_value() {
     let server = Server::start();
     server.put("/first", b"1");
