@@ -121,11 +121,12 @@ impl DescribedKind<'_> {
             *one.entry(&["patch"]) = self.operation(Action::Update);
             *one.entry(&["delete"]) = self.operation(Action::Delete);
         }
-        // The page shows these operations before the other actions of the kind.
+        // The page shows these operations before the other routes of their section.
         let path = format!("{prefix}{}", self.outline.path);
         let (paths, below) = (document.entry(&["paths"]).fields_mut(), format!("{path}/"));
         let index = paths.iter().position(|(other, _)| other.starts_with(&below));
-        let index = index.unwrap_or(paths.len());
+        // A kind that the operator only observes may share its section with another subject, which comes first.
+        let index = index.unwrap_or(if can_change { 0 } else { paths.len() });
         paths.insert(index, (format!("{below}{{id}}"), one));
         paths.insert(index, (path, all));
     }

@@ -190,6 +190,7 @@ fn the_document_keeps_the_order_of_its_sources() {
         "/flows/{id}/run",
         "/docs",
     ];
+    assert!(text.find(r#""/shares":{"#).unwrap() < text.find(r#""/s/{share}":{"#).unwrap());
     assert!(
         paths
             .map(|path| text.find(&format!("\"{path}\":{{")).unwrap())
