@@ -8,20 +8,23 @@ use openraft::ServerState;
 use super::type_config::Raft;
 use crate::limits::LEADER_TIMEOUT_S;
 
-/// Checks that the local Raft accepts writes, as far as its last report shows.
+/// Checks that this member leads and that a majority has replied to it, as far as Raft's last report shows.
+///
+/// A leader that restarts continues in its term, even if it was replaced meanwhile. The commands that it accepted
+/// until it learns that would have an unknown outcome.
 ///
 /// # Errors
 ///
 /// The other member that leads, if it is known.
 pub(super) fn check(raft: &Raft) -> Result<(), Option<Destination>> {
-    let server = raft.server_metrics();
-    let server = server.borrow();
-    if server.state == ServerState::Leader {
+    let receiver = raft.metrics();
+    let metrics = receiver.borrow();
+    if metrics.state == ServerState::Leader && metrics.millis_since_quorum_ack.is_some() {
         return Ok(());
     }
-    let leader = server.current_leader.filter(|leader| *leader != server.id);
+    let leader = metrics.current_leader.filter(|leader| *leader != metrics.id);
     Err(leader.and_then(|member| {
-        let node = server.membership_config.membership().get_node(&member)?;
+        let node = metrics.membership_config.membership().get_node(&member)?;
         let address = node.address.clone();
         Some(Destination { member, address })
     }))

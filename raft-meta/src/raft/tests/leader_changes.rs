@@ -146,3 +146,18 @@ fn proposals_end_if_a_snapshot_replaces_their_entries() {
         cluster.stop().await;
     });
 }
+
+#[test]
+fn a_replaced_leader_that_restarts_forwards_its_first_command() {
+    play(0, async {
+        let (cluster, leader, _) = start(3).await;
+        cluster.end(&[leader]).await;
+        sleep(Duration::from_secs(10)).await;
+        cluster.net.get().cut.insert(leader);
+        cluster.start(leader).await;
+        let proposal = begin_proposal(cluster.member(leader).unwrap(), b"back").await;
+        cluster.net.get().cut.clear();
+        timeout(PATIENCE, proposal).await.unwrap().unwrap().unwrap();
+        cluster.stop().await;
+    });
+}
