@@ -3,7 +3,7 @@
 //! Here an object may only have the fields that its schema lists. So the documents cannot lack one.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use filegrid_api::{client_document, operator_document};
 use jsonschema::{Registry, Validator};
@@ -22,24 +22,33 @@ static OPERATOR_CONTRACT: LazyLock<Contract> =
 
 struct Contract {
     document: Value,
-    /// Validators of the named schemas.
-    schemas: HashMap<String, Validator>,
+    registry: Registry<'static>,
+    /// Validators of the named schemas. A test needs few of them, so each is compiled at its first use.
+    schemas: HashMap<String, OnceLock<Validator>>,
 }
 
 impl Contract {
     fn load(document: &[u8]) -> Self {
         let mut document: Value = serde_json::from_slice(document).unwrap();
         forbid_other_fields(&mut document["components"]["schemas"]);
-        let registry = Registry::new().add(URI, document.clone()).unwrap();
-        let registry = registry.prepare().unwrap();
-        let mut schemas = HashMap::new();
-        for name in document["components"]["schemas"].as_object().unwrap().keys() {
-            let schema = json!({"$ref": format!("{URI}#/components/schemas/{name}")});
-            let options = jsonschema::options().with_registry(&registry);
-            let validator = options.should_validate_formats(true).build(&schema);
-            schemas.insert(name.clone(), validator.unwrap());
+        // Schemas refer only to each other, so the registry needs no other part of the document.
+        let named = &document["components"]["schemas"];
+        let registry = Registry::new().add(URI, json!({"components": {"schemas": named}}));
+        let names = named.as_object().unwrap().keys();
+        Self {
+            registry: registry.unwrap().prepare().unwrap(),
+            schemas: names.map(|name| (name.clone(), OnceLock::new())).collect(),
+            document,
         }
-        Self { document, schemas }
+    }
+
+    /// Returns the validator of a named schema.
+    fn validator(&self, name: &str) -> &Validator {
+        self.schemas[name].get_or_init(|| {
+            let schema = json!({"$ref": format!("{URI}#/components/schemas/{name}")});
+            let options = jsonschema::options().with_registry(&self.registry);
+            options.should_validate_formats(true).build(&schema).unwrap()
+        })
     }
 
     /// Follows a reference inside the document.
@@ -75,7 +84,7 @@ impl Contract {
             return;
         };
         let name = reference.rsplit('/').next().unwrap();
-        let errors = self.schemas[name].iter_errors(value);
+        let errors = self.validator(name).iter_errors(value);
         let errors: Vec<_> = errors
             .map(|error| format!("{}: {error}", error.instance_path()))
             .collect();
@@ -155,7 +164,7 @@ pub fn check_message(message: &Value) {
     CONTRACT.check(&content["application/json"]["schema"], message, kind);
 }
 
-/// Asserts that the examples in the documents match their schemas, and returns their number.
+/// Asserts that all schemas compile and that the examples match them. Returns the number of examples.
 pub fn check_examples() -> usize {
     fn check_below(contract: &Contract, value: &Value, path: &str) -> usize {
         let own = value.get("example").map_or(0, |example| {
@@ -173,6 +182,11 @@ pub fn check_examples() -> usize {
         own + counts.sum::<usize>()
     }
     let documents = [&CONTRACT, &OPERATOR_CONTRACT];
+    for contract in documents {
+        for name in contract.schemas.keys() {
+            contract.validator(name);
+        }
+    }
     documents
         .iter()
         .map(|contract| check_below(contract, &contract.document, ""))
