@@ -139,6 +139,10 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
         ConstGauge::new(1_u64).encode(metric.encode_family(&[label])?)?;
     }
     let webhooks = health.webhooks();
+    let help = "Memory of the buffers through which uploads and downloads pass";
+    // The sum is negative for a moment if a buffer has moved between threads.
+    let buffer_bytes = total(|all| all.buffer_bytes.get()).cast_signed().max(0);
+    gauge(to, "transfer_buffers", help, BYTES, buffer_bytes.cast_unsigned())?;
     let help = "Free disk space";
     gauge(to, "disk_free", help, BYTES, health.free_bytes())?;
     let help = "1 while uploads are refused for lack of space";

@@ -5,6 +5,7 @@
 
 use filegrid_base::budget::Share;
 use filegrid_base::limits::BLOCK_BYTES;
+use filegrid_base::metrics;
 use filegrid_store::limits::INLINE_MAX_BYTES;
 use filegrid_tree::AssociationId;
 
@@ -55,13 +56,28 @@ impl BufferMemory {
         } else {
             0
         };
-        self.bytes = if wanted <= BUFFER_MIN_BYTES || self.share.grow_leaving(wanted, spare) {
+        let bytes = if wanted <= BUFFER_MIN_BYTES || self.share.grow_leaving(wanted, spare) {
             wanted
         } else if wanted > MIDDLE_BYTES && self.share.grow(MIDDLE_BYTES) {
             MIDDLE_BYTES
         } else {
             BUFFER_MIN_BYTES
         };
-        self.bytes
+        self.set_bytes(bytes);
+        bytes
+    }
+
+    /// Sets the size of the buffer, also in the metrics.
+    fn set_bytes(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        metrics::mine()
+            .buffer_bytes
+            .add((bytes as u64).wrapping_sub(before as u64));
+    }
+}
+
+impl Drop for BufferMemory {
+    fn drop(&mut self) {
+        self.set_bytes(0);
     }
 }
