@@ -17,15 +17,16 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from overload import budgets, counts, paths, sessions, sizes
+from overload import budgets, costs, counts, paths, sessions, sizes
 from overload.node import CAP_BYTES, MIB, Cap, Node, memory_cap
 from overload.trial import Cell, Customer, Trial
 
-# The cells of a group share a node. The last two groups leave much behind, which would burden other cells.
+# The cells of a group share a node. The second and third groups leave much behind, which would burden others.
 GROUPS = [
     [*sizes.cells(), *paths.cells(), *sessions.cells(), *counts.cells(), *budgets.cells()],
     [*counts.tree_cells()],
     [*budgets.lasting_cells()],
+    *([cell] for cell in costs.cells()),
 ]
 INTERNAL_ERRORS = ("HTTP 500", "FTP 451")
 # A cell that takes this much longer than its loops may is ended, even if the node keeps sending.
@@ -125,7 +126,7 @@ def run_group(cells: list[Cell], program: Path, cap: Cap, seconds: float) -> Ite
     remaining = cells[::-1]
     while remaining:
         with ExitStack() as cleanup:
-            node = Node(program, cap)
+            node = Node(program, cap, remaining[-1].variables)
             cleanup.callback(node.stop)
             bystander = Bystander(node)
             has_passed = True

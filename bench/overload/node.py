@@ -6,7 +6,7 @@ import re
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -59,7 +59,7 @@ def memory_cap() -> Iterator[Cap]:
 class Node:
     """A running `filegrid` with one shard."""
 
-    def __init__(self, program: Path, cap: Cap) -> None:
+    def __init__(self, program: Path, cap: Cap, variables: Mapping[str, str]) -> None:
         self.directory = tempfile.TemporaryDirectory(prefix="filegrid-tenfold-")
         home = Path(self.directory.name)
         self.log = home / "log"
@@ -70,7 +70,7 @@ class Node:
             # The node reads its cap at the start, and the kernel counts only what it allocates inside the group.
             command = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(cap.group / "cgroup.procs"), *command]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("FILEGRID_")}
-        environment |= {"FILEGRID_SHARDS": "1", "FILEGRID_WEBHOOK_NETWORKS": "127.0.0.1"}
+        environment |= {"FILEGRID_SHARDS": "1", "FILEGRID_WEBHOOK_NETWORKS": "127.0.0.1", **variables}
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log)
         try:
@@ -98,6 +98,11 @@ class Node:
         except OSError:
             return 0
         return int(peak[1]) << 10 if peak else 0
+
+    def anonymous_bytes(self) -> int:
+        """Returns the resident memory that no file backs."""
+        rollup = Path(f"/proc/{self.process.pid}/smaps_rollup").read_text()
+        return int(rollup.split("Anonymous:")[1].split()[0]) << 10
 
     def stop(self) -> None:
         self.process.kill()

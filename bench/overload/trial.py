@@ -4,9 +4,9 @@ import base64
 import json
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 from urllib.parse import urlsplit
@@ -197,6 +197,8 @@ class Cell:
     way: str
     expected: str
     run: Callable[[Trial], object]
+    # Environment variables of the node, if the cell starts one.
+    variables: Mapping[str, str] = field(default_factory=dict)
 
 
 def one_request(limit: str, way: str, expected: str, request: Callable[[Customer], Request]) -> Cell:
