@@ -12,6 +12,7 @@ mod limits;
 mod logins;
 mod matrix;
 mod rest;
+mod selftest;
 mod sftp;
 mod targets;
 mod thresholds;

@@ -30,6 +30,7 @@ impl Program {
             .env("FILEGRID_META_SECRET_FILE", secret(data))
             .spawn()
             .unwrap();
+        let mut attempts = 0..12_000;
         let (port, metrics) = loop {
             let ports = std::fs::read(data.join("ports.json")).unwrap_or_default();
             if let Ok(ports) = serde_json::from_slice::<serde_json::Value>(&ports)
@@ -38,6 +39,7 @@ impl Program {
                 break (ports["wire"].as_u64().unwrap(), u16::try_from(metrics).unwrap());
             }
             assert!(child.try_wait().unwrap().is_none(), "the program has exited");
+            assert!(attempts.next().is_some(), "the program does not listen");
             tokio::time::sleep(Duration::from_millis(10)).await;
         };
         let identity = Identity::node("7");
@@ -113,6 +115,7 @@ async fn a_first_start_that_fails_while_it_creates_the_store_can_be_repeated() {
 /// Sends a request to the health server and returns the response.
 fn probe(port: u16, request: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use filegrid_meta::cluster_state::{Batch, Reply, ShippedChange, Start, StoreCommand};
 use filegrid_meta::node_api::ChangeId;
 use filegrid_tree::{AssociationId, Change, DirRow, Fields, FileRow, Id, Op, Protocol, Row, lookup};
@@ -149,7 +149,7 @@ fn what_the_cluster_lacks_is_sent_and_what_only_it_has_is_marked() {
         ("/d/ghost".to_owned(), false, 7),
         ("/haunted".to_owned(), true, 0),
     ];
-    poll(|| lost(&server) == lost_ones);
+    poll_eq!(lost(&server), lost_ones);
     let mut expected = before;
     for path in ["/d/ghost", "/haunted", "/haunted/below"] {
         expected.push(path.to_owned());
@@ -196,7 +196,7 @@ fn deleting_a_path_removes_its_lost_entries() {
             .map(|(path, ..)| path)
             .collect::<Vec<_>>()
     };
-    poll(|| paths() == ["/d/ghost", "/ghost", "/haunted"]);
+    poll_eq!(paths(), ["/d/ghost", "/ghost", "/haunted"]);
     let delete = |paths: &[&str]| {
         let deleted = server.json(&server.token, "/api/delete", &json!({ "Filelist": paths }));
         tree_with(&server, event_of(&deleted))
@@ -232,7 +232,10 @@ fn a_node_from_an_older_backup_says_what_it_has_lost() {
     tree_with(&server, event_of(&last));
     restore(&mut server, &backup);
     server.start_again();
-    poll(|| lost(&server) == [("/d/new".to_owned(), false, 5), ("/new".to_owned(), true, 0)]);
+    poll_eq!(
+        lost(&server),
+        [("/d/new".to_owned(), false, 5), ("/new".to_owned(), true, 0)]
+    );
     // The cluster has the deleted file again, and keeps the files that the node lost.
     let tree = server.tree();
     assert_eq!(

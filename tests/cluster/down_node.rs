@@ -1,7 +1,7 @@
 //! Tests of a cluster in which a node is down.
 
-use filegrid_harness::poll;
 use filegrid_harness::sftp::{NAME, PASSWORD};
+use filegrid_harness::{poll, poll_eq};
 use serde_json::Value;
 
 use crate::cluster::relay::Pair;
@@ -12,7 +12,7 @@ fn a_node_that_is_down_is_shown_and_gets_no_association() {
     let mut pair = Pair::start();
     pair.other.stop_in_order();
     let (home, operator) = (&pair.home, pair.home.operator_client());
-    poll(|| operator.list_nodes().unwrap().text.matches(", down").count() == 1);
+    poll_eq!(operator.list_nodes().unwrap().text.matches(", down").count(), 1);
     let nodes = home
         .ask_admin(home.operator_token(), "GET", "/admin/nodes", &Value::Null)
         .json();

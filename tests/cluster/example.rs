@@ -1,13 +1,13 @@
 //! Tests of `tools/example/run`, which starts three members and two nodes as separate processes.
 
-use filegrid_harness::example_cluster::{ExampleCluster, curl, free_ports, tokens};
-use filegrid_harness::{built_programs, poll};
+use filegrid_harness::example_cluster::{ExampleCluster, curl, tokens};
+use filegrid_harness::{built_programs, poll, ports};
 
 #[test]
 #[ignore = "needs curl"]
 fn the_example_runs_and_goes_on_where_it_was() {
     let directory = tempfile::tempdir().unwrap();
-    let (port, programs) = (free_ports(), built_programs::directory());
+    let (port, programs) = (ports::reserve(), built_programs::directory());
     let at = |number: u16, path: &str| format!("http://127.0.0.1:{}{path}", port + 10 * number + 1);
     let example = ExampleCluster::start(directory.path(), port, programs, 2);
     let all = tokens(&example, port);

@@ -1,12 +1,10 @@
 //! Metadata member in the test's process, and nodes that connect to it.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use filegrid_common::rpc::{Credentials, Identity};
-use filegrid_harness::{Response, Server, poll};
+use filegrid_harness::{Patience, Response, Server, poll, ports};
 use filegrid_meta::cluster_state::{MetadataStore, Reply, StoreCommand};
 use filegrid_meta::config::{Config, Listen};
 use filegrid_meta::health_server::HealthServer;
@@ -27,7 +25,7 @@ impl Member {
     /// Creates a stopped member with an address.
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = ports::reserve_address();
         let mut config = Config::embedded(directory.path().join("meta"));
         config.listen = Some(Listen {
             address,
@@ -224,24 +222,20 @@ pub(crate) fn store_events(server: &Server) {
 }
 
 /// Requests the tree until it includes a change.
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+#[track_caller]
 pub(crate) fn tree_with(server: &Server, after: ChangeId) -> Vec<String> {
-    for _ in 0..20 {
-        let answer = server.json(
-            &server.token,
-            "/api/list/tree",
-            &json!({"After": after.to_string()}),
-        );
+    let asked = json!({"After": after.to_string()});
+    let entries = Patience::USUAL.poll(|| {
+        let answer = server.json(&server.token, "/api/list/tree", &asked);
         if answer.status == 200 {
-            let entries = answer.json();
-            let paths = entries.as_array().unwrap().iter();
-            return paths
-                .map(|entry| entry["path"].as_str().unwrap().to_owned())
-                .collect();
+            return Ok(answer.json());
         }
         answer.is_problem(503);
         assert!(answer.field("retry-after").is_some());
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    panic!("list/tree returned no result in time: {}", server.log());
+        Err(format!("{}\n{}", answer.text(), server.log()))
+    });
+    let entries = entries.as_array().unwrap().iter();
+    entries
+        .map(|entry| entry["path"].as_str().unwrap().to_owned())
+        .collect()
 }

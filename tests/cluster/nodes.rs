@@ -1,6 +1,6 @@
 //! Tests of the list of nodes, and of draining a node.
 
-use filegrid_harness::{Server, poll, until};
+use filegrid_harness::{Server, poll, poll_eq, until};
 use serde_json::{Value, json};
 
 use crate::cluster::member::{Member, event_of};
@@ -52,7 +52,7 @@ fn a_drained_node_serves_what_it_has_and_gets_no_more() {
     operator.drain(&id, false).unwrap();
     until(200, || server.probe("/readyz"));
     assert_eq!(create().status, 201);
-    poll(|| nodes(&server)[0]["associations"] == 2);
+    poll_eq!(nodes(&server)[0]["associations"], 2);
 }
 
 #[test]

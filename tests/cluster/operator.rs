@@ -1,7 +1,7 @@
 //! Tests of operator commands that nodes carry out.
 
 use filegrid_common::registry::AssociationChange;
-use filegrid_harness::{Server, poll, until};
+use filegrid_harness::{Server, poll, poll_eq, until};
 use filegrid_tree::AssociationId;
 use filegridctl::client::OperatorClient;
 use filegridctl::settings;
@@ -64,7 +64,7 @@ fn an_association_of_the_command_line_is_used_and_deleted_with_its_files() {
         ..AssociationChange::default()
     };
     operator.update_association(key, disable).unwrap();
-    poll(|| second.json(&user, "/api/list/files", &json!({})).status == 401);
+    poll_eq!(second.json(&user, "/api/list/files", &json!({})).status, 401);
     let deleted = operator.delete_association(key, false, WAIT_S).unwrap().json;
     assert_eq!(deleted["deleted"], true);
     assert!(member.store().registry().association_state(key).is_none());
@@ -89,14 +89,14 @@ fn any_node_lists_and_ends_the_sessions_of_others() {
         listed.json()["items"].clone()
     };
     // The home node lists the request, and the other one shows its list.
-    poll(|| listed(other)[0]["path"] == "/large");
+    poll_eq!(listed(other)[0]["path"], "/large");
     let sessions = listed(other);
     assert_eq!(sessions.as_array().unwrap().len(), 1, "{sessions}");
     assert_eq!(listed(home)[0]["id"], sessions[0]["id"]);
     let id = sessions[0]["id"].as_str().unwrap();
     other.operator_client().end_session(id).unwrap();
     assert_eq!(upload.reply("PUT").status, 502);
-    poll(|| listed(other) == json!([]));
+    poll_eq!(listed(other), json!([]));
     assert_eq!(home.get("/large").status, 404);
 }
 
@@ -116,9 +116,15 @@ fn any_node_shows_what_only_the_home_node_knows() {
     let webhook = format!("/admin/webhooks/{}", webhook["id"].as_str().unwrap());
     home.put("/anna/a", b"12345");
     let association = format!("/admin/associations/{}", home.association());
-    poll(|| get(&association)["usage"]["bytes"] == 5);
+    poll_eq!(get(&association)["usage"]["bytes"], 5);
     assert_eq!(get("/admin/associations")["items"][0]["usage"]["bytes"], 5);
-    poll(|| get(&format!("{association}/accounts"))["items"][0]["usage"]["bytes"] == 5);
-    poll(|| get("/admin/webhooks")["items"][0]["status"]["pending"] == 1);
-    poll(|| get(&format!("{webhook}/deliveries"))["items"][0]["path"] == "/anna/a");
+    poll_eq!(
+        get(&format!("{association}/accounts"))["items"][0]["usage"]["bytes"],
+        5
+    );
+    poll_eq!(get("/admin/webhooks")["items"][0]["status"]["pending"], 1);
+    poll_eq!(
+        get(&format!("{webhook}/deliveries"))["items"][0]["path"],
+        "/anna/a"
+    );
 }

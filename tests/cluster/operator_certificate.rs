@@ -1,16 +1,15 @@
 //! Tests of `filegridctl` with the credentials for the members, and without the operator's token.
 
-use std::net::TcpListener;
 use std::process::Command;
 
-use filegrid_harness::{Server, built_programs, poll};
+use filegrid_harness::{Server, built_programs, poll_eq, ports};
 use serde_json::{Value, json};
 
 use crate::cluster::member::Member;
 
 /// Runs `filegridctl --json`. Without a node, its address `admin` is closed and it has a wrong token.
 fn call(member: &Member, node: Option<&Server>, words: &str) -> Result<Value, String> {
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = ports::reserve_address();
     let port = node.map_or(closed.port(), |node| node.port_of("admin"));
     let mut command = Command::new(built_programs::directory().join("filegridctl"));
     command
@@ -81,5 +80,5 @@ fn members_and_nodes_give_the_same_output() {
     by_members("association disable acme");
     assert_eq!(by_members("association delete acme --wait 60")["deleted"], true);
     by_members(&format!("node drain {}", created["home"].as_str().unwrap()));
-    poll(|| node.probe("/readyz").status == 503);
+    poll_eq!(node.probe("/readyz").status, 503);
 }

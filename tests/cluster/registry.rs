@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_cluster::limits::LOGIN_THROTTLE_SYNC_INTERVAL_MS;
 use filegrid_common::registry::Registry;
 use filegrid_harness::ftp::{self, Ftp};
-use filegrid_harness::{Response, Server, poll, until};
+use filegrid_harness::{Response, Server, poll, poll_eq, until};
 use serde_json::{Value, json};
 
 use crate::cluster::member::{Member, event_of, old_registry};
@@ -84,7 +84,7 @@ fn an_account_made_on_one_node_logs_in_on_another_and_ends_there() {
     poll(|| !Ftp::connect(&first).try_login(ftp::NAME));
     // API users and the operator token are replicated too.
     let user = second.user("file.list", "/");
-    poll(|| list(&first, &user).status == 200);
+    poll_eq!(list(&first, &user).status, 200);
     let token = second.new_operator_token();
     poll(|| {
         first
@@ -98,7 +98,7 @@ fn an_account_made_on_one_node_logs_in_on_another_and_ends_there() {
     let target = format!("/admin/associations/{}", first.association());
     let done = second.ask_admin(&token, "PATCH", &target, &disable);
     assert_eq!(done.status, 200, "{}", done.text());
-    poll(|| list(&first, &first.token).status == 401);
+    poll_eq!(list(&first, &first.token).status, 401);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn files_are_on_the_node_that_the_association_was_made_on() {
     let operator = first.operator_token();
     let disabled = json!({"Enabled": false});
     // Every node returns the tree, because it comes from the cluster.
-    poll(|| second.tree() == ["/", "/a", "/here"]);
+    poll_eq!(second.tree(), ["/", "/a", "/here"]);
     // The second node is the home of associations that are created on it.
     let made = second.ask_admin(
         operator,
@@ -191,7 +191,7 @@ fn files_are_on_the_node_that_the_association_was_made_on() {
         first.ask_admin(operator, "DELETE", &target, &Value::Null).status,
         202
     );
-    poll(|| member.store().registry().associations().len() == 1);
+    poll_eq!(member.store().registry().associations().len(), 1);
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn what_a_node_had_of_its_own_is_taken_over_once() {
     assert!(server.wait_for_end().success());
     std::fs::write(server.data().join("registry.json"), copy).unwrap();
     server.start_again();
-    poll(|| accounts(&server) == json!([]));
+    poll_eq!(accounts(&server), json!([]));
     assert!(member.store().registry().account(association, id).is_none());
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use filegrid_common::rpc::Identity;
 use filegrid_harness::signal::SuspendedProcess;
-use filegrid_harness::{Server, form, poll, random_bytes, request, until};
+use filegrid_harness::{Server, form, poll, random_bytes, read_until_closed, request, until};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
@@ -17,6 +17,12 @@ pub(crate) struct Pair {
     pub(crate) home: Server,
     pub(crate) other: Server,
     member: Member,
+}
+
+impl Drop for Pair {
+    fn drop(&mut self) {
+        Server::kill_together([&mut self.home, &mut self.other]);
+    }
 }
 
 impl Pair {
@@ -370,8 +376,7 @@ fn an_upload_that_breaks_leaves_nothing_and_one_that_is_not_answered_says_so() {
     let mut some = vec![0; 1 << 20];
     stream.read_exact(&mut some).unwrap();
     pair.home.kill_and_restart();
-    let mut rest = Vec::new();
-    let _ = stream.read_to_end(&mut rest);
+    let rest = read_until_closed(&mut stream);
     assert!(rest.len() + some.len() < 64 << 20);
 }
 
@@ -440,8 +445,7 @@ fn nonsense_at_the_relay_is_no_trouble() {
         let _ = stream.write_all(&bytes);
         stream.conn.send_close_notify();
         let _ = stream.flush();
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
+        let answer = read_until_closed(&mut stream);
         let answer = String::from_utf8_lossy(&answer).into_owned();
         assert!(
             answer.is_empty() || answer.starts_with("HTTP/1.1 400"),

@@ -6,7 +6,7 @@ use std::process::Command;
 use filegrid_harness::ftp::{self, Ftp, NAME, PASSWORD};
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::SuspendedProcess;
-use filegrid_harness::{Server, directory, poll, random_bytes};
+use filegrid_harness::{Server, directory, is_at_end, poll, random_bytes};
 use serde_json::json;
 
 use crate::cluster::relay::{Pair, relay_header};
@@ -125,8 +125,7 @@ fn a_transfer_that_breaks_is_not_taken_for_a_whole_one() {
     let mut data = gone.begin("STOR lost");
     data.write_all(&bytes[..3_000_000]).unwrap();
     drop(gone);
-    let mut rest = [0];
-    let _ = data.read(&mut rest);
+    assert!(is_at_end(&mut data));
     drop(data);
     assert_eq!(pair.home.get("/lost").status, 404);
     // A TLS data connection closes without close_notify.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use filegrid_harness::ftp::{self, Ftp};
-use filegrid_harness::{Server, poll, random_bytes};
+use filegrid_harness::{Server, poll, poll_eq, random_bytes};
 use filegrid_meta::backup;
 use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
@@ -98,10 +98,10 @@ fn nodes_tell_a_restored_cluster_what_it_lacks() {
         let paths = entries.map(|entry| entry["path"].as_str().unwrap().to_owned());
         paths.collect::<Vec<_>>()
     };
-    poll(|| tree(&second) == ["/", "/a", "/b", "/c", "/d"]);
+    poll_eq!(tree(&second), ["/", "/a", "/b", "/c", "/d"]);
     // All nodes have the accounts of the backup, and new ones work.
     for server in [&first, &second] {
-        poll(|| accounts(server) == ["early"]);
+        poll_eq!(accounts(server), ["early"]);
     }
     ftp::account(&second, "new", "/", "RW");
     poll(|| Ftp::connect(&first).try_login("new"));
@@ -155,7 +155,7 @@ fn an_association_that_was_made_behind_the_backup_comes_back_with_its_files() {
     member.start();
 
     // Requests fail, because the cluster knows neither the association nor its users.
-    poll(|| server.json(&token, "/api/list/files", &json!({})).status == 401);
+    poll_eq!(server.json(&token, "/api/list/files", &json!({})).status, 401);
     let listed = commands.list_associations().unwrap().text;
     assert!(!listed.contains("Acme"), "{listed}");
     // The cluster rejects the node's changes of it and reports them.

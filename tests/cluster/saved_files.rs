@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
-use filegrid_harness::{Server, program, wire};
+use filegrid_harness::{Server, failed_start, node_command, wire};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
@@ -31,17 +31,9 @@ fn rfc4716() -> String {
 
 /// Returns the message of a node that must refuse a setting.
 fn refusal(directory: &Path, settings: &[(&str, &str)]) -> String {
-    let mut command = Command::new(program());
-    command
-        .current_dir(directory)
-        .args(["--data", "data", "--shards", "1"]);
-    for listener in ["LISTEN", "LISTEN_TLS", "ADMIN", "METRICS", "FTP", "FTPS", "SFTP"] {
-        command.env(format!("FILEGRID_{listener}"), "127.0.0.1:0");
-    }
-    command
-        .env("FILEGRID_LOG_SEGMENT_MIB", "8")
-        .envs(settings.iter().copied());
-    String::from_utf8(command.output().unwrap().stderr).unwrap()
+    let mut command = node_command(Path::new("data"));
+    command.current_dir(directory).envs(settings.iter().copied());
+    String::from_utf8(failed_start(&command, "").stderr).unwrap()
 }
 
 #[test]

@@ -10,7 +10,7 @@ use filegrid_common::rpc::Identity;
 use filegrid_harness::certificates::{certify, member, security};
 use filegrid_harness::ftp::{self, Ftp};
 use filegrid_harness::sftp::Sftp;
-use filegrid_harness::{Server, poll, random_bytes, request, until};
+use filegrid_harness::{Server, poll, poll_eq, random_bytes, read_until_closed, request, until};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
@@ -101,10 +101,13 @@ fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     let target = |name: &str| format!("/api/download/single?path=/{name}");
     let large = random_bytes(3 << 20, 1);
     two.put("/large", &large);
-    poll(|| one.request(&two.token, "GET", &target("two"), &[], b"").status == 200);
+    poll_eq!(
+        one.request(&two.token, "GET", &target("two"), &[], b"").status,
+        200
+    );
     assert!(until(200, || one.request(&two.token, "GET", &target("large"), &[], b"")).body == large);
     let back = [("f", "back", large.as_slice())];
-    poll(|| two.upload_as(&one.token, &back, None).status == 200);
+    poll_eq!(two.upload_as(&one.token, &back, None).status, 200);
     assert!(one.get("/back").body == large);
 
     // FTP, FTPS and SFTP are relayed too.
@@ -141,9 +144,7 @@ fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     let mut plain = TcpStream::connect(("127.0.0.1", one.port_of("relay"))).unwrap();
     plain.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let _ = plain.write_all(b"FGR\x01\x02\x00{}");
-    let mut answer = Vec::new();
-    let _ = plain.read_to_end(&mut answer);
-    assert!(!answer.starts_with(b"HTTP"));
+    assert!(!read_until_closed(&mut plain).starts_with(b"HTTP"));
     assert_eq!(
         one.request(&two.token, "GET", &target("two"), &[], b"").text(),
         "two"

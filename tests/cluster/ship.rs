@@ -1,6 +1,6 @@
 //! Tests of log shipping: the cluster applies each change once and in order.
 
-use filegrid_harness::{poll, random_bytes};
+use filegrid_harness::{poll, poll_eq, random_bytes};
 use filegrid_meta::cluster_state::{Reply, Start, StoreCommand};
 use serde_json::json;
 
@@ -77,7 +77,7 @@ fn associations_come_and_go_with_their_trees() {
     let key = key.parse().unwrap();
     poll(|| member.store().registry().association_state(key).is_none());
     // The contents are purged. Only the root of the first association remains.
-    poll(|| rows(&member) == 1);
+    poll_eq!(rows(&member), 1);
     let producer = member.store().producer(event.node, event.log).unwrap();
     assert_eq!(producer.rejected, 0);
 }
@@ -178,9 +178,9 @@ fn a_node_that_knows_less_than_the_cluster_goes_on() {
     });
     assert_eq!(jumped, Reply::Applied(first.sequence + 1000));
     server.put("/b", b"2");
-    poll(|| server.tree() == ["/", "/a", "/b"]);
+    poll_eq!(server.tree(), ["/", "/a", "/b"]);
     server.put("/c", b"3");
-    poll(|| server.tree() == ["/", "/a", "/b", "/c"]);
+    poll_eq!(server.tree(), ["/", "/a", "/b", "/c"]);
     server.kill_and_restart();
     assert_eq!(server.tree(), ["/", "/a", "/b", "/c"]);
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use filegrid_harness::poll;
+use filegrid_harness::poll_eq;
 use filegrid_harness::process::{NODE_MODULES, assert_success, run};
 
 use crate::cluster::member::Member;
@@ -19,7 +19,7 @@ fn a_login_begins_at_one_node_and_ends_at_another() {
     let member = Member::started();
     let mut home = member.node(&settings);
     let mut other = member.second_node(&home, &settings, None);
-    poll(|| other.get("/nothing").status == 404);
+    poll_eq!(other.get("/nothing").status, 404);
     let mut node = Command::new("node");
     node.arg(SCRIPT).env("NODE_PATH", NODE_MODULES);
     for server in [&mut home, &mut other] {

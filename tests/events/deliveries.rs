@@ -2,8 +2,8 @@
 
 use filegrid_base::clock;
 use filegrid_files::events::EventCursor;
-use filegrid_harness::poll;
 use filegrid_harness::receiver::{Receiver, Reply};
+use filegrid_harness::{poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::events::feed::read_all;
@@ -41,7 +41,7 @@ fn deliveries_are_listed_and_can_be_repeated() {
     for attempts in [2, 3] {
         hook.retry(&server, &delivery);
         receiver.wait(|sent| (sent.len() >= attempts).then_some(()));
-        poll(|| hook.deliveries(&server, "delivered").len() == 1);
+        poll_eq!(hook.deliveries(&server, "delivered").len(), 1);
     }
     let ids = receiver.attempts();
     let ids: Vec<_> = ids.iter().map(|attempt| attempt.field("webhook-id")).collect();
@@ -60,7 +60,7 @@ fn a_replay_delivers_events_again() {
     for (begin, count) in [(json!({"cursor": hook.cursor}), 6), (json!({"since": 0}), 9)] {
         hook.call(&server, "POST", "/replay", &begin);
         receiver.wait(|attempts| (attempts.len() >= count).then_some(()));
-        poll(|| hook.show(&server)["status"]["isReplaying"] == false);
+        poll_eq!(hook.show(&server)["status"]["isReplaying"], false);
         let repeated: Vec<_> = receiver.attempts()[count - 3..]
             .iter()
             .map(|attempt| attempt.event())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use filegrid_files::events::EventCursor;
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::events::hook::summary;
@@ -291,7 +291,7 @@ fn the_feed_continues_a_list_of_the_tree_without_a_gap() {
     });
     // The metadata cluster has the last change a moment later.
     let (_, end) = page(&server, "cursor=now");
-    poll(|| snapshot(&server).1 == end);
+    poll_eq!(snapshot(&server).1, end);
     let (expected, _) = snapshot(&server);
     for (mut files, cursor) in snapshots {
         for event in read_all(&server, &cursor, "exclude=") {
@@ -317,7 +317,7 @@ pub(super) fn expire_events(server: &Server) {
     files
         .chunks(512)
         .for_each(|files| assert_eq!(server.upload(files, None).status, 200));
-    filegrid_harness::poll(|| {
+    poll(|| {
         server
             .probe("/metrics")
             .text()

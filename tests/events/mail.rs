@@ -7,7 +7,7 @@ use filegrid_base::clock;
 use filegrid_harness::process::{Running, assert_success, run, spawn};
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -116,9 +116,9 @@ fn the_first_event_is_sent_at_once_and_later_ones_are_collected() {
     poll(|| hook.show(&server)["status"]["lag"] == 0 && hook.show(&server)["status"]["pending"] == 0);
     server.stop_and_restart();
     server.put("/last.csv", b"");
-    poll(|| hook.show(&server)["status"]["lag"] == 0);
+    poll_eq!(hook.show(&server)["status"]["lag"], 0);
     server.kill_and_restart();
-    poll(|| hook.show(&server)["status"]["lag"] == 0);
+    poll_eq!(hook.show(&server)["status"]["lag"], 0);
     assert_eq!(mails.mails().len(), 1);
 
     hook.set(&server, json!({"digestSeconds": 1}));
@@ -160,7 +160,10 @@ fn a_refused_mail_is_repeated_with_its_message_id_after_a_kill() {
                 .iter()
                 .all(|mail| mail["headers"]["message-id"] == all[0]["headers"]["message-id"])
     );
-    poll(|| hook.call(&server, "GET", "/deliveries", &Value::Null)["items"][0]["state"] == "delivered");
+    poll_eq!(
+        hook.call(&server, "GET", "/deliveries", &Value::Null)["items"][0]["state"],
+        "delivered"
+    );
     assert_eq!(
         hook.request(&server, "POST", "/deliveries/0/retry", &Value::Null)
             .status,
@@ -341,9 +344,9 @@ fn a_new_user_gets_no_waiting_events_of_an_earlier_directory() {
     server.call("/api/mkdir", json!({"Params": "/c"}));
     let taken = hook.for_user(&server.user(scopes, "/c"));
     taken.set(&server, json!({"url": "mailto:new@example.com"}));
-    poll(|| hook.deliveries(&server, "failed").len() == 1);
+    poll_eq!(hook.deliveries(&server, "failed").len(), 1);
     server.put("/c/present", b"");
-    poll(|| hook.show(&server)["status"]["lag"] == 0);
+    poll_eq!(hook.show(&server)["status"]["lag"], 0);
     taken.set(&server, json!({"digestSeconds": 0}));
     assert_eq!(
         mails.mail(1)["headers"]["subject"],

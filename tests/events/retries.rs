@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_harness::receiver::{Attempt, Receiver, Reply};
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::events::hook::{Hook, events_until_now, server, summary};
@@ -88,7 +88,7 @@ fn a_receiver_can_request_a_pause() {
     let time = |value: &Value| value.as_i64().unwrap();
     let pause_ms = time(&delivery["nextAttemptAt"]) - time(&delivery["attempts"][0]["sentAt"]);
     assert!(pause_ms >= 3_600_000, "{delivery}");
-    poll(|| hook.show(&server)["status"]["delayedBy"] == delivery["id"]);
+    poll_eq!(hook.show(&server)["status"]["delayedBy"], delivery["id"]);
     // A retry on request does not wait.
     accepts.store(true, Ordering::Relaxed);
     hook.retry(&server, &delivery);
@@ -102,7 +102,7 @@ fn a_receiver_that_is_gone_disables_its_webhook() {
     let (receiver, accepts) = receiver_until(Reply::Status(410));
     let hook = Hook::create(&server, &receiver, json!({"ordered": true}));
     server.put("/a", b"");
-    poll(|| hook.show(&server)["enabled"] == false);
+    poll_eq!(hook.show(&server)["enabled"], false);
     let shown = hook.show(&server);
     assert!(shown["disabledReason"].is_string(), "{shown}");
     let result = hook.call(&server, "POST", "/test", &Value::Null);

@@ -1,13 +1,12 @@
 //! Tests with the official packages for webhooks, and with the programs and commands of the guide.
 
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use filegrid_harness::process::{NODE_MODULES, assert_success, run};
 use filegrid_harness::receiver::{Attempt, Receiver};
-use filegrid_harness::{Server, directory};
+use filegrid_harness::{Server, directory, ports};
 use serde_json::{Map, Value, json};
 
 use crate::events::hook::{Hook, server};
@@ -106,12 +105,7 @@ fn follow_guide(program: &str) {
     const START: &str = "python3 docs/guides/react-to-uploads.py";
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
     let folder = directory(&server, "guide");
-    // The port is free again when the listener is dropped.
-    let port = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let port = ports::reserve();
     let page = std::fs::read_to_string(format!("{GUIDES}/react-to-uploads.md")).unwrap();
     assert!(page.contains(START), "the guide does not start the program");
     let commands = commands(&page);

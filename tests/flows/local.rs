@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use filegrid_harness::limits::set_limits;
-use filegrid_harness::{Server, blobs, poll, random_bytes};
+use filegrid_harness::{Server, blobs, poll, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
 use super::flow::{Flow, events, send, send_as, wait_for_events};
@@ -231,7 +231,7 @@ fn waiting_jobs_follow_renames_and_end_when_superseded_or_given_up() {
         server.put(path, b"1");
     }
     let failed = flow.wait_for_job(&server, "failed");
-    poll(|| flow.jobs(&server, "").len() == 3);
+    poll_eq!(flow.jobs(&server, "").len(), 3);
     rename(&server, "/in/d", "/in/e");
     server.put("/in/replaced.txt", b"2");
     flow.give_up(&server, &failed);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use filegrid_harness::partner::{PartnerKind, PartnerServer};
 use filegrid_harness::receiver::{Receiver, Reply};
-use filegrid_harness::{Server, poll, random_bytes};
+use filegrid_harness::{Server, poll, poll_eq, random_bytes};
 use serde_json::{Value, json};
 
 use super::flow::{Flow, events, send, send_as, wait_for_events};
@@ -197,7 +197,7 @@ fn another_host_key_stops_the_flow_and_a_dead_partner_only_delays_it() {
         &server,
         json!({"from": {"path": "/pay"}, "to": {"target": target, "path": "/in"}}),
     );
-    poll(|| flow.send(&server, "GET", "").json()["enabled"] == false);
+    poll_eq!(flow.send(&server, "GET", "").json()["enabled"], false);
     let stopped = wait_for_events(&server, "flow.stopped", 1).remove(0);
     assert!(stopped["reason"].as_str().unwrap().contains("key"), "{stopped}");
     let attempts = |server: &Server| {
@@ -267,8 +267,6 @@ fn targets_are_refused_where_a_flow_would_reach_the_files_of_others() {
         &Value::Null,
     )
     .is_problem(409);
-    // The mirror would warn of a partner that stops first.
-    drop(server);
 }
 
 #[test]
@@ -322,8 +320,6 @@ fn a_target_cannot_move_a_flow_onto_the_objects_of_a_mirror() {
         refusal.text()
     );
     assert_eq!(send(&server, "PATCH", &path, &at("elsewhere")).status, 200);
-    // The mirror would warn of a partner that stops first.
-    drop(server);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests of FTP commands other than transfers.
 
 use filegrid_harness::ftp::{Ftp, account, server, server_with};
-use filegrid_harness::poll;
+use filegrid_harness::{poll, ports};
 use serde_json::json;
 
 #[test]
@@ -283,11 +283,7 @@ fn commands_come_pipelined_and_with_telnet_in_them() {
 
 #[test]
 fn passive_addresses_follow_the_rules_and_ports_the_range() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let port = ports::reserve();
     let range = format!("{port}-{port}");
     let settings = [
         ("ftp_public_addresses", "10.0.0.0/8=own,127.0.0.0/8=192.0.2.7"),

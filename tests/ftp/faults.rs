@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use filegrid_harness::ftp::{Ftp, server, server_with};
-use filegrid_harness::random_bytes;
+use filegrid_harness::{ports, random_bytes};
 
 #[test]
 fn fault_1_required_tls_is_not_bypassed_by_any_data_connection() {
@@ -207,11 +207,7 @@ fn fault_9_port_does_not_reach_third_parties_or_system_ports() {
     }
     assert!(listener.accept().is_err());
     // The reply must not tell if a port of the client's address is open or closed.
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let closed = ports::reserve();
     ftp.expect(&format!("EPRT |1|127.0.0.1|{closed}|"), 200);
     assert!(!ftp.expect("LIST", 425).to_lowercase().contains("refused"));
     assert!(TcpStream::connect(("127.0.0.1", server.port_of("ftp"))).is_ok());

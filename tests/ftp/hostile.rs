@@ -4,35 +4,43 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use filegrid_harness::ftp::{Ftp, account, server, server_with};
-use filegrid_harness::process::resident_kib;
-use filegrid_harness::random_bytes;
+use filegrid_harness::{connect, poll, poll_eq, random_bytes, read_until_closed, with_timeouts};
 use serde_json::json;
 
 #[test]
-fn silent_clients_are_disconnected() {
-    let server = server_with(&[("ftp_login_timeout_s", "1"), ("ftp_idle_timeout_s", "1")]);
+fn clients_that_do_not_log_in_are_disconnected() {
+    let server = server_with(&[("ftp_login_timeout_s", "1")]);
     let mut silent = Ftp::connect(&server);
-    let mut idle = Ftp::login(&server);
     // Commands do not extend the login timeout.
     let mut talking = Ftp::connect(&server);
+    poll(|| talking.ask("NOOP").0 != 200);
+    assert!(talking.is_closed());
     silent.expect_reply(421);
     assert!(silent.is_closed());
+}
+
+#[test]
+fn idle_clients_are_disconnected() {
+    let server = server_with(&[("ftp_idle_timeout_s", "1")]);
+    let mut idle = Ftp::login(&server);
     idle.expect_reply(421);
     assert!(idle.is_closed());
-    while talking.ask("NOOP").0 == 200 {}
-    assert!(talking.is_closed());
 }
 
 #[test]
 fn a_data_connection_that_nobody_opens_or_that_stalls_is_given_up() {
-    let server = server_with(&[("ftp_data_timeout_s", "1"), ("stall_timeout_s", "1")]);
+    let mut server = server();
+    // On a busy machine, the short timeouts could end this upload.
+    server.put("/big", &random_bytes(30 << 20, 1));
+    server.set("ftp_data_timeout_s", "1");
+    server.set("stall_timeout_s", "1");
+    server.stop_and_restart();
     let mut ftp = Ftp::login(&server);
     ftp.expect("EPSV", 229);
     ftp.expect("LIST", 425);
     let mut data = ftp.begin("STOR stalls");
     data.write_all(b"some").unwrap();
     ftp.expect_reply(426);
-    ftp.upload("STOR big", &random_bytes(30 << 20, 1));
     let _unread = ftp.begin("RETR big");
     ftp.expect_reply(426);
     ftp.expect("NOOP", 200);
@@ -47,13 +55,10 @@ fn a_stranger_gets_no_data_connection() {
     let port = ftp.passive_port();
     let mut stranger = from("127.0.0.9", port);
     ftp.send(b"RETR f\r\n");
-    let mut got = Vec::new();
-    let _ = stranger.read_to_end(&mut got);
-    assert!(got.is_empty());
-    let mut own = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    assert_eq!(read_until_closed(&mut stranger), b"");
+    let mut own = connect(port);
     ftp.expect_reply(150);
-    own.read_to_end(&mut got).unwrap();
-    assert_eq!(got, b"for anna");
+    assert_eq!(read_until_closed(&mut own), b"for anna");
     ftp.expect_reply(226);
 }
 
@@ -63,7 +68,7 @@ fn from(address: &str, port: u16) -> TcpStream {
     let fd = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
     bind(&fd, &format!("{address}:0").parse::<SocketAddr>().unwrap()).unwrap();
     connect(&fd, &SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
-    fd.into()
+    with_timeouts(fd.into())
 }
 
 #[test]
@@ -111,13 +116,13 @@ fn a_change_of_the_account_ends_its_sessions_and_transfers() {
 }
 
 #[test]
-fn idle_control_connections_cost_little() {
+fn idle_control_connections_hold_no_buffers() {
     hold_idle(1000);
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn ten_thousand_idle_control_connections_cost_little() {
+fn ten_thousand_idle_control_connections_hold_no_buffers() {
     hold_idle(10_000);
 }
 
@@ -126,8 +131,6 @@ fn hold_idle(count: u64) {
         ("ftp_login_timeout_s", "600"),
         ("connections_per_address_max", "20000"),
     ]);
-    let _warm: Vec<_> = (0..50).map(|_| Ftp::connect(&server)).collect();
-    let before = resident_kib(server.pid());
     // Where a process may open few files, the server accepts fewer connections from one address.
     let connect = |number: u64| {
         Ftp::over(from(
@@ -136,11 +139,10 @@ fn hold_idle(count: u64) {
         ))
     };
     let mut idle: Vec<_> = (0..count).map(connect).collect();
-    let each = (resident_kib(server.pid()) - before) / count;
-    // Without optimisation the futures of a session are larger.
-    let most = if cfg!(debug_assertions) { 48 } else { 32 };
-    assert!(each < most, "{each} KiB per connection");
-    Ftp::login(&server).expect("NOOP", 200);
+    let mut used = Ftp::login(&server);
+    used.upload("STOR f", &random_bytes(2 << 20, 1));
+    used.download("RETR f");
+    poll_eq!(server.buffer_bytes(), 0);
     // The server still handles all of them.
     for ftp in &mut idle {
         ftp.expect("NOOP", 200);
@@ -172,14 +174,14 @@ fn connections_beyond_the_limit_are_told() {
     let server = server_with(&[("connections_per_address_max", "3")]);
     let mut held = Vec::new();
     let refused = loop {
-        let mut stream = TcpStream::connect(("127.0.0.1", server.port_of("ftp"))).unwrap();
+        let mut stream = connect(server.port_of("ftp"));
         let mut answer = [0; 4];
         stream.read_exact(&mut answer).unwrap();
         if answer != *b"220 " {
             break answer;
         }
         held.push(stream);
+        assert!(held.len() <= 3);
     };
     assert_eq!(&refused, b"421 ");
-    assert!(held.len() <= 3);
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use filegrid_harness::ftp::{Ftp, PASSWORD, account, server};
 use filegrid_harness::limits::{assert_fair, set_limits};
 use filegrid_harness::process::{assert_success, run};
+use filegrid_harness::teardown::SetOnDrop;
 use filegrid_harness::{Server, directory, poll, random_bytes, request};
 use serde_json::json;
 
@@ -114,8 +115,8 @@ fn downloads_by_different_protocols_share_the_rate_of_the_association() {
             http.write_all(&download).unwrap();
             receive(http, by_http, is_over);
         });
+        let _end = SetOnDrop(&is_over);
         assert_fair(&received, 4_000_000);
-        is_over.store(true, Ordering::Relaxed);
     });
     let all = received.iter().map(|count| count.load(Ordering::Relaxed));
     let all: u64 = all.sum();

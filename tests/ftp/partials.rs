@@ -6,7 +6,7 @@ use std::process::Command;
 use filegrid_harness::ftp::{Ftp, NAME, PASSWORD, account, server, server_with};
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::wire::Wire;
-use filegrid_harness::{Server, blobs, directory, poll, random_bytes};
+use filegrid_harness::{Server, blobs, directory, poll, poll_eq, random_bytes};
 use serde_json::json;
 
 /// Sizes of an inline blob, of a larger one, and of a file above the smallest buffer.
@@ -207,7 +207,7 @@ fn what_is_kept_outlives_a_restart_and_ends_in_time_and_with_its_account() {
     server.set("keep_partial_s", "1");
     server.stop_and_restart();
     let mut ftp = login(&server);
-    poll(|| ftp.ask("SIZE f").0 == 550);
+    poll_eq!(ftp.ask("SIZE f").0, 550);
     poll(|| blobs(server.data()).is_empty());
 }
 
@@ -242,7 +242,7 @@ fn a_lost_control_connection_and_abor_leave_what_has_arrived() {
     data.write_all(&bytes).unwrap();
     drop(ftp);
     let mut ftp = Ftp::login(&server);
-    poll(|| ftp.ask("SIZE lost").0 == 213);
+    poll_eq!(ftp.ask("SIZE lost").0, 213);
     let arrived = size(&mut ftp, "lost");
     ftp.expect(&format!("REST {arrived}"), 350);
     ftp.upload("STOR lost", &bytes[arrived..]);

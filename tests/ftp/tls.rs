@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use filegrid_harness::ftp::{Ftp, server, server_with};
-use filegrid_harness::random_bytes;
+use filegrid_harness::{is_at_end, random_bytes};
 use serde_json::json;
 
 #[test]
@@ -68,7 +68,7 @@ fn a_data_connection_may_have_to_resume_the_control_connections_session() {
     ftp.expect("RETR a", 150);
     let mut wire = ftp.wire(stream);
     ftp.expect_reply(522);
-    assert_eq!(wire.read(&mut [0; 16]).unwrap_or(0), 0);
+    assert!(is_at_end(&mut wire));
     ftp.tls = own;
     assert_eq!(ftp.download("RETR a"), b"resumed");
 }

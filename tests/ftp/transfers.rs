@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 
 use filegrid_harness::ftp::{Ftp, server, server_with};
-use filegrid_harness::random_bytes;
+use filegrid_harness::{random_bytes, read_until_closed};
 use serde_json::json;
 
 #[test]
@@ -209,9 +209,7 @@ fn a_transfer_can_be_asked_after_and_aborted() {
     ftp.send(b"\xff\xf4\xff\xf2ABOR\r\n");
     ftp.expect_reply(426);
     ftp.expect_reply(226);
-    let mut rest = Vec::new();
-    let _ = data.read_to_end(&mut rest);
-    assert!(rest.len() < 20 << 20);
+    assert!(read_until_closed(&mut data).len() < 20 << 20);
     assert_eq!(ftp.download("RETR big").len(), 20 << 20);
     // Pipelined commands are handled in order, and QUIT waits for the transfer.
     let stream = ftp.passive();

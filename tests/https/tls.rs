@@ -3,12 +3,12 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, TryRecvError};
 
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{random_bytes, wire};
+use filegrid_harness::{Patience, is_at_end, poll, random_bytes, wire};
 use rustls::{ClientConnection, StreamOwned};
 
 use super::Server;
@@ -46,7 +46,7 @@ fn tls_is_1_2_or_1_3_and_sessions_resume() {
 #[test]
 fn who_speaks_the_wrong_protocol_is_told_or_closed() {
     let server = Server::start();
-    let mut plain = TcpStream::connect(("127.0.0.1", server.port_of("https"))).unwrap();
+    let mut plain = filegrid_harness::connect(server.port_of("https"));
     plain.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
     let mut text = String::new();
     plain.read_to_string(&mut text).unwrap();
@@ -62,7 +62,7 @@ fn who_speaks_the_wrong_protocol_is_told_or_closed() {
         text.starts_with("HTTP/1.1 400 ") && text.contains("http://"),
         "{text}"
     );
-    let mut garbage = TcpStream::connect(("127.0.0.1", server.port_of("https"))).unwrap();
+    let mut garbage = filegrid_harness::connect(server.port_of("https"));
     garbage.write_all(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).unwrap();
     let mut answer = Vec::new();
     garbage.read_to_end(&mut answer).unwrap();
@@ -75,7 +75,7 @@ fn connections_end_with_the_last_word_of_tls() {
     let pem = std::fs::read(server.data().join("tls/self-made.pem")).unwrap();
     let ask = |closes_first: bool, head: &str| {
         let connection = ClientConnection::new(wire::config(&pem), "localhost".try_into().unwrap()).unwrap();
-        let stream = TcpStream::connect(("127.0.0.1", server.port_of("https"))).unwrap();
+        let stream = filegrid_harness::connect(server.port_of("https"));
         let mut stream = StreamOwned::new(connection, stream);
         let request = format!("GET /.well-known/jwks.json HTTP/1.1\r\nHost: a\r\n{head}\r\n");
         stream.write_all(request.as_bytes()).unwrap();
@@ -97,11 +97,11 @@ fn connections_end_with_the_last_word_of_tls() {
 fn handshakes_have_a_deadline_and_a_limit() {
     let server = Server::start_with(&[("handshake_timeout_s", "1"), ("handshakes_max", "2")]);
     let silent: Vec<_> = (0..8)
-        .map(|_| TcpStream::connect(("127.0.0.1", server.port_of("https"))).unwrap())
+        .map(|_| filegrid_harness::connect(server.port_of("https")))
         .collect();
     for mut stream in silent {
         // Connections above the limit are closed at once, the others after the timeout.
-        assert_eq!(stream.read(&mut [0]).unwrap_or(0), 0);
+        assert!(is_at_end(&mut stream));
     }
     assert_eq!(server.get("/nope").status, 404);
 }
@@ -133,7 +133,6 @@ fn curl_uploads_and_downloads_over_tls() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn certificates_are_swapped_under_load() {
     let directory = tempfile::tempdir().unwrap();
     let (chain, key) = (
@@ -154,7 +153,7 @@ fn certificates_are_swapped_under_load() {
     ]);
     let connect = |pem: &[u8]| {
         let connection = ClientConnection::new(wire::config(pem), "localhost".try_into().unwrap()).unwrap();
-        let stream = TcpStream::connect(("127.0.0.1", server.port_of("https"))).unwrap();
+        let stream = filegrid_harness::connect(server.port_of("https"));
         StreamOwned::new(connection, stream)
     };
     let ask = |stream: &mut StreamOwned<ClientConnection, TcpStream>| -> std::io::Result<()> {
@@ -164,32 +163,28 @@ fn certificates_are_swapped_under_load() {
         assert!(answer[..n].starts_with(b"HTTP/1.1 200"));
         Ok(())
     };
-    let (ended, answered) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let answered = &AtomicUsize::new(0);
     std::thread::scope(|scope| {
+        // The channel closes also if the test fails, so that the scope can end.
+        let (running, ended) = mpsc::channel::<()>();
         // One connection stays open during all changes.
-        let kept = scope.spawn(|| {
-            let mut kept = connect(&old_pem);
-            while !ended.load(Ordering::Acquire) {
+        let mut kept = connect(&old_pem);
+        let kept = scope.spawn(move || {
+            while ended.try_recv() == Err(TryRecvError::Empty) {
                 ask(&mut kept).unwrap();
                 answered.fetch_add(1, Ordering::Relaxed);
             }
             kept.conn.peer_certificates().unwrap()[0].to_vec()
         });
-        while answered.load(Ordering::Relaxed) < 50 {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        poll(|| answered.load(Ordering::Relaxed) >= 50);
         let (new_pem, new) = make();
         signal::send(server.pid(), Signal::HUP);
         // Clients that trust only the new certificate can connect once it is in use.
-        while ask(&mut connect(&new_pem)).is_err() {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        Patience::USUAL.poll(|| ask(&mut connect(&new_pem)));
         assert_ne!(old, new);
         let (by_watch_pem, _) = make();
-        while ask(&mut connect(&by_watch_pem)).is_err() {
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        ended.store(true, Ordering::Release);
+        Patience::new(50, 120).poll(|| ask(&mut connect(&by_watch_pem)));
+        drop(running);
         assert_eq!(kept.join().unwrap(), old);
     });
 }

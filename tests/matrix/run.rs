@@ -4,9 +4,9 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use filegrid_harness::{Server, identity_provider};
+use filegrid_harness::{Patience, Server, identity_provider};
 use serde_json::json;
 
 use super::table::{Column, Plan, TABLE};
@@ -16,8 +16,6 @@ use super::way::Way;
 
 /// Time for what the server does at once or within a second. Only a fault reaches it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause between two checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Test of a column.
 pub(crate) struct Run {
@@ -145,16 +143,7 @@ fn message(panic: &(dyn Any + Send)) -> String {
 /// Polls until `check` returns a value. Panics with `failure` after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn wait_for<T>(failure: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        // The last check begins after the timeout, so that a stalled thread does not fail.
-        let is_last = started.elapsed() > TIMEOUT;
-        if let Some(value) = check() {
-            return value;
-        }
-        assert!(!is_last, "{failure}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    Patience::new(25, TIMEOUT.as_secs()).poll(|| check().ok_or(failure))
 }
 
 /// Polls until a condition is true. Panics with `failure` after [`TIMEOUT`].

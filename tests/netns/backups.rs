@@ -1,6 +1,6 @@
 //! Tests of members and nodes with restored older data, and of a node that runs twice.
 
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::netns::cluster::{Cluster, copy};
@@ -80,14 +80,14 @@ fn a_node_comes_back_older() {
         stop(server);
         replace(server.data(), &backup);
         server.start_again();
-        poll(|| lost(server, &token) == ["/lost", "/lost-too"]);
+        poll_eq!(lost(server, &token), ["/lost", "/lost-too"]);
         // The node continues, and the cluster keeps the lost files in its tree.
         let last = upload(server, "new");
         let all = ["/", "/in", "/kept", "/lost", "/lost-too", "/new", "/up"];
         assert_eq!(paths(server, &last), all);
         // A new file at the path of a lost one clears the mark.
         upload(server, "lost");
-        poll(|| lost(server, &token) == ["/lost-too"]);
+        poll_eq!(lost(server, &token), ["/lost-too"]);
     });
     load.uploads(1, 20);
     load.verify(&mut cluster);
@@ -182,7 +182,7 @@ fn a_node_runs_twice() {
         let all = ["/", "/before", "/first", "/in", "/second", "/up"];
         assert_eq!(paths(&twin, &last), all);
         let token = server.operator_token();
-        poll(|| lost(&twin, token) == ["/first"]);
+        poll_eq!(lost(&twin, token), ["/first"]);
         // The node logs it after the cluster has marked the file.
         poll(|| twin.log().contains("this node has lost"));
         drop(twin);

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use filegrid_harness::poll;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::Signal;
+use filegrid_harness::{poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::netns::net::HUB;
@@ -245,7 +245,7 @@ fn the_second_of_two_machines_continues_with_the_help_of_an_operator() {
     std::fs::write(path, settings.to_string()).unwrap();
     second.start_all();
     let id = second.id();
-    poll(|| site.groups().len() == 2);
+    poll_eq!(site.groups().len(), 2);
     site.operator(&["group", "force-primary", "--all", &id, "--accept-loss"])
         .unwrap();
     assert_files(&site, 2, &token, &["first", "without-second"]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use filegrid_harness::process::{assert_success, run, spawn};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{built_programs, poll};
+use filegrid_harness::{built_programs, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::netns::net::{HUB, Net};
@@ -255,7 +255,7 @@ impl Site {
     pub(crate) fn complete(&mut self, has_files: bool) {
         let token = token_of(&self.machines[0].filegrid(&["invite"]));
         self.join(2, &token, has_files);
-        poll(|| self.voters() == 3);
+        poll_eq!(self.voters(), 3);
     }
 
     pub(crate) fn voters(&self) -> usize {
@@ -265,7 +265,10 @@ impl Site {
     }
 
     pub(crate) fn wait_until_ready(&self, host: u8) {
-        poll(|| self.net.at(host, || curl(&["http://127.0.0.1:9100/readyz"])).0 == 200);
+        poll_eq!(
+            self.net.at(host, || curl(&["http://127.0.0.1:9100/readyz"])).0,
+            200
+        );
     }
 
     /// Runs `filegridctl` with the certificate of the first machine's operator, against all members.

@@ -1,17 +1,14 @@
 //! Tests of certificates by ACME, with the test authority Pebble and curl as a client.
 
 use std::fs::File;
-use std::net::{SocketAddr, TcpStream};
-use std::os::fd::OwnedFd;
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use filegrid_harness::process::{run, spawn};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, poll, wire};
-use rustix::net::sockopt::set_socket_reuseaddr;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with};
+use filegrid_harness::{Server, poll, poll_eq, ports, wire};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
@@ -20,9 +17,8 @@ const NAME: &str = "files.example.com";
 /// Authority, and a name server that leads all names to this machine.
 struct Authority {
     directory: tempfile::TempDir,
+    /// First of the ports of the programs.
     port: u16,
-    /// Sockets that keep the ports of the programs from other tests.
-    reserved: Vec<OwnedFd>,
     programs: Vec<Child>,
 }
 
@@ -33,32 +29,11 @@ impl Authority {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         std::fs::write(directory.path().join("api.pem"), made.cert.pem()).unwrap();
         std::fs::write(directory.path().join("api.key"), made.signing_key.serialize_pem()).unwrap();
-        let mut authority = Self {
+        Self {
             directory,
-            port: 0,
-            reserved: Vec::new(),
+            port: ports::reserve(),
             programs: Vec::new(),
-        };
-        authority.port = authority.reserve_port();
-        authority
-    }
-
-    /// Returns a port that the kernel assigns to no other socket, and where nobody listens yet.
-    ///
-    /// Pebble can listen there, because it also sets `SO_REUSEADDR`.
-    fn reserve_port(&mut self) -> u16 {
-        let reserved = socket_with(
-            AddressFamily::INET,
-            SocketType::STREAM,
-            SocketFlags::CLOEXEC,
-            None,
-        )
-        .unwrap();
-        set_socket_reuseaddr(&reserved, true).unwrap();
-        bind(&reserved, &SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
-        let address = SocketAddr::try_from(getsockname(&reserved).unwrap()).unwrap();
-        self.reserved.push(reserved);
-        address.port()
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -86,7 +61,7 @@ impl Authority {
 
     /// Starts the authority, which checks names at `tls_port`, and lets the node order again.
     fn start(&mut self, server: &Server, tls_port: u16, validity_s: u32) {
-        let (names, management) = (self.reserve_port(), self.reserve_port());
+        let (names, management) = (self.port + 1, self.port + 2);
         let config = json!({"pebble": {
             "listenAddress": format!("127.0.0.1:{}", self.port),
             "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -182,11 +157,11 @@ fn clients_trust_the_certificate_of_an_authority() {
     }
     let count = |server: &Server, text: &str| server.log().matches(text).count();
     let valid = "the certificate of the authority is valid";
-    poll(|| count(&server, valid) == 1);
+    poll_eq!(count(&server, valid), 1);
     let issued = authority.certificate(&server);
     server.stop_and_restart();
     // The node logs this after it has decided not to order.
-    poll(|| count(&server, valid) == 2);
+    poll_eq!(count(&server, valid), 2);
     assert_eq!(authority.certificate(&server), issued);
     assert_eq!(count(&server, "the authority has issued a certificate"), 1);
     let files = std::fs::read_dir(server.data().join("acme")).unwrap();
@@ -222,7 +197,7 @@ fn a_refusal_is_explained_and_the_node_keeps_its_certificate() {
     let mut server = authority.start_node();
     server.expect_log("cannot get a certificate");
     // Nobody listens there, like behind a firewall.
-    let closed = authority.reserve_port();
+    let closed = ports::reserve();
     authority.start(&server, closed, 86_400);
     let reason = format!("{NAME}: Failed to connect to 127.0.0.1:{closed} for the tls-alpn-01 challenge");
     poll(|| server.log().contains(&reason));

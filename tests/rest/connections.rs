@@ -1,9 +1,10 @@
 //! Tests of HTTP connections: strict framing, reuse, pipelining, HTTP/1.0 and slow readers.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::{Read as _, Write as _};
 
-use filegrid_harness::{Connection, Server, form, random_bytes, request};
+use filegrid_harness::{
+    Connection, Server, connect, form, poll_eq, random_bytes, read_until_closed, request,
+};
 use serde_json::json;
 
 /// Sends bytes unchanged on a new connection.
@@ -336,7 +337,7 @@ fn http_1_0_is_spoken() {
     assert_eq!(connection.reply("GET").text(), "1");
     assert!(connection.is_closed());
     // HTTP/1.0 has no chunked coding, so the listing ends with the connection.
-    let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+    let mut stream = connect(server.port);
     let list = head(
         "POST /api/list/files",
         "Content-Length: 2\r\nConnection: keep-alive\r\n",
@@ -457,46 +458,34 @@ fn open(server: &Server) -> usize {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_client_that_does_not_read_is_cut_off() {
-    let server = Server::start_with(&[("stall_timeout_s", "1"), ("idle_timeout_s", "1")]);
-    let size = 64 << 20;
+    let (mut server, size) = (Server::start(), 64 << 20);
+    // On a busy machine, the short timeout could end this upload.
     server.put("/large", &random_bytes(size, 1));
-    while open(&server) > 0 {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    let before = crate::rest::memory::memory_kib(&server);
+    server.set("stall_timeout_s", "1");
+    server.stop_and_restart();
     let target = "/api/download/single?path=/large";
-    let stuck: Vec<_> = (0..16)
-        .map(|_| {
-            let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
-            stream
-                .write_all(&request(&server.token, "GET", target, &[], b""))
-                .unwrap();
-            stream
-        })
-        .collect();
-    let mut most = 0;
-    while open(&server) > 0 {
-        most = most.max(crate::rest::memory::memory_kib(&server).saturating_sub(before));
-        std::thread::sleep(std::time::Duration::from_millis(50));
+    let stall = |_| {
+        let mut connection = send(&server, &request(&server.token, "GET", target, &[], b""));
+        assert_eq!(connection.head().unwrap().status, 200);
+        connection
+    };
+    let stalled: Vec<_> = (0..16).map(stall).collect();
+    let count_open = || {
+        let bytes = server.buffer_bytes();
+        assert!(bytes <= stalled.len() * (512 << 10), "{bytes} bytes of buffers");
+        open(&server)
+    };
+    poll_eq!(count_open(), 0);
+    poll_eq!(server.buffer_bytes(), 0);
+    for mut connection in stalled {
+        assert!(read_until_closed(&mut connection).len() < size);
     }
-    println!("memory of 16 stalled downloads: {most} KiB");
-    assert!(most < 16 * 512, "{most} KiB");
-    for mut stream in stuck {
-        let mut got = Vec::new();
-        // The connection may end with an error or not, but the response must be truncated.
-        let _ = stream.read_to_end(&mut got);
-        assert!(
-            got.starts_with(b"HTTP/1.1 200") && got.len() < size,
-            "{}",
-            got.len()
-        );
-    }
-    // A connection without a request is closed without a response.
-    let mut silent = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
-    let mut received = Vec::new();
-    silent.read_to_end(&mut received).unwrap();
-    assert!(received.is_empty());
     assert_eq!(server.call("/api/list/files", json!({}))[0]["name"], "large");
+}
+
+#[test]
+fn a_connection_without_a_request_is_closed_without_a_response() {
+    let server = Server::start_with(&[("idle_timeout_s", "1")]);
+    assert_eq!(read_until_closed(&mut server.connect()), b"");
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_harness::teardown::SetOnDrop;
 use filegrid_harness::{Server, random_bytes};
 use serde_json::{Value, json};
 
@@ -86,8 +87,8 @@ fn a_large_directory_appears_complete() {
     let is_copied = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
+            let _end = SetOnDrop(&is_copied);
             server.call("/api/copy", copies(&[("/d", "/e")]));
-            is_copied.store(true, Ordering::SeqCst);
         });
         loop {
             let is_last = is_copied.load(Ordering::SeqCst);

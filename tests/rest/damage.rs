@@ -2,9 +2,8 @@
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use filegrid_harness::{Server, blobs, poll, random_bytes};
+use filegrid_harness::{Server, blobs, failed_start, node_command, poll, random_bytes};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 /// Returns the files below a directory that are not empty.
@@ -94,13 +93,7 @@ fn a_start_that_fails_while_it_creates_the_tree_can_be_repeated() {
     std::fs::remove_dir_all(server.data().join("tree")).unwrap();
     std::fs::remove_file(server.data().join("tree.copy")).unwrap();
     // The journal of a new tree is longer than this limit.
-    let mut start = Command::new("sh");
-    start.args(["-c", "ulimit -f 1000; exec \"$@\"", "sh"]);
-    start.arg(filegrid_harness::program());
-    for listener in ["listen", "listen-tls", "ftp", "ftps", "sftp", "admin", "metrics"] {
-        start.args([&format!("--{listener}"), "127.0.0.1:0"]);
-    }
-    let failed = start.arg("--data").arg(server.data()).output().unwrap();
+    let failed = failed_start(&node_command(server.data()), "-f 1000");
     let errors = String::from_utf8_lossy(&failed.stderr);
     assert!(errors.contains("cannot use the local tree"), "{errors}");
     server.start_again();
@@ -145,33 +138,10 @@ fn a_missing_tree_and_copy_are_named_and_can_be_put_back() {
     std::fs::remove_dir_all(&tree).unwrap();
     std::fs::rename(&copy, &saved).unwrap();
     for _ in 0..2 {
-        let mut start = Command::new("timeout");
-        start
-            .args([
-                "60",
-                env!("CARGO_BIN_EXE_filegrid"),
-                "--listen",
-                "127.0.0.1:0",
-                "--data",
-            ])
-            .arg(&data);
-        for listener in [
-            "--listen-tls",
-            "--admin",
-            "--metrics",
-            "--ftp",
-            "--ftps",
-            "--sftp",
-        ] {
-            start.args([listener, "off"]);
-        }
-        let output = start
-            .envs([("FILEGRID_LOG_SEGMENT_MIB", "8"), ("FILEGRID_LOW_WATER_MIB", "1")])
-            .output()
-            .unwrap();
+        let output = failed_start(&node_command(&data), "");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(errors.contains("tree.copy are missing"), "{errors}");
-        assert!(!output.status.success() && !tree.exists() && !copy.exists());
+        assert!(!tree.exists() && !copy.exists());
     }
     std::fs::rename(&saved, &copy).unwrap();
     server.start_again();

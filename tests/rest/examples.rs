@@ -14,8 +14,8 @@ use filegrid_base::limits::PATH_MAX_BYTES;
 use filegrid_dav::limits::REQUEST_BODY_MAX_BYTES;
 use filegrid_files::limits::NAME_MAX_BYTES;
 use filegrid_files::limits::{PREPARED_ASSOCIATION_MAX_BYTES, PREPARED_FILES_MAX_COUNT};
-use filegrid_harness::Server;
 use filegrid_harness::scripts::{examples, folder, page, run_on, same_http, same_json, same_text};
+use filegrid_harness::{Server, ports};
 use filegrid_http::limits::{
     FORM_AROUND_MAX_BYTES, HEAD_MAX_BYTES, HEADER_MAX_COUNT, PART_HEAD_MAX_BYTES, RANGES_MAX_COUNT,
     TARGET_MAX_BYTES,
@@ -131,8 +131,7 @@ fn every_page_is_run_and_reached_and_shows_both_clients() {
 #[ignore = "needs curl, python3, python:requests, python:standardwebhooks"]
 fn the_guide_to_uploads_receives_a_picture() {
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
-    // The port is free again when the listener is dropped.
-    let receiver = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let receiver = ports::reserve_address();
     let program = format!(
         "FILEGRID_URL=http://127.0.0.1:{} PORT={} python3 {}",
         server.port,

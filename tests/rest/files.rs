@@ -1,6 +1,6 @@
 //! Tests of upload, download, listing, move and delete.
 
-use filegrid_harness::{form, random_bytes};
+use filegrid_harness::{form, poll_for, random_bytes};
 use serde_json::json;
 
 use super::Server;
@@ -220,7 +220,6 @@ fn listings_show_the_tree() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn sums_appear_in_time() {
     let server = Server::start();
     server.put("/small", b"abc");
@@ -235,23 +234,17 @@ fn sums_appear_in_time() {
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad",
         ),
     ];
-    for _ in 0..200 {
+    let read_sums = || {
         let tree = server.call("/api/list/tree", json!({}));
-        let sums: Vec<_> = tree.as_array().unwrap()[1..]
-            .iter()
-            .map(|entry| entry["checksum"].clone())
-            .collect();
-        if sums.iter().all(|sum| sum != "") {
-            assert_eq!(sums[1], expected[1].1);
-            assert_eq!(sums[0].as_str().unwrap().len(), 64);
-            let asked = server.get_with("/small", &[("Want-Repr-Digest", "sha-256=1")]);
-            let digest = asked.field("repr-digest").unwrap();
-            assert_eq!(digest, "sha-256=:ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=:");
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    panic!("no checksums: {}", server.log());
+        let files = tree.as_array().unwrap()[1..].iter();
+        files.map(|entry| entry["checksum"].clone()).collect::<Vec<_>>()
+    };
+    let sums = poll_for(read_sums, |sums| sums.iter().all(|sum| sum != ""));
+    assert_eq!(sums[1], expected[1].1);
+    assert_eq!(sums[0].as_str().unwrap().len(), 64);
+    let asked = server.get_with("/small", &[("Want-Repr-Digest", "sha-256=1")]);
+    let digest = asked.field("repr-digest").unwrap();
+    assert_eq!(digest, "sha-256=:ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=:");
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Runs the programs of `docs/examples`.
 
 use std::fs::File;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::Command;
 
 use filegrid_harness::process::{NODE_MODULES, Running, assert_success, run, spawn};
-use filegrid_harness::{Server, directory, poll, random_bytes};
+use filegrid_harness::{Server, directory, poll, poll_eq, ports, random_bytes};
 use serde_json::json;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples");
@@ -134,8 +134,7 @@ fn the_functions_for_browsers_transfer_files() {
 #[ignore = "needs php"]
 fn php_receives_events() {
     let server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
-    // The port is free again when the listener is dropped.
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = ports::reserve_address();
     let webhook = json!({"url": format!("http://{address}/"), "types": ["file.created"]});
     let webhook = server.json(&server.token, "/webhooks", &webhook).json();
     let printed = directory(&server, "events").join("printed");
@@ -147,5 +146,8 @@ fn php_receives_events() {
     let _receiver = Running(spawn(&mut command));
     poll(|| TcpStream::connect(address).is_ok());
     server.put("/in/a.txt", b"1");
-    poll(|| std::fs::read_to_string(&printed).unwrap() == "file.created /in/a.txt\n");
+    poll_eq!(
+        std::fs::read_to_string(&printed).unwrap(),
+        "file.created /in/a.txt\n"
+    );
 }

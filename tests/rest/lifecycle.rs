@@ -9,30 +9,22 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use filegrid_harness::process::{Running, spawn, wait};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, blobs, form, random_bytes, request};
+use filegrid_harness::{
+    Patience, Server, blobs, failed_start, form, node_command_with, poll, ports, random_bytes, request,
+};
 use serde_json::json;
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
 
 fn program(data: &Path, listen: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_filegrid"));
-    command
-        .arg("--data")
-        .arg(data)
-        .args(["--listen", listen, "--shards", "2"]);
-    command
-        .env("FILEGRID_LOG_SEGMENT_MIB", "8")
-        .env("FILEGRID_LOW_WATER_MIB", "1");
-    for other in ["LISTEN_TLS", "ADMIN", "METRICS", "FTP", "FTPS", "SFTP"] {
-        command.env(format!("FILEGRID_{other}"), "127.0.0.1:0");
-    }
-    command
+    node_command_with(data, &[("listen", listen)])
 }
 
 /// Starts a node that must fail. Returns its standard output and error.
-fn refused(command: &mut Command) -> (String, String) {
-    let output = command.output().unwrap();
+fn refused(command: &Command) -> (String, String) {
+    let output = failed_start(command, "");
     let errors = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(!errors.contains("panicked"), "{errors}");
@@ -40,25 +32,20 @@ fn refused(command: &mut Command) -> (String, String) {
 }
 
 /// Waits until a node is ready, and stops it.
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn starts(mut command: Command, data: &Path) {
-    let mut child = command
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    while !data.join("ports.json").exists() {
-        assert!(child.try_wait().unwrap().is_none());
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    signal::send(child.id(), Signal::TERM);
-    assert!(child.wait().unwrap().success());
+    let mut node = Running(spawn(command.stdout(Stdio::null()).stderr(Stdio::null())));
+    Patience::PROCESS.poll(|| {
+        assert!(node.0.try_wait().unwrap().is_none());
+        std::fs::metadata(data.join("ports.json"))
+    });
+    signal::send(node.0.id(), Signal::TERM);
+    assert!(wait(&mut node.0).success());
 }
 
 #[test]
 #[allow(clippy::disallowed_methods, reason = "the port must stay taken for a while")]
 fn a_start_waits_for_a_port_that_is_being_released() {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let socket = std::net::TcpListener::bind(ports::reserve_address()).unwrap();
     let address = socket.local_addr().unwrap().to_string();
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
@@ -71,11 +58,11 @@ fn a_start_waits_for_a_port_that_is_being_released() {
 
 #[test]
 fn a_port_belongs_to_one_node() {
-    let mut server = Server::start();
+    let mut server = Server::start_with(&[("listen", &ports::reserve_address().to_string())]);
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     for host in ["127.0.0.1", "0.0.0.0"] {
-        let (_, said) = refused(&mut program(&data, &format!("{host}:{}", server.port)));
+        let (_, said) = refused(&program(&data, &format!("{host}:{}", server.port)));
         assert!(said.contains("another program does"), "{said}");
         assert!(!data.exists(), "a failed start must not create data");
     }
@@ -94,7 +81,7 @@ fn keys_are_shown_even_if_the_start_fails_later() {
     let data = directory.path().join("data");
     std::fs::create_dir(&data).unwrap();
     std::fs::write(data.join("tree"), "in the way").unwrap();
-    let (shown, said) = refused(&mut program(&data, "127.0.0.1:0"));
+    let (shown, said) = refused(&program(&data, "127.0.0.1:0"));
     assert!(said.contains("tree"), "{said}");
     let names: Vec<_> = shown
         .lines()
@@ -112,20 +99,20 @@ fn a_start_that_is_not_possible_says_why() {
     let file = directory.path().join("file");
     std::fs::write(&file, "").unwrap();
     for data in [file.clone(), file.join("data"), PathBuf::from("/proc/filegrid")] {
-        let (_, said) = refused(&mut program(&data, "127.0.0.1:0"));
+        let (_, said) = refused(&program(&data, "127.0.0.1:0"));
         assert!(
             said.contains("cannot use") && said.contains(data.to_str().unwrap()),
             "{said}"
         );
     }
-    let (_, said) = refused(&mut program(&directory.path().join("data"), "127.0.0.2.3:1"));
+    let (_, said) = refused(&program(&directory.path().join("data"), "127.0.0.2.3:1"));
     assert!(said.contains("listen"), "{said}");
     // Not an address of this machine.
-    let (_, said) = refused(&mut program(&directory.path().join("data"), "192.0.2.1:0"));
+    let (_, said) = refused(&program(&directory.path().join("data"), "192.0.2.1:0"));
     assert!(said.contains("cannot listen on 192.0.2.1:0"), "{said}");
     let server = Server::start();
     for _ in 0..2 {
-        let (_, said) = refused(&mut program(server.data(), "127.0.0.1:0"));
+        let (_, said) = refused(&program(server.data(), "127.0.0.1:0"));
         assert!(said.contains("in use by another filegrid"), "{said}");
         std::fs::remove_file(server.data().join("lock")).unwrap();
     }
@@ -143,7 +130,7 @@ fn data_of_a_newer_program_is_left_alone() {
     let newer = format!("{before}\"format\":999{}", &after[digits..]);
     let newer = format!("{newer}\n{:08x}\n", crc32fast::hash(newer.as_bytes()));
     std::fs::write(data.join("state"), &newer).unwrap();
-    let (_, said) = refused(&mut program(&data, "127.0.0.1:0"));
+    let (_, said) = refused(&program(&data, "127.0.0.1:0"));
     assert!(said.contains("it has format 999"), "{said}");
     assert_eq!(std::fs::read_to_string(data.join("state")).unwrap(), newer);
 }
@@ -221,9 +208,7 @@ fn half_upload(server: &Server) -> (filegrid_harness::Connection, Vec<u8>) {
     let mut connection = server.connect();
     connection.send(&bytes);
     // Wait until the server has created the blob file.
-    while blobs(server.data()).is_empty() {
-        std::thread::yield_now();
-    }
+    poll(|| !blobs(server.data()).is_empty());
     (connection, rest)
 }
 
@@ -271,16 +256,13 @@ fn what_does_not_finish_by_the_deadline_is_cut_off_and_leaves_nothing() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_second_signal_ends_at_once() {
     for (sent, number) in [(Signal::TERM, 15), (Signal::INT, 2)] {
         let mut server = Server::start();
         server.call("/api/mkdir", json!({"Params": "/kept"}));
         let (_upload, _) = half_upload(&server);
         signal::send(server.pid(), sent);
-        while !server.log().contains("stopping") {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        server.wait_for_log("stopping");
         signal::send(server.pid(), sent);
         assert_eq!(server.wait_for_end().code(), Some(128 + number));
         server.start_again();

@@ -167,6 +167,7 @@ fn the_start_names_managers_of_accounts_without_file_scopes() {
         .collect();
     server.expect_log("lack file scopes");
     server.stop_and_restart();
+    server.wait_for_log("lack file scopes");
     let log = server.log();
     let lines: Vec<_> = log
         .lines()

@@ -2,30 +2,17 @@
 
 use std::ffi::OsStr;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-use filegrid_harness::{Server, program};
+use filegrid_harness::process::{Running, spawn};
+use filegrid_harness::{
+    Patience, Server, failed_start, node_command, node_command_with, ports, with_timeouts,
+};
 
-const LISTENERS: [&str; 7] = ["listen", "listen-tls", "admin", "metrics", "ftp", "ftps", "sftp"];
-
-/// Returns the command of a node with at most one listener.
-fn node(directory: &Path, listener: &str, address: &str) -> Command {
-    let mut command = Command::new(program());
-    command.arg("--data").arg(directory.join("data"));
-    for name in LISTENERS {
-        command.args([
-            format!("--{name}").as_str(),
-            if name == listener { address } else { "off" },
-        ]);
-    }
-    command.env("FILEGRID_LOG_SEGMENT_MIB", "8");
-    command.env("FILEGRID_LOW_WATER_MIB", "1");
-    command
-}
+const LISTENERS: [&str; 7] = ["listen", "listen_tls", "admin", "metrics", "ftp", "ftps", "sftp"];
 
 /// Starts a node that must fail, and returns its standard error.
 fn refusal(variables: &[(&str, &[u8])]) -> String {
@@ -33,7 +20,7 @@ fn refusal(variables: &[(&str, &[u8])]) -> String {
     let variables = variables
         .iter()
         .map(|(name, value)| (name, OsStr::from_bytes(value)));
-    let output = node(directory.path(), "", "").envs(variables).output().unwrap();
+    let output = failed_start(node_command(&directory.path().join("data")).envs(variables), "");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     String::from_utf8(output.stderr).unwrap()
 }
@@ -129,33 +116,29 @@ fn origins_match_as_people_write_them_or_are_reported() {
 fn the_first_connection_of_each_listener_is_served() {
     for listener in LISTENERS {
         let directory = tempfile::tempdir().unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut command = node(directory.path(), listener, &address.to_string());
-        command
-            .args(["--shards", "2"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        let mut child = command.spawn().unwrap();
-        let mut stream = loop {
-            // A socket can connect to itself while nobody listens on its port.
-            match TcpStream::connect(address) {
-                Ok(stream) if stream.local_addr().unwrap() != address => break stream,
-                _ => assert!(child.try_wait().unwrap().is_none(), "{listener}"),
-            }
-            std::thread::yield_now();
+        let address = ports::reserve_address();
+        let text = address.to_string();
+        let settings = LISTENERS.map(|name| (name, if name == listener { text.as_str() } else { "off" }));
+        let mut command = node_command_with(&directory.path().join("data"), &settings);
+        let mut node = Running(spawn(command.stdout(Stdio::null()).stderr(Stdio::null())));
+        // The pause is short, so that the connection comes before the node is ready.
+        let eager = Patience {
+            pause: Duration::from_micros(50),
+            ..Patience::USUAL
         };
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut stream = with_timeouts(eager.poll(|| {
+            assert!(node.0.try_wait().unwrap().is_none(), "{listener}");
+            TcpStream::connect(address)
+        }));
         let request: &[u8] = match listener {
             "ftp" | "sftp" => b"",
             // An empty ClientHello, to which the server replies with an alert.
-            "listen-tls" | "ftps" => b"\x16\x03\x01\x00\x04\x01\x00\x00\x00",
+            "listen_tls" | "ftps" => b"\x16\x03\x01\x00\x04\x01\x00\x00\x00",
             _ => b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
         };
         let reply = stream
             .write_all(request)
             .and_then(|()| stream.read_exact(&mut [0]));
-        child.kill().unwrap();
-        child.wait().unwrap();
         assert!(reply.is_ok(), "{listener}: {reply:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use filegrid_harness::{Server, tus};
+use filegrid_harness::{Server, read_until_closed, tus};
 use serde_json::{Value, json};
 
 use super::shares::{Share, names};
@@ -286,8 +286,7 @@ fn only_a_narrowed_link_ends_a_running_download() {
         let mut received = vec![0; 1000];
         client.read_exact(&mut received).unwrap();
         assert_eq!(link.change(&server, &change).status, 200);
-        // The server may reset the connection.
-        let _ = client.read_to_end(&mut received);
+        received.extend(read_until_closed(&mut client));
         assert_eq!(received.len() > LENGTH, continues, "{change}");
     }
 }

@@ -5,7 +5,7 @@ use std::thread;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_harness::tus::url_of;
-use filegrid_harness::{Response, Server, form, poll, random_bytes, until};
+use filegrid_harness::{Response, Server, form, poll_eq, random_bytes, until};
 use serde_json::{Value, json};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -349,7 +349,7 @@ fn a_download_counts_once_and_previews_do_not() {
     assert_eq!(share.send(&server, "GET", "", &[BROWSER], b"").status, 200);
     assert_eq!(range("bytes=0-32767").status, 206);
     // The server takes the preview back after its last byte.
-    poll(|| downloads(&server) == 0);
+    poll_eq!(downloads(&server), 0);
     assert_eq!(range("bytes=32768-199999").status, 206);
     assert_eq!(range("bytes=200000-").status, 206);
     assert_eq!(downloads(&server), 1);

@@ -6,7 +6,9 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use filegrid_harness::{Connection, Response, Server, blobs, form, random_bytes, request, until};
+use filegrid_harness::{
+    Connection, Patience, Response, Server, blobs, connect, form, poll, random_bytes, request, until,
+};
 use serde_json::json;
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -190,15 +192,17 @@ fn connections_beyond_the_limit_are_answered_with_503() {
     let listed = request(&server.token, "POST", "/api/list/files", &[], b"{}");
     // The server notices closed connections with a delay. A connection may be rejected while it sends, so
     // that it cannot read the response.
-    let admitted = || loop {
-        let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
-        let mut answer = [0; 12];
-        let answered = stream
-            .write_all(&listed)
-            .and_then(|()| stream.read_exact(&mut answer));
-        if answered.is_ok() && answer == *b"HTTP/1.1 200" {
-            return stream;
-        }
+    let admitted = || {
+        Patience::USUAL.poll(|| {
+            let (mut stream, mut answer) = (connect(server.port), [0; 12]);
+            let answered = stream
+                .write_all(&listed)
+                .and_then(|()| stream.read_exact(&mut answer));
+            match answered {
+                Ok(()) if answer == *b"HTTP/1.1 200" => Ok(stream),
+                other => Err(format!("{other:?}: {}", answer.escape_ascii())),
+            }
+        })
     };
     let held = [admitted(), admitted()];
     let mut beyond = server.connect();
@@ -211,7 +215,6 @@ fn connections_beyond_the_limit_are_answered_with_503() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_request_that_begins_while_the_node_stops_is_answered_with_503() {
     let mut server = Server::start();
     let mut connection = server.connect();
@@ -228,9 +231,7 @@ fn a_request_that_begins_while_the_node_stops_is_answered_with_503() {
     // The response shows that the server has the beginning of the second request too.
     assert_eq!(connection.reply("POST").status, 200);
     server.terminate();
-    while TcpStream::connect(("127.0.0.1", server.port)).is_ok() {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    poll(|| TcpStream::connect(("127.0.0.1", server.port)).is_err());
     connection.send(&late[40..]);
     let refused = connection.reply("POST");
     refused.is_problem(503);
@@ -295,9 +296,6 @@ fn damage_is_500_and_says_nothing_of_the_inside() {
     for text in inside {
         assert!(!refused.text().contains(text), "{}", refused.text());
     }
-    assert!(
-        server.log().contains("the file is missing"),
-        "the log must contain the cause"
-    );
+    server.wait_for_log("the file is missing");
     assert_eq!(server.tree(), ["/", "/large"], "other requests must work");
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use filegrid_harness::teardown::SetOnDrop;
 use filegrid_harness::{Connection, Server, form, request};
 use serde_json::{Value, json};
 
@@ -145,6 +146,7 @@ fn pages_show_all_that_stays_while_others_write() {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let (server, done) = (&server, &done);
+        let _end = SetOnDrop(done);
         scope.spawn(move || {
             // Creates and deletes files between and around the permanent ones.
             for turn in 0.. {
@@ -170,7 +172,6 @@ fn pages_show_all_that_stays_while_others_write() {
             let shown: BTreeSet<_> = shown.into_iter().collect();
             assert!(stays.is_subset(&shown), "{:?}", stays.difference(&shown));
         }
-        done.store(true, Ordering::Release);
     });
     let tree: BTreeSet<_> = server.tree().into_iter().collect();
     assert_eq!(tree.len(), 1 + 20 + 400);

@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use filegrid_harness::{Server, blobs, random_bytes, request};
+use filegrid_harness::{Server, blobs, poll_for, random_bytes, request};
 use serde_json::json;
 
 const MULTIPART: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -29,15 +29,9 @@ fn upload(server: &Server, parts: &[Vec<u8>]) -> (u16, String) {
 }
 
 /// Waits until `count` files of large blobs remain.
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+#[track_caller]
 fn blobs_come_to(server: &Server, count: usize) {
-    for _ in 0..400 {
-        if blobs(server.data()).len() == count {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(25));
-    }
-    panic!("expected {count} blobs, found {:?}", blobs(server.data()));
+    poll_for(|| blobs(server.data()), |blobs| blobs.len() == count);
 }
 
 #[test]

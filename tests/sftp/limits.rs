@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use filegrid_harness::limits::{assert_fair, set_limits};
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::sftp::{READ, Sftp, account, server};
+use filegrid_harness::teardown::SetOnDrop;
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use serde_json::json;
 
@@ -90,8 +91,8 @@ fn downloads_share_the_rate_of_the_account() {
                 }
             });
         }
+        let _end = SetOnDrop(&is_over);
         assert_fair(&received, 4_000_000);
-        is_over.store(true, Ordering::Relaxed);
     });
 }
 

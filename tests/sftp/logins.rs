@@ -1,15 +1,13 @@
 //! Tests of SSH logins, session timeouts, and permitted channels.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::Write as _;
 use std::sync::Arc;
-use std::time::Duration;
 
 use filegrid_harness::process::run;
 use filegrid_harness::sftp::{
     NAME, OK, PASSWORD, PUT, Sftp, Trusting, account, login, runtime, server, server_with, until,
 };
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, connect, poll_eq, read_until_closed};
 use russh::client::{self, KeyboardInteractiveAuthResponse};
 use russh::keys::{HashAlg, PrivateKeyWithHashAlg, decode_secret_key};
 use serde_json::json;
@@ -150,13 +148,10 @@ fn nobody_gets_in_without_a_right_password() {
 async fn until_slowed(server: &Server) {
     for _ in 0..20 {
         assert!(login(server, NAME, "wrong").await.is_err());
-        let mut ftp = TcpStream::connect(("127.0.0.1", server.port_of("ftp"))).unwrap();
-        ftp.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut ftp = connect(server.port_of("ftp"));
         let lines = format!("USER {NAME}\r\nPASS wrong\r\nQUIT\r\n");
         ftp.write_all(lines.as_bytes()).unwrap();
-        let mut replies = String::new();
-        let _ = ftp.read_to_string(&mut replies);
-        if replies.contains("421 ") {
+        if String::from_utf8_lossy(&read_until_closed(&mut ftp)).contains("421 ") {
             return;
         }
     }
@@ -166,19 +161,13 @@ async fn until_slowed(server: &Server) {
 #[test]
 fn a_login_has_its_time() {
     let server = server_with(&[("sftp_login_timeout_s", "4")]);
-    let mut silent = TcpStream::connect(("127.0.0.1", server.port_of("sftp"))).unwrap();
-    silent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let mut received = Vec::new();
-    silent.read_to_end(&mut received).unwrap();
-    assert_eq!(received, b"SSH-2.0-filegrid\r\n");
-    let mut slow = TcpStream::connect(("127.0.0.1", server.port_of("sftp"))).unwrap();
-    slow.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let (mut silent, mut slow) = (connect(server.port_of("sftp")), connect(server.port_of("sftp")));
     slow.write_all(b"SSH-2.0-slow\r\n").unwrap();
-    // The connection may end with a reset if the server has not read all bytes.
-    let _ = slow.read_to_end(&mut received);
+    assert_eq!(read_until_closed(&mut silent), b"SSH-2.0-filegrid\r\n");
+    assert!(read_until_closed(&mut slow).starts_with(b"SSH-2.0-filegrid\r\n"));
     let mut sftp = Sftp::start(&server);
-    #[allow(clippy::disallowed_methods, reason = "waits until a timeout has passed")]
-    std::thread::sleep(Duration::from_millis(4500));
+    // The timeout of a later connection proves that the session's own has passed.
+    read_until_closed(&mut connect(server.port_of("sftp")));
     sftp.put("/f", b"who is in stays in");
 }
 
@@ -276,7 +265,7 @@ fn host_keys_are_kept_over_a_restart() {
     assert_eq!(first.len(), 2, "{first:?}");
     server.stop_and_restart();
     // The node logs them a moment after it listens.
-    poll(|| fingerprints(&server).len() == 4);
+    poll_eq!(fingerprints(&server).len(), 4);
     let both = fingerprints(&server);
     assert_eq!(both, [first.clone(), first].concat());
 }

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::sftp::{NAME, server};
-use filegrid_harness::{Server, directory, poll, random_bytes};
+use filegrid_harness::{Server, directory, poll_eq, random_bytes, read_until_closed};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_filegrid");
 
@@ -142,11 +142,12 @@ fn what_is_no_sftp_ends_it() {
         let mut stream = UnixStream::connect(server.data().join("sftp.sock")).unwrap();
         // The server may close the connection early.
         let _ = stream.write_all(&bytes);
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        assert_eq!(answer, b"");
+        stream
+            .set_read_timeout(Some(std::time::Duration::from_secs(60)))
+            .unwrap();
+        assert_eq!(read_until_closed(&mut stream), b"");
     }
-    poll(|| server.probe("/livez").status == 200);
+    poll_eq!(server.probe("/livez").status, 200);
 }
 
 /// Exchanges SFTP versions with the server.

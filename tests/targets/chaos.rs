@@ -3,9 +3,8 @@
 //! Then the disk of the node is lost, and all files come back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use filegrid_harness::{Server, poll, random_below, random_bytes};
+use filegrid_harness::{Patience, Server, poll, random_below, random_bytes};
 use serde_json::json;
 
 use crate::targets::clients::compare;
@@ -15,8 +14,8 @@ use crate::targets::servers::{BUCKET, TargetServer};
 
 /// Uploads that a kill may repeat: those in flight, and those whose results were not stored yet.
 const REPEATED_MAX_COUNT: usize = 256;
-/// Polls without any change after which a test fails: five minutes.
-const UNCHANGED_MAX_COUNT: usize = 3000;
+/// Time without any change after which a test fails.
+const UNCHANGED: Patience = Patience::new(100, 300);
 /// Files that are read with one token.
 const READS_PER_TOKEN: usize = 5000;
 
@@ -104,15 +103,14 @@ fn content(seed: u64) -> Vec<u8> {
 }
 
 /// Waits until `state` returns `None`. Fails if it returns the same for too long.
-#[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 #[track_caller]
 fn wait_until_done(mut state: impl FnMut() -> Option<String>) {
-    let (mut last, mut unchanged) = (String::new(), 0);
-    while let Some(next) = state() {
-        unchanged = if next == last { unchanged + 1 } else { 0 };
-        assert!(unchanged < UNCHANGED_MAX_COUNT, "no progress: {next}");
-        last = next;
-        std::thread::sleep(Duration::from_millis(100));
+    let mut current = state();
+    while let Some(last) = current {
+        current = UNCHANGED.poll(|| match state() {
+            Some(next) if next == last => Err(format!("no progress: {next}")),
+            next => Ok(next),
+        });
     }
 }
 

@@ -1,7 +1,6 @@
 //! No protocol completes a read of damaged content, from the disk or from a target.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use filegrid_harness::ftp::Ftp;
 use filegrid_harness::sftp::{NAME, OK, PASSWORD, READ, Sftp, WRITE, account, login, runtime};
 use filegrid_harness::wire::Wire;
-use filegrid_harness::{Server, blobs, poll, random_bytes, request, until};
+use filegrid_harness::{
+    Server, blobs, connect, poll, poll_eq, random_bytes, read_until_closed, request, until,
+};
 use russh::ChannelMsg;
 use serde_json::{Value, json};
 
@@ -124,16 +125,14 @@ fn damage(path: &Path, content: &[u8]) {
 
 /// Returns true if a GET request gets `200` and the whole length of its body.
 fn http(server: &Server, listener: &str, target: &str, authorization: &str) -> bool {
-    let stream = TcpStream::connect(("127.0.0.1", server.port_of(listener))).unwrap();
+    let stream = connect(server.port_of(listener));
     let mut wire = match listener {
         "https" => Wire::secure(stream, &server.data().join("tls/self-made.pem")),
         _ => Wire::Plain(stream),
     };
     let fields = [("Connection", "close"), ("Authorization", authorization)];
     wire.write_all(&request("", "GET", target, &fields, b"")).unwrap();
-    let mut response = Vec::new();
-    // The server may reset the connection.
-    let _ = wire.read_to_end(&mut response);
+    let response = read_until_closed(&mut wire);
     let Some(end) = response.windows(4).position(|four| four == b"\r\n\r\n") else {
         return false;
     };
@@ -168,9 +167,7 @@ fn ftp_download(server: &Server, is_secure: bool, path: &str) -> bool {
     if ftp.ask(&format!("RETR {path}")).0 != 150 {
         return false;
     }
-    let mut bytes = Vec::new();
-    // The server may reset the connection.
-    let _ = ftp.wire(data).read_to_end(&mut bytes);
+    let bytes = read_until_closed(&mut ftp.wire(data));
     let is_complete = ftp.reply().0 == 226;
     assert_eq!(is_complete, bytes.len() == SIZE);
     is_complete
@@ -290,7 +287,10 @@ fn no_protocol_completes_a_damaged_large_file() {
     allow_damage(&mut site.server);
     check_ways(&site, &VERIFIED, || blobs(site.server.data()));
     let is_set_aside = |path: &&PathBuf| path.parent().unwrap().ends_with("damaged");
-    poll(|| files(site.server.data()).iter().filter(is_set_aside).count() == VERIFIED.len());
+    poll_eq!(
+        files(site.server.data()).iter().filter(is_set_aside).count(),
+        VERIFIED.len()
+    );
     assert_eq!(site.count("filegrid_blobs_damaged_total"), VERIFIED.len() as u64);
     site.server.stop_and_restart();
     site.server

@@ -1,10 +1,8 @@
 //! Runs the commands of the guides for whole use cases.
 
-use std::net::TcpListener;
-
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::scripts::{examples, run_on};
-use filegrid_harness::{Server, built_programs};
+use filegrid_harness::{Server, built_programs, ports};
 use serde_json::Value;
 
 use crate::targets::servers::TargetServer;
@@ -17,12 +15,7 @@ fn run(guide: &str, events: usize) -> Vec<Value> {
         ("target_networks", "127.0.0.1"),
     ];
     let server = Server::start_with(&networks);
-    // The port is free again when the listener is dropped.
-    let bank_port = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let bank_port = ports::reserve();
     let replaced = [
         ("127.0.0.1:2121", format!("127.0.0.1:{}", server.port_of("ftp"))),
         // The host key stays out of the files of whoever runs the test.

@@ -1,8 +1,6 @@
 //! The test of a target names the cause of a failure.
 
-use std::net::TcpListener;
-
-use filegrid_harness::Server;
+use filegrid_harness::{Server, ports};
 use serde_json::{Value, json};
 
 use crate::targets::servers::TargetServer;
@@ -92,8 +90,7 @@ fn unreachable_servers_are_named() {
         "name": "s3", "kind": "s3", "bucket": "files", "accessKeyId": "id", "secretAccessKey": "secret",
     });
     let node = node();
-    // Nothing listens at the port when the listener is dropped.
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = ports::reserve_address();
     let result = test(&node, &s3, &json!({"endpoint": format!("http://{closed}")}));
     assert_error(&result, "no server accepts connections");
     let result = test(&node, &s3, &json!({"endpoint": "https://host.invalid"}));

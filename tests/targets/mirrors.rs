@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use filegrid_harness::{Server, poll, random_bytes};
+use filegrid_harness::{Server, poll, poll_eq, random_bytes};
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
@@ -271,13 +271,13 @@ fn a_mass_delete_waits_for_a_confirmation() {
     let mirror = create_mirror(&node, &server.target, json!({}));
     wait_until_current(&node, &mirror);
     node.call("/api/delete", json!({"Filelist": ["/in"]}));
-    poll(|| get(&node, &mirror)["status"]["heldDeletes"]["count"] == 150);
+    poll_eq!(get(&node, &mirror)["status"]["heldDeletes"]["count"], 150);
     // Other changes go on.
     node.put("/new", b"1");
     wait_until_current(&node, &mirror);
     assert_eq!(objects(&server.target).len(), 151);
     post(&node, &format!("{mirror}/confirm"));
-    poll(|| get(&node, &mirror)["status"]["objects"] == 1);
+    poll_eq!(get(&node, &mirror)["status"]["objects"], 1);
     assert_eq!(objects(&server.target).len(), 1);
 }
 
@@ -354,7 +354,7 @@ fn a_new_mirror_recognizes_the_objects_of_an_earlier_one() {
         moved.to_string().as_bytes(),
     );
     assert_eq!(changed.status, 200, "{}", changed.text());
-    poll(|| uploads(&node) == 4);
+    poll_eq!(uploads(&node), 4);
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn a_file_that_cannot_be_copied_is_listed_with_the_reason() {
     node.put(&format!("/in/{directory}/file"), b"1");
     node.put("/in/short", b"2");
     let mirror = create_mirror(&node, &server.target, json!({"path": "/in"}));
-    poll(|| get(&node, &mirror)["status"]["objects"] == 1);
+    poll_eq!(get(&node, &mirror)["status"]["objects"], 1);
     poll(|| get(&node, &format!("{mirror}/missing"))["items"][0]["reason"].is_string());
     let missing = get(&node, &format!("{mirror}/missing"));
     assert_eq!(missing["items"].as_array().unwrap().len(), 1);

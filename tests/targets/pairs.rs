@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 
 use filegrid_harness::ftp::Ftp;
 use filegrid_harness::sftp::{NAME, PASSWORD};
-use filegrid_harness::{Server, blobs, poll, random_bytes, tus};
+use filegrid_harness::{Server, blobs, poll, poll_eq, random_bytes, tus};
 use serde_json::{Value, json};
 
 use crate::targets::damaged_reads::{Site, files};
@@ -48,7 +48,7 @@ fn unfinished_uploads_outlast_an_archive_and_the_bin() {
     let mut ftp = log_in(&site.server);
     let mut data = ftp.begin("STOR /in/partial");
     data.write_all(&bytes[..500_000]).unwrap();
-    poll(|| blobs(site.server.data()).len() == 2);
+    poll_eq!(blobs(site.server.data()).len(), 2);
     ftp.expect("ABOR", 426);
     ftp.reply();
     drop((data, ftp));

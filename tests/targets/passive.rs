@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::process::{Running, assert_success};
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::{Server, poll};
+use filegrid_harness::{Server, blobs, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::targets::damaged_reads::{Site, files};
@@ -85,7 +84,7 @@ fn a_passive_node_reads_archived_files_and_runs_no_jobs() {
     site.archive("/old");
     node.put("/in/a", b"mirrored");
     let mirror = create(node, "/mirrors", &json!({"path": "/in", "target": site.target}));
-    poll(|| site.get(&mirror)["status"]["isCurrent"] == true);
+    poll_eq!(site.get(&mirror)["status"]["isCurrent"], true);
     let webhook = create(node, "/webhooks", &json!({"url": receiver.url()}));
     let rule = json!({"path": "/in", "action": "delete", "olderThanDays": 100});
     let rule = create(node, "/retention", &rule);
@@ -107,13 +106,18 @@ fn a_passive_node_reads_archived_files_and_runs_no_jobs() {
     let test = format!("/admin/targets/{}/test", site.target);
     let test = node.ask_admin(node.operator_token(), "POST", &test, &Value::Null);
     assert!(test.text().contains("--passive"), "{}", test.text());
-    poll(|| node.tree() == ["/", "/in", "/in/b", "/old", "/old/a"]);
+    poll_eq!(node.tree(), ["/", "/in", "/in/b", "/old", "/old/a"]);
     set_limits(&node, None, &json!({"binDays": 0}));
 
-    // An active node empties such a bin a second after its start.
+    // An active node empties such a bin a second after its start. The garbage collection runs on the same thread,
+    // four times a second. So that thread has run all its tasks of the first two seconds after nine collections.
     let node = start_passive(back_up(&mut node), &site.server, &settings);
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
-    std::thread::sleep(Duration::from_secs(2));
+    for _ in 0..9 {
+        node.put("/garbage", &[0; 200_000]);
+        assert_eq!(blobs(node.data()).len(), 1);
+        node.put("/garbage", b"");
+        poll_eq!(blobs(node.data()).len(), 0);
+    }
     let bin = node.request(&node.token, "GET", "/bin", &[], b"").json();
     assert_eq!(bin["items"][0]["path"], "/in/a");
     assert!(contents(site.objects.path()) == objects);
@@ -131,9 +135,9 @@ fn a_passive_copy_with_the_settings_of_a_cluster_leaves_its_node_running() {
         let passive = start_passive(backup, &node, &settings_of(&node));
         assert_eq!(passive.get("/a").text(), "old");
         passive.put("/copy", b"1");
-        poll(|| passive.tree() == ["/", "/a", "/copy"]);
+        poll_eq!(passive.tree(), ["/", "/a", "/copy"]);
         node.put("/live", b"1");
-        poll(|| node.tree() == ["/", "/a", "/live"]);
+        poll_eq!(node.tree(), ["/", "/a", "/live"]);
         assert_eq!(node.get("/a").text(), "new");
     });
 }

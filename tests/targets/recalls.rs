@@ -2,7 +2,7 @@
 
 use filegrid_harness::ftp::account;
 use filegrid_harness::limits::set_limits;
-use filegrid_harness::{blobs, poll, random_bytes, until};
+use filegrid_harness::{blobs, poll, poll_eq, random_bytes, until};
 use serde_json::json;
 
 use crate::targets::damaged_reads::Site;
@@ -28,7 +28,7 @@ fn read_copies(site: &Site) {
     }
     // Files come back in the order of their reads, and this one fits.
     assert_eq!(server.get("/in/last").text(), "1");
-    poll(|| site.usage()["bytes"].as_u64().unwrap() % 10 == 1);
+    poll_eq!(site.usage()["bytes"].as_u64().unwrap() % 10, 1);
     assert_eq!(site.usage()["archivedBytes"], 9 * SIZE);
 }
 
@@ -73,7 +73,7 @@ fn files_of_several_accounts_fit_the_quota_of_an_account_above_them_together() {
     });
     poll(|| site.usage()["bytes"].as_u64().unwrap() > 0);
     assert_eq!(server.get("/last/x").text(), "1");
-    poll(|| site.usage()["bytes"].as_u64().unwrap() % 10 == 1);
+    poll_eq!(site.usage()["bytes"].as_u64().unwrap() % 10, 1);
     assert_eq!(site.usage()["archivedBytes"], 3 * SIZE);
 }
 

@@ -9,7 +9,7 @@ use filegrid_harness::certificates::{files as certificates, member};
 use filegrid_harness::process::assert_success;
 use filegrid_harness::scripts::{examples, run_on};
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, built_programs, poll, random_bytes, until};
+use filegrid_harness::{Server, built_programs, poll, poll_eq, random_bytes, until};
 use serde_json::{Value, json};
 
 use crate::targets::servers::TargetServer;
@@ -135,7 +135,7 @@ fn flows_do_not_repeat_their_jobs_after_the_loss_of_a_disk() {
     node.start_again();
     let target = format!("/flows/{}", flow.as_str().unwrap());
     let read = || node.ask(&node.token, "GET", &target, &Value::Null).json();
-    poll(|| read()["enabled"] == false);
+    poll_eq!(read()["enabled"], false);
     assert!(read().to_string().contains("lost its data"), "{}", read());
     wait_until_recovered(
         &node,
@@ -206,7 +206,7 @@ fn backups_are_restored_after_the_secrets_key_was_replaced() {
 #[test]
 #[ignore = "needs curl, python3, python:moto.server"]
 fn a_single_node_survives_the_loss_of_its_disk() {
-    let s3 = TargetServer::s3();
+    let mut s3 = TargetServer::s3();
     let scripts = scripts();
     let [prepare @ .., restore] = scripts.as_slice() else {
         panic!("the guide has no scripts")
@@ -239,7 +239,7 @@ fn a_single_node_survives_the_loss_of_its_disk() {
     assert_eq!(std::fs::read(node.data().join("ssh/ed25519")).unwrap(), host_key);
     assert!(node.tree().contains(&"/out/empty".to_owned()));
     wait_until_recovered(&node, &files);
-    drop(s3);
+    s3.kill();
     for (path, bytes) in &files {
         assert!(node.get(path).body == *bytes, "{path} is not on the disk");
     }

@@ -1,7 +1,7 @@
 //! Retention rules and archives, by the REST API.
 
 use filegrid_harness::ftp::{Ftp, NAME, account};
-use filegrid_harness::{Response, Server, blobs, poll};
+use filegrid_harness::{Response, Server, blobs, poll, poll_eq};
 use serde_json::{Value, json};
 
 use crate::targets::servers::TargetServer;
@@ -126,7 +126,7 @@ fn old_files_are_deleted_unless_a_longer_path_keeps_them() {
         .map(|run| &run["id"])
         .collect();
     assert_eq!(runs, [&json!("2"), &json!("1")]);
-    poll(|| server.tree().len() == 6);
+    poll_eq!(server.tree().len(), 6);
     assert_eq!(
         server.tree(),
         [
@@ -419,7 +419,7 @@ pub(crate) fn entry(server: &Server, path: &str) -> Value {
 }
 
 /// Archives files at a target, and reads them by several protocols until they are back.
-fn check_archive(target: TargetServer) {
+fn check_archive(mut target: TargetServer) {
     let server = server();
     let large: Vec<u8> = (0..20_000_000_u32).map(|at| (at % 251) as u8).collect();
     server.put("/in/large ü.bin", &large);
@@ -462,8 +462,8 @@ fn check_archive(target: TargetServer) {
     // The target can be deleted once both files are back.
     let delete = |path: &str| server.request(&server.token, "DELETE", path, &[], b"").status;
     assert_eq!(delete(&format!("/retention/{rule}")), 204);
-    poll(|| delete(&format!("/targets/{id}")) == 204);
-    drop(target);
+    poll_eq!(delete(&format!("/targets/{id}")), 204);
+    target.kill();
     assert!(server.get(path).body == large);
     assert_eq!(server.get("/in/small.txt").text(), "small");
 }
@@ -503,11 +503,11 @@ fn files_in_a_cold_storage_class_are_restored_first() {
 #[test]
 #[ignore = "needs python3, python:moto.server"]
 fn a_target_that_fails_leaves_all_files_here() {
-    let target = TargetServer::s3();
+    let mut target = TargetServer::s3();
     let server = server();
     server.put("/in/a", b"a");
     let id = create(&server, "/targets", &target.target);
-    drop(target);
+    target.kill();
     let rule = json!({"path": "/in", "action": "archive", "olderThanDays": 0, "target": id});
     let run = run_rule(&server, &create(&server, "/retention", &rule));
     assert_eq!((&run["files"], &run["failed"]), (&json!(0), &json!(1)));

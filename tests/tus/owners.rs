@@ -4,7 +4,7 @@ use filegrid_harness::dav::{Dav, NAME, PASSWORD};
 use filegrid_harness::ftp::Ftp;
 use filegrid_harness::limits::set_limits;
 use filegrid_harness::tus::{ROUTE, VERSION, append, create, hang, offset, pair, send, url_of};
-use filegrid_harness::{Response, Server, poll, until};
+use filegrid_harness::{Response, Server, poll_eq, until};
 use serde_json::{Value, json};
 
 use super::{link_path, unfinished};
@@ -157,7 +157,7 @@ fn uploads_end_with_their_link_or_creator() {
             204
         );
     }
-    poll(|| unfinished(&server, &server.token).len() == 1);
+    poll_eq!(unfinished(&server, &server.token).len(), 1);
     assert_eq!(offset(&server, &kept), 0);
 }
 

@@ -2,15 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 use crate::upgrade::changelog::last_version;
 
 /// Returns the directory with the programs of the last version. `FILEGRID_LAST_VERSION` can name it.
 pub(crate) fn last() -> PathBuf {
-    static LAST: OnceLock<PathBuf> = OnceLock::new();
-    LAST.get_or_init(|| build(&last_version(), "FILEGRID_LAST_VERSION"))
-        .clone()
+    build(&last_version(), "FILEGRID_LAST_VERSION")
 }
 
 /// Builds the programs of a commit and returns their directory, unless a variable names one.
@@ -23,6 +20,14 @@ pub(crate) fn build(commit: &str, variable: &str) -> PathBuf {
     let home = target.join("last-version");
     let source = home.join(commit);
     std::fs::create_dir_all(&source).unwrap();
+    // Each test may have a process of its own. One builds; a second build would replace programs that are in use.
+    let lock = std::fs::File::create(home.join("lock")).unwrap();
+    lock.lock().unwrap();
+    let (built, programs) = (home.join("built"), home.join("debug"));
+    if std::fs::read_to_string(&built).is_ok_and(|built| built == commit) {
+        return programs;
+    }
+    std::fs::write(&built, "").unwrap();
     let archive = home.join("source.tar");
     let mut export = Command::new("git");
     export.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
@@ -54,5 +59,6 @@ pub(crate) fn build(commit: &str, variable: &str) -> PathBuf {
     // Both versions share the compiled dependencies, but not the directory of the programs, which have the same names.
     build.env("CARGO_BUILD_BUILD_DIR", target).current_dir(&source);
     assert!(build.status().unwrap().success());
-    home.join("debug")
+    std::fs::write(built, commit).unwrap();
+    programs
 }

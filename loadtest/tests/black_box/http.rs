@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use filegrid_harness::{Patience, ports};
 use loadtest::files::Files;
 use loadtest::profile::{Mix, Profile};
 use loadtest::run::{Outcome, run};
@@ -207,10 +208,7 @@ impl Nginx {
         let place = directory.path().display();
         std::fs::create_dir(directory.path().join("files")).unwrap();
         // nginx cannot choose a free port itself.
-        let address = std::net::TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
+        let address = ports::reserve_address();
         let users = match rustix::process::geteuid().is_root() {
             true => "user root;",
             false => "",
@@ -233,19 +231,8 @@ impl Nginx {
             address,
             directory,
         };
-        started.wait();
+        Patience::USUAL.poll(|| std::net::TcpStream::connect(address));
         started
-    }
-
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
-    fn wait(&self) {
-        for _ in 0..200 {
-            if std::net::TcpStream::connect(self.address).is_ok() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        panic!("cannot connect to nginx");
     }
 }
 

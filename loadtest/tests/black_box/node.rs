@@ -4,11 +4,11 @@ use std::io::{Read as _, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Mutex, Once};
-use std::time::Duration;
 
 use filegrid::config::{self, Overrides};
 use filegrid::host;
 use filegrid_auth::UserKeys;
+use filegrid_harness::{poll_for, watchdog};
 use serde_json::{Value, json};
 
 /// Warnings and errors that nodes have logged.
@@ -42,6 +42,7 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn start() -> Self {
+        watchdog::watch();
         LOG.call_once(|| {
             tracing_subscriber::fmt()
                 .with_env_filter("warn")
@@ -88,16 +89,9 @@ impl Node {
     }
 
     /// Repeats a request until its response is right.
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+    #[track_caller]
     fn until(&self, route: &str, body: &Value, is_right: impl Fn(&Value) -> bool) -> Value {
-        for _ in 0..200 {
-            let response = self.post(route, body);
-            if is_right(&response) {
-                return response;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        panic!("{route}: {}", self.post(route, body));
+        poll_for(|| self.post(route, body), is_right)
     }
 
     fn address(&self, pick: impl Fn(&config::Addresses) -> Option<SocketAddr>) -> SocketAddr {

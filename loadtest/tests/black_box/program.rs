@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use filegrid_harness::process::spawn;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -32,11 +33,7 @@ pub(crate) fn start(options: &str) -> Running {
     let json = directory.path().join("report.json");
     let mut command = Command::new(env!("CARGO_BIN_EXE_loadtest"));
     command.args(options.split_whitespace()).arg("--json").arg(&json);
-    let child = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let child = spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     Running {
         child,
         json,

@@ -71,6 +71,12 @@ impl StreamReader {
         self.start = self.start.saturating_add(n).min(self.end);
     }
 
+    /// Returns the size of the buffer.
+    #[cfg(test)]
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     /// Releases the buffer if it is empty.
     pub fn rest(&mut self) {
         if self.start == self.end {

@@ -214,6 +214,25 @@ fn timeouts_apply_again_after_the_first_one() {
 }
 
 #[test]
+fn a_connection_has_no_buffer_while_it_waits_for_a_request() {
+    uring::run(None, || async {
+        let sweeper = TimeoutSweeper::new(timeouts(Duration::from_secs(60)));
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let mut client = TcpStream::connect(listener.local()).unwrap();
+        let socket = Rc::new(accept(&listener).await);
+        let watch = sweeper.watch(Rc::clone(&socket));
+        let mut inbound = StreamReader::new(Stream::new(socket, None), watch, Vec::new());
+        client.write_all(b"a").unwrap();
+        assert!(inbound.wait_for_request().await.unwrap());
+        assert_eq!(inbound.buffer_bytes(), crate::limits::CONNECTION_BUFFER_BYTES);
+        inbound.consume(1);
+        assert!(futures::FutureExt::now_or_never(inbound.wait_for_request()).is_none());
+        assert_eq!(inbound.buffer_bytes(), 0);
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_connection_that_is_closed_by_us_has_not_ended() {
     uring::run(None, || async {
         let sweeper = TimeoutSweeper::new(timeouts(Duration::from_secs(1)));

@@ -4,7 +4,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use filegrid_harness::wire::Wire;
-use filegrid_harness::{Connection, Server, blobs, poll, random_bytes, until};
+use filegrid_harness::{Connection, Server, blobs, connect, poll, random_bytes, read_until_closed, until};
 
 use super::Cluster;
 
@@ -15,7 +15,7 @@ fn damage_and_read(node: &Server, bytes: &[u8]) -> PathBuf {
     file.write_all_at(&[!bytes[500_000]], 500_000).unwrap();
     file.sync_all().unwrap();
     // A download over TLS passes through the process, which verifies it.
-    let stream = std::net::TcpStream::connect(("127.0.0.1", node.port_of("https"))).unwrap();
+    let stream = connect(node.port_of("https"));
     let mut download = Connection::new(Wire::secure(stream, &node.data().join("tls/self-made.pem")));
     download.send(&filegrid_harness::request(
         &node.token,
@@ -24,7 +24,7 @@ fn damage_and_read(node: &Server, bytes: &[u8]) -> PathBuf {
         &[("Connection", "close")],
         b"",
     ));
-    let _ = std::io::Read::read_to_end(&mut download, &mut Vec::new());
+    read_until_closed(&mut download);
     blob
 }
 

@@ -3,10 +3,9 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use filegrid_harness::built_programs;
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::process::{Running, assert_success, run, spawn};
-use filegrid_harness::{Server, poll, until};
+use filegrid_harness::{Server, built_programs, poll, poll_eq, until};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -25,14 +24,17 @@ fn types(node: &Server, query: &str) -> Vec<Value> {
 
 #[test]
 fn the_history_follows_a_move_and_a_failover() {
-    let mut cluster = Cluster::for_moves(&[]);
+    let mut cluster = Cluster::replicated(2, &[]);
     ftp::account(&cluster.nodes[0], NAME, "/", "RW");
     poll(|| Ftp::connect(&cluster.nodes[1]).try_login(NAME));
     let own = format!("actor={NAME}");
     Ftp::login(&cluster.nodes[1]).upload("STOR a", b"1");
     Ftp::login(&cluster.nodes[0]).download("RETR a");
     cluster.move_to(1);
-    poll(|| types(&cluster.nodes[0], &format!("{own}&types=file.downloaded")).len() == 1);
+    poll_eq!(
+        types(&cluster.nodes[0], &format!("{own}&types=file.downloaded")).len(),
+        1
+    );
     let before = types(&cluster.nodes[0], &own);
     assert_eq!(
         before.iter().filter(|kind| **kind == "login.succeeded").count(),
@@ -54,10 +56,10 @@ fn the_history_follows_a_move_and_a_failover() {
 
 #[test]
 fn the_crash_of_a_former_home_node_leaves_a_gap() {
-    let mut cluster = Cluster::for_moves(&[]);
+    let mut cluster = Cluster::replicated(2, &[]);
     cluster.move_to(1);
     cluster.kill(0);
-    poll(|| types(&cluster.nodes[1], "types=history.gap").len() == 1);
+    poll_eq!(types(&cluster.nodes[1], "types=history.gap").len(), 1);
 }
 
 #[test]

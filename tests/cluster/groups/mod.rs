@@ -12,7 +12,7 @@ mod targets;
 
 use filegrid_common::registry::Group;
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{Server, poll, random_bytes, until};
+use filegrid_harness::{Patience, Server, poll, random_bytes, until};
 use serde_json::Value;
 
 use crate::cluster::member::Member;
@@ -56,7 +56,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts nodes, and waits until the group has two replicas.
+    /// Starts nodes, and waits until the copies of all groups are in sync.
     fn replicated(count: usize, settings: &[(&str, &str)]) -> Self {
         let cluster = Self::start(count, settings);
         cluster.enable();
@@ -65,7 +65,20 @@ impl Cluster {
 
     fn enable(&self) {
         self.member.wait(self.member.operator().enable_groups());
-        self.wait_until(|group| group.in_sync.len() == 2);
+        self.wait_for_groups();
+    }
+
+    /// Waits until each node serves its own group, and another replica is in sync with it.
+    #[track_caller]
+    fn wait_for_groups(&self) {
+        self.wait_until(|_| {
+            let registry = self.member.store().registry();
+            let is_ready =
+                |group: &Group| group.primary == group.id && group.start != 0 && group.in_sync.len() >= 2;
+            self.ids
+                .iter()
+                .all(|id| registry.group(*id).is_some_and(is_ready))
+        });
     }
 
     /// Returns the group of the association, if it exists.
@@ -83,18 +96,14 @@ impl Cluster {
         self.index_of(*group.in_sync.keys().find(|node| **node != group.primary).unwrap())
     }
 
-    /// Waits for a configuration, at most for two minutes.
+    /// Waits for a configuration of the association's group.
     #[track_caller]
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
     fn wait_until(&self, is_so: impl Fn(&Group) -> bool) {
-        for _ in 0..2400 {
-            if self.group().is_some_and(|group| is_so(&group)) {
-                return;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
-        let logs: Vec<_> = self.nodes.iter().map(Server::log).collect();
-        panic!("{:x?}\n{}", self.group(), logs.join("\n"));
+        let failure = std::fmt::from_fn(|out| {
+            let logs: Vec<_> = self.nodes.iter().map(Server::log).collect();
+            write!(out, "{:x?}\n{}", self.group(), logs.join("\n"))
+        });
+        Patience::CLUSTER.poll(|| self.group().filter(&is_so).ok_or(&failure));
     }
 
     /// Waits until a node is primary, and another replica is in sync with it.
@@ -128,6 +137,12 @@ impl Cluster {
                 false => std::fs::remove_file(entry.path()).unwrap(),
             }
         }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        Server::kill_together(&mut self.nodes);
     }
 }
 

@@ -9,7 +9,8 @@ use filegrid_common::registry::{AssociationMove, MovePhase};
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::receiver::Receiver;
 use filegrid_harness::sftp::Sftp;
-use filegrid_harness::{Server, blobs, poll, random_bytes, tus, until};
+use filegrid_harness::teardown::target_directory;
+use filegrid_harness::{Patience, Server, blobs, poll, poll_eq, random_bytes, tus, until};
 use filegrid_tree::AssociationId;
 use serde_json::{Value, json};
 
@@ -19,24 +20,6 @@ use super::{Cluster, assert_files, files, put_files};
 use crate::cluster::member::{event_of, store_events, tree_with};
 
 impl Cluster {
-    /// Starts two nodes, and waits until both groups have two replicas.
-    pub(super) fn for_moves(settings: &[(&str, &str)]) -> Self {
-        let cluster = Self::replicated(2, settings);
-        cluster.wait_for_groups();
-        cluster
-    }
-
-    fn wait_for_groups(&self) {
-        self.wait_until(|_| {
-            let registry = self.member.store().registry();
-            registry
-                .groups()
-                .filter(|group| group.primary == group.id && group.start != 0 && group.in_sync.len() == 2)
-                .count()
-                == 2
-        });
-    }
-
     fn key(&self) -> AssociationId {
         self.nodes[0].association().parse().unwrap()
     }
@@ -81,12 +64,14 @@ fn event_ids(node: &Server, cursor: &str) -> Vec<String> {
 
 #[test]
 fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
-    // It outlives the nodes, which read from it in the background after a download.
-    let disk = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::for_moves(&[("webhook_networks", "127.0.0.0/8"), ("target_directories", "/")]);
+    let disk = target_directory();
+    let mut cluster = Cluster::replicated(
+        2,
+        &[("webhook_networks", "127.0.0.0/8"), ("target_directories", "/")],
+    );
     let (first, receiver) = (&cluster.nodes[0], Receiver::start());
     store_events(first);
-    let (cursor, target) = (cursor_of(first), directory_target(first, disk.path()));
+    let (cursor, target) = (cursor_of(first), directory_target(first, &disk));
     create(first, "/webhooks", &json!({"url": receiver.url()}));
     let mirror = create(
         first,
@@ -126,7 +111,7 @@ fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
         poll(|| cluster.own_blobs(1 - to).is_empty());
         first.put(&format!("/mirrored/{}", round + 1), b"1");
         first.call("/api/delete", json!({"Filelist": [format!("/mirrored/{round}")]}));
-        let object = |number: usize| disk.path().join(format!("{}/m/{number}", first.association()));
+        let object = |number: usize| disk.join(format!("{}/m/{number}", first.association()));
         poll(|| object(round + 1).exists() && !object(round).exists());
         wait_for_mirror(first, &mirror);
     }
@@ -159,10 +144,10 @@ fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
 
 #[test]
 fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
-    let disk = tempfile::tempdir().unwrap();
-    let cluster = Cluster::for_moves(&[("target_directories", "/")]);
+    let disk = target_directory();
+    let cluster = Cluster::replicated(2, &[("target_directories", "/")]);
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let target = directory_target(first, disk.path());
+    let target = directory_target(first, &disk);
     first.put("/cold/a", b"1");
     first.put("/large", &random_bytes(300_000, 1));
     assert_eq!(archive(first, "/cold", &target)["files"], 1);
@@ -182,7 +167,7 @@ fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
 
 #[test]
 fn copies_outlast_a_move_and_a_sweep_and_go_with_their_association() {
-    let mut cluster = Cluster::for_moves(&[]);
+    let mut cluster = Cluster::replicated(2, &[]);
     let (first, large) = (&cluster.nodes[0], random_bytes(300_000, 1));
     let names: Vec<_> = (0..600).map(|number| format!("many/{number}")).collect();
     let mut files: Vec<_> = names
@@ -222,7 +207,7 @@ fn copies_outlast_a_move_and_a_sweep_and_go_with_their_association() {
 
 #[test]
 fn a_former_home_node_remembers_nothing_of_the_first_stay() {
-    let cluster = Cluster::for_moves(&[]);
+    let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
     let discard = |path: &str| {
         first.put(path, b"1");
@@ -253,7 +238,7 @@ fn a_former_home_node_remembers_nothing_of_the_first_stay() {
 
 #[test]
 fn links_locks_and_unfinished_uploads_continue() {
-    let cluster = Cluster::for_moves(&[]);
+    let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
     ftp::account(first, NAME, "/", "RW");
     let [used, unused] = ["used", "unused"].map(|name| upload_link(first, name));
@@ -266,7 +251,7 @@ fn links_locks_and_unfinished_uploads_continue() {
     let mut idle = Ftp::login(first);
     let mut data = idle.begin("STOR partial");
     std::io::Write::write_all(&mut data, &bytes[..500_000]).unwrap();
-    poll(|| cluster.own_blobs(0).len() == 2);
+    poll_eq!(cluster.own_blobs(0).len(), 2);
     idle.expect("ABOR", 426);
     idle.reply();
     let size = idle.expect("SIZE partial", 213);
@@ -308,7 +293,7 @@ fn links_locks_and_unfinished_uploads_continue() {
 
 #[test]
 fn no_request_fails_during_moves() {
-    let cluster = Cluster::for_moves(&[]);
+    let cluster = Cluster::replicated(2, &[]);
     ftp::account(&cluster.nodes[0], NAME, "/", "RW");
     poll(|| Ftp::connect(&cluster.nodes[1]).try_login(NAME));
     let (is_over, count) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -369,7 +354,7 @@ fn no_request_fails_during_moves() {
 
 #[test]
 fn a_move_waits_for_a_transfer_until_it_is_cancelled_or_may_interrupt() {
-    let cluster = Cluster::for_moves(&[]);
+    let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
     put_files(first, 1);
     ftp::account(first, NAME, "/", "RW");
@@ -400,7 +385,7 @@ fn a_move_waits_for_a_transfer_until_it_is_cancelled_or_may_interrupt() {
 
 #[test]
 fn a_move_survives_the_loss_of_either_node_in_its_last_phases() {
-    let mut cluster = Cluster::for_moves(&[]);
+    let mut cluster = Cluster::replicated(2, &[]);
     // The second node is the destination of the first move, and the source of the next.
     for (seed, to) in [(1, 1), (2, 0)] {
         put_files(&cluster.nodes[0], seed);
@@ -410,12 +395,11 @@ fn a_move_survives_the_loss_of_either_node_in_its_last_phases() {
                 .moving()
                 .is_none_or(|moving| moving.phase >= MovePhase::Draining)
         });
-        while cluster
-            .moving()
-            .is_some_and(|moving| moving.phase == MovePhase::Draining)
-        {
-            std::thread::yield_now();
-        }
+        // The pause is short, so that the kill comes early in the next phase.
+        Patience::new(1, 120).poll(|| match cluster.moving() {
+            Some(moving) if moving.phase == MovePhase::Draining => Err("the move is still draining"),
+            _ => Ok(()),
+        });
         cluster.kill(1);
         cluster.move_to(to);
         assert_files(&cluster.nodes[0], &[1, seed]);
@@ -428,7 +412,7 @@ fn a_move_survives_the_loss_of_either_node_in_its_last_phases() {
 
 #[test]
 fn a_damaged_file_is_repaired_or_stops_the_move() {
-    let mut cluster = Cluster::for_moves(&[("scrub_mib_s", "0")]);
+    let mut cluster = Cluster::replicated(2, &[("scrub_mib_s", "0")]);
     cluster
         .nodes
         .iter_mut()
@@ -450,7 +434,7 @@ fn a_damaged_file_is_repaired_or_stops_the_move() {
     cluster.move_to(1);
     assert_files(&cluster.nodes[0], &[1]);
     let copies = || cluster.nodes.iter().flat_map(|node| blobs(node.data()));
-    poll(|| copies().count() == 2);
+    poll_eq!(copies().count(), 2);
     copies().for_each(damage);
     cluster.request_move(0, false, 0);
     cluster.wait_for_obstacle("1-3000000");
@@ -462,7 +446,7 @@ fn a_damaged_file_is_repaired_or_stops_the_move() {
 
 #[test]
 fn a_restored_cluster_learns_the_new_home_node() {
-    let mut cluster = Cluster::for_moves(&[]);
+    let mut cluster = Cluster::replicated(2, &[]);
     cluster
         .nodes
         .iter_mut()

@@ -168,7 +168,7 @@ fn a_backup_reports_settings_that_differ() {
     cluster.nodes[1].set("external_url", "https://other.example.com");
     cluster.nodes[1].stop_and_restart();
     poll(|| has_alarms(&cluster.nodes[1], 1));
-    assert!(cluster.nodes[1].log().contains("settings=\"external_url\""));
+    cluster.nodes[1].wait_for_log("settings=\"external_url\"");
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use filegrid_common::credentials::new_secrets_key;
 use filegrid_common::registry::{RegistryCommand, SecretsKeyChoice};
 use filegrid_harness::receiver::Receiver;
-use filegrid_harness::{Response, Server, poll, tus, until};
+use filegrid_harness::teardown::SetOnDrop;
+use filegrid_harness::{Response, Server, poll, poll_eq, tus, until};
 use filegrid_meta::cluster_state::StoreCommand;
 use serde_json::{Value, json};
 
@@ -112,15 +113,6 @@ fn use_cluster(nodes: &[Server], links: &[&Value], document: &str, stops: &Atomi
     }
 }
 
-/// Stops the clients, also if the test fails.
-struct StopAtEnd<'s>(&'s AtomicBool);
-
-impl Drop for StopAtEnd<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
-    }
-}
-
 #[test]
 fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     let (mut cluster, receiver) = (
@@ -153,7 +145,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     let stops = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| use_cluster(&cluster.nodes, &[&shared, &signed], &document, &stops));
-        let _stop = StopAtEnd(&stops);
+        let _stop = SetOnDrop(&stops);
         // The first line decides nothing.
         write_keys(&cluster, &format!("{new_text}{old_text}"));
         poll(|| {
@@ -167,7 +159,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
         assert_eq!((&new["isCurrent"], &new["secrets"]), (&json!(false), &json!(0)));
         let new = new["id"].as_str().unwrap();
         assert_eq!(admin(&cluster, "POST", &format!("/{new}/use")).status, 204);
-        poll(|| key(&cluster, &old)["secrets"] == 0);
+        poll_eq!(key(&cluster, &old)["secrets"], 0);
         for node in &cluster.nodes {
             poll(|| signed_link(node)["url"].as_str().unwrap().contains(new));
         }
@@ -182,7 +174,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     let later = signed_link(node);
 
     write_keys(&cluster, &new_text);
-    poll(|| keys(&cluster).len() == 1);
+    poll_eq!(keys(&cluster).len(), 1);
     open(node, &signed).is_problem(404);
     // A failover starts a node that has never had the old key.
     let token = node.token.clone();
@@ -217,7 +209,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
 #[test]
 fn a_key_is_neither_used_nor_dropped_too_early() {
     let mut cluster = Cluster::start(3, &[]);
-    poll(|| cluster.member.store().registry().nodes().len() == 3);
+    poll_eq!(cluster.member.store().registry().nodes().len(), 3);
     let old_text = std::fs::read_to_string(cluster.member.secrets_key()).unwrap();
     let new_text = new_secrets_key().unwrap();
     admin(&cluster, "POST", "/00000000/use").is_problem(404);
@@ -260,12 +252,12 @@ fn a_replaced_key_opens_no_newer_share_link() {
     let old_text = std::fs::read_to_string(cluster.member.secrets_key()).unwrap();
     let (old, new_text) = (keys(&cluster)[0]["id"].clone(), new_secrets_key().unwrap());
     write_keys(&cluster, &format!("{old_text}{new_text}"));
-    poll(|| keys(&cluster).len() == 2);
+    poll_eq!(keys(&cluster).len(), 2);
     let new = keys(&cluster).into_iter().find(|key| key["id"] != old).unwrap();
     until(204, || {
         admin(&cluster, "POST", &format!("/{}/use", new["id"].as_str().unwrap()))
     });
-    poll(|| key(&cluster, old.as_str().unwrap())["secrets"] == 0);
+    poll_eq!(key(&cluster, old.as_str().unwrap())["secrets"], 0);
     // As if the key had been replaced between the two links, and a thief had derived the second URL with it.
     let mut choice: SecretsKeyChoice = cluster.member.store().registry().secrets_key().unwrap().clone();
     choice.replaced[0].until_ms = older["createdAt"].as_i64().unwrap();

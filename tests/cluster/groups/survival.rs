@@ -1,6 +1,6 @@
 //! One test for each cell of the table of failures in `docs/guides/keep-copies.md`.
 
-use filegrid_harness::{poll, until};
+use filegrid_harness::{poll_eq, until};
 
 use super::{Cluster, assert_files, put_files};
 
@@ -95,7 +95,7 @@ fn two_replicas_that_both_stop_wait_for_either() {
     cluster.member.start();
     assert_unavailable(&cluster, 3 - backup);
     cluster.nodes[backup].start_again();
-    poll(|| cluster.nodes[3 - backup].get("/1-100").status == 200);
+    poll_eq!(cluster.nodes[3 - backup].get("/1-100").status, 200);
     assert_continues(&cluster, 3 - backup);
 }
 

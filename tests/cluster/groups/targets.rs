@@ -4,7 +4,8 @@ use std::path::Path;
 
 use filegrid_common::registry::RegistryCommand;
 use filegrid_harness::signal::SuspendedProcess;
-use filegrid_harness::{Server, poll, until};
+use filegrid_harness::teardown::target_directory;
+use filegrid_harness::{Server, poll, poll_eq, until};
 use filegrid_meta::cluster_state::StoreCommand;
 use serde_json::{Value, json};
 
@@ -38,19 +39,19 @@ pub(super) fn archive(node: &Server, path: &str, target: &Value) -> Value {
 }
 
 pub(super) fn wait_for_mirror(node: &Server, mirror: &str) {
-    poll(|| get_json(node, mirror)["status"]["isCurrent"] == true);
+    poll_eq!(get_json(node, mirror)["status"]["isCurrent"], true);
 }
 
 #[test]
 fn an_archive_needs_a_directory_that_the_backup_sees() {
-    let shared = tempfile::tempdir().unwrap();
+    let shared = target_directory();
     let mut cluster = Cluster::replicated(2, &[("target_directories", "/")]);
     let node = &cluster.nodes[0];
     node.put("/a/file", b"a");
     node.put("/b/file", b"b");
-    let own = tempfile::tempdir().unwrap();
+    let own = target_directory();
     // Only the primary's process has this path, as only its machine would have a local disk.
-    let local = format!("/proc/self/task/{}/root{}", node.pid(), own.path().display());
+    let local = format!("/proc/self/task/{}/root{}", node.pid(), own.display());
     let run = archive(node, "/a", &directory_target(node, Path::new(&local)));
     assert!(
         run["error"]
@@ -58,10 +59,10 @@ fn an_archive_needs_a_directory_that_the_backup_sees() {
             .contains("another node does not see the directory"),
         "{run}"
     );
-    let run = archive(node, "/b", &directory_target(node, shared.path()));
+    let run = archive(node, "/b", &directory_target(node, &shared));
     assert_eq!(run["files"], 1, "{run}");
     assert_eq!(
-        std::fs::read_dir(shared.path()).unwrap().count(),
+        std::fs::read_dir(&shared).unwrap().count(),
         1,
         "the probe must be gone"
     );
@@ -76,13 +77,13 @@ fn an_archive_needs_a_directory_that_the_backup_sees() {
 
 #[test]
 fn a_mirror_repairs_the_last_request_of_a_primary_that_wakes_up() {
-    let disk = tempfile::tempdir().unwrap();
+    let disk = target_directory();
     let cluster = Cluster::replicated(2, &[("target_directories", "/")]);
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
     let mirror = create(
         first,
         "/mirrors",
-        &json!({"path": "/", "target": directory_target(first, disk.path())}),
+        &json!({"path": "/", "target": directory_target(first, &disk)}),
     );
     let stopped = SuspendedProcess::begin(first);
     // The role must not return, since each start lists the target too.
@@ -93,7 +94,7 @@ fn a_mirror_repairs_the_last_request_of_a_primary_that_wakes_up() {
             drained: true,
         }));
     until(200, || second.upload(&[("f", "a", b"new")], None));
-    let object = disk.path().join(first.association()).join("a");
+    let object = disk.join(first.association()).join("a");
     poll(|| object.exists());
     wait_for_mirror(second, &mirror);
     let epoch = cluster.group().unwrap().epoch;

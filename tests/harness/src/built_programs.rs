@@ -5,7 +5,9 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Programs beside the node, with the folders of their own code. Their packages have the same names.
+use crate::watchdog;
+
+/// Programs beside the node, with the folders of their own code.
 const PROGRAMS: [(&str, &[&str]); 2] = [("filegrid-meta", &[]), ("filegridctl", &["tools/src"])];
 /// Code that both programs contain.
 const SHARED_SOURCES: [&str; 4] = [
@@ -14,6 +16,10 @@ const SHARED_SOURCES: [&str; 4] = [
     "raft-meta/journal/src",
     "raft-meta/tree/src",
 ];
+/// File beside the programs with the time at which Cargo last found them current.
+///
+/// Cargo links nothing after an edit of unit tests. Without this file, each test process would then ask Cargo again.
+const CHECKED: &str = "programs.checked";
 
 /// Returns the node's program, which Cargo has built for this test program.
 pub(crate) fn node_program() -> PathBuf {
@@ -34,41 +40,69 @@ pub(crate) fn node_program() -> PathBuf {
 /// from an earlier build can refuse the commands of the node.
 pub fn directory() -> &'static Path {
     static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+    watchdog::watch();
     DIRECTORY.get_or_init(|| {
         let node = node_program();
         let directory = node.parent().unwrap();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let checked = directory.join(CHECKED);
         let is_current = |(program, own): (&str, &[&str])| {
-            let program = directory.join(program);
+            let Ok(built) = modified(&directory.join(program)) else {
+                return false;
+            };
+            let built = modified(&checked).map_or(built, |checked| checked.max(built));
             let mut sources = SHARED_SOURCES.iter().chain(own);
-            program.exists() && sources.all(|source| last_change(&root.join(source)) <= last_change(&program))
+            sources.all(|source| last_change(&root.join(source)) <= built)
         };
         if !PROGRAMS.into_iter().all(is_current) {
-            build(directory);
+            let status = watchdog::paused(|| build_command(&root, directory).status());
+            assert!(status.unwrap().success(), "cannot build the programs");
+            std::fs::write(&checked, "\n").unwrap();
         }
         directory.to_owned()
     })
 }
 
-/// Builds the programs with the profile that the directory belongs to.
-fn build(directory: &Path) {
+/// Returns the command that builds the programs with the profile that the directory belongs to.
+///
+/// Cargo's own lock orders the builds of several test processes.
+fn build_command(root: &Path, directory: &Path) -> Command {
     let profile = match directory.file_name().unwrap().to_str().unwrap() {
         "debug" => "dev",
         other => other,
     };
     let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--profile", profile, "--target-dir"]);
-    build.arg(directory.parent().unwrap());
+    // The whole workspace and any test target select the features of `cargo test --workspace`. With other features,
+    // Cargo would compile libraries again.
+    build
+        .current_dir(root)
+        .args(["build", "--workspace", "--test", "seeds"]);
     for (program, _) in PROGRAMS {
-        build.args(["--package", program]);
+        build.args(["--bin", program]);
     }
-    assert!(build.status().unwrap().success());
+    build.args(["--profile", profile, "--target-dir"]);
+    build.arg(directory.parent().unwrap());
+    // Cargo has set these for the test. Build scripts that watch them would run again.
+    for (name, _) in std::env::vars_os() {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+        if prefixes
+            .iter()
+            .any(|prefix| name.to_string_lossy().starts_with(prefix))
+        {
+            build.env_remove(name);
+        }
+    }
+    build
+}
+
+fn modified(path: &Path) -> std::io::Result<SystemTime> {
+    path.metadata()?.modified()
 }
 
 /// Returns the time of the last change of a file, or of any file in a directory.
 fn last_change(path: &Path) -> SystemTime {
     if !path.is_dir() {
-        return path.metadata().unwrap().modified().unwrap();
+        return modified(path).unwrap();
     }
     let entries = std::fs::read_dir(path).unwrap();
     let changes = entries.map(|entry| last_change(&entry.unwrap().path()));

@@ -2,14 +2,33 @@
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::contract::check_response;
+use crate::watchdog;
 use crate::wire::Wire;
 
 /// Longer request lines are not recognized, so that the search in large bodies is short.
 const REQUEST_LINE_MAX_BYTES: usize = 16 << 10;
+/// Timeout of each read and write of a socket.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Connects to a port of 127.0.0.1. Reads and writes have a timeout.
+#[track_caller]
+pub fn connect(port: u16) -> TcpStream {
+    with_timeouts(TcpStream::connect(("127.0.0.1", port)).unwrap())
+}
+
+/// Sets the timeouts of reads and writes.
+pub fn with_timeouts(stream: TcpStream) -> TcpStream {
+    watchdog::watch();
+    stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(SOCKET_TIMEOUT)).unwrap();
+    stream
+}
 
 /// Connection that can be reused for several requests.
 pub struct Connection {
@@ -80,7 +99,12 @@ impl Connection {
     /// Returns `None` if the server has closed the connection.
     pub fn head(&mut self) -> Option<Response> {
         self.requests.clear();
-        let is_open = self.reader.fill_buf().is_ok_and(|bytes| !bytes.is_empty());
+        let filled = self.reader.fill_buf();
+        assert!(
+            !filled.as_ref().is_err_and(is_timeout),
+            "the server neither responds nor closes"
+        );
+        let is_open = filled.is_ok_and(|bytes| !bytes.is_empty());
         is_open.then(|| self.read_head())
     }
 
@@ -154,8 +178,28 @@ impl Connection {
 pub fn is_at_end(reader: &mut impl Read) -> bool {
     match reader.read(&mut [0]) {
         Ok(count) => count == 0,
-        Err(error) => !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut),
+        Err(error) => !is_timeout(&error),
     }
+}
+
+/// Returns all bytes until the peer closes or resets the connection. Panics if it stays open and silent.
+#[track_caller]
+pub fn read_until_closed(reader: &mut impl Read) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let is_open = reader
+        .read_to_end(&mut bytes)
+        .is_err_and(|error| is_timeout(&error));
+    assert!(
+        !is_open,
+        "the connection is still open after {} bytes",
+        bytes.len()
+    );
+    bytes
+}
+
+/// Returns true if a read or write has run into the timeout of its socket.
+pub(crate) fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
 impl Read for Connection {

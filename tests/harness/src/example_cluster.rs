@@ -1,11 +1,11 @@
 //! The cluster of `tools/example/run`, which starts three members and two nodes as separate processes.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::process::run;
+pub use crate::ports::reserve as free_ports;
+use crate::process::{self, run, spawn};
 use crate::signal::{self, Signal};
 
 /// Running example. Stops its processes when it is dropped.
@@ -15,17 +15,17 @@ pub struct ExampleCluster {
 }
 
 impl ExampleCluster {
-    /// Starts the example with these programs. It uses the ports from `port` + 1 to `port` + 28.
+    /// Starts the example with these programs. `port` comes from [`crate::ports::reserve`].
     pub fn start(home: &Path, port: u16, programs: &Path, replicas: u8) -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/example/run");
-        let mut child = Command::new(script)
-            .arg(home)
-            .env("FILEGRID_BIN", programs)
-            .env("PORT", port.to_string())
-            .env("REPLICAS", replicas.to_string())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut child = spawn(
+            Command::new(script)
+                .arg(home)
+                .env("FILEGRID_BIN", programs)
+                .env("PORT", port.to_string())
+                .env("REPLICAS", replicas.to_string())
+                .stdout(Stdio::piped()),
+        );
         let output = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut lines: Vec<String> = Vec::new();
         for line in output {
@@ -51,25 +51,8 @@ impl ExampleCluster {
 impl Drop for ExampleCluster {
     fn drop(&mut self) {
         signal::send(self.child.id(), Signal::TERM);
-        let _ = self.child.wait();
+        process::wait(&mut self.child);
     }
-}
-
-/// Returns the first port of a free range.
-///
-/// It lies below the ports that the kernel assigns, so no other socket takes one while its process restarts.
-pub fn free_ports() -> u16 {
-    for _ in 0..10_000 {
-        let assigned = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let first = 12_000 + assigned.port() % 500 * 32;
-        let all: Option<Vec<_>> = (first..=first + 28)
-            .map(|port| TcpListener::bind(("127.0.0.1", port)).ok())
-            .collect();
-        if all.is_some() {
-            return first;
-        }
-    }
-    panic!("no free ports");
 }
 
 /// Runs curl and returns its output.

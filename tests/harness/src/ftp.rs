@@ -3,12 +3,12 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::Server;
+use crate::connection::is_timeout;
 use crate::wire::{self, Wire};
+use crate::{Server, connect, with_timeouts};
 
 /// Name of the account that [`server`] creates.
 pub const NAME: &str = "anna";
@@ -57,8 +57,8 @@ impl Ftp {
 
     /// Creates a client for an open connection and reads the greeting.
     pub fn over(stream: TcpStream) -> Self {
+        let stream = with_timeouts(stream);
         let address = stream.peer_addr().unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         stream.set_nodelay(true).unwrap();
         let mut client = Self {
             reader: BufReader::new(Wire::Plain(stream)),
@@ -143,8 +143,7 @@ impl Ftp {
 
     /// Connects to the port for implicit TLS.
     pub fn implicit(server: &Server) -> Self {
-        let address = (Ipv4Addr::LOCALHOST, server.port_of("ftps"));
-        let stream = TcpStream::connect(address).unwrap();
+        let stream = connect(server.port_of("ftps"));
         let mut client = Self {
             reader: BufReader::new(Wire::Plain(stream)),
             tls: None,
@@ -173,7 +172,12 @@ impl Ftp {
         let mut text = String::new();
         loop {
             let mut line = String::new();
-            if self.reader.read_line(&mut line).unwrap_or(0) == 0 {
+            let read = self.reader.read_line(&mut line);
+            assert!(
+                !read.as_ref().is_err_and(is_timeout),
+                "the server neither replies nor closes: {text}"
+            );
+            if read.unwrap_or(0) == 0 {
                 return (0, text);
             }
             text += &line;
@@ -218,9 +222,7 @@ impl Ftp {
     /// Opens a passive data connection, still without TLS.
     pub fn passive(&mut self) -> TcpStream {
         let port = self.passive_port();
-        let stream = TcpStream::connect((self.host, port)).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        stream
+        with_timeouts(TcpStream::connect((self.host, port)).unwrap())
     }
 
     /// Sends `EPRT` and returns the listener for the data connection.

@@ -17,6 +17,7 @@ pub mod limits;
 pub mod long_line;
 pub mod partner;
 mod payload;
+pub mod ports;
 pub mod process;
 pub mod receiver;
 pub mod scp;
@@ -25,12 +26,16 @@ mod server;
 pub mod sftp;
 pub mod signal;
 pub mod ssh_channels;
+pub mod teardown;
 pub mod totp;
 pub mod tus;
 mod wait;
+pub mod watchdog;
 pub mod wire;
 
-pub use self::connection::{Connection, Response, is_at_end};
+pub use self::connection::{Connection, Response, connect, is_at_end, read_until_closed, with_timeouts};
 pub use self::payload::{form, random_below, random_bytes, request};
-pub use self::server::{Server, blobs, directory, files_in, program};
-pub use self::wait::{poll, until};
+pub use self::server::{
+    Server, blobs, directory, failed_start, files_in, node_command, node_command_with, program,
+};
+pub use self::wait::{Patience, poll, poll_for, until};

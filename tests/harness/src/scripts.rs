@@ -123,7 +123,7 @@ fn bash(script: &str, directory: &Path, server: &Server) {
     command.args(["-c", script]);
     command.env("NO_PROXY", "127.0.0.1");
     command.current_dir(directory).stdin(Stdio::piped());
-    let mut child = command.spawn().unwrap();
+    let mut child = crate::process::spawn(&mut command);
     let mut input = child.stdin.take().unwrap();
     let keys = server
         .keys()

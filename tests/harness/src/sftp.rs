@@ -11,7 +11,7 @@ use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
 use russh::{Channel, ChannelMsg};
 use tokio::runtime::Runtime;
 
-use crate::{Server, poll};
+use crate::{Patience, Server};
 
 /// Name of the account that [`server`] creates.
 pub const NAME: &str = "anna";
@@ -80,12 +80,7 @@ pub fn runtime() -> Runtime {
 /// Repeats a request until it returns a value.
 #[track_caller]
 pub fn until<T>(mut ask: impl FnMut() -> Option<T>) -> T {
-    let mut answer = None;
-    poll(|| {
-        answer = ask();
-        answer.is_some()
-    });
-    answer.unwrap()
+    Patience::USUAL.poll(|| ask().ok_or("the request returns nothing"))
 }
 
 /// SSH client handler that accepts every host key.

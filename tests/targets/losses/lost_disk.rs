@@ -1,9 +1,7 @@
 //! All files of mirrors and archives return after the loss of a disk.
 
-use std::process::Command;
-
-use filegrid_harness::poll;
 use filegrid_harness::receiver::Receiver;
+use filegrid_harness::{failed_start, node_command, poll};
 use serde_json::json;
 
 use super::{Office, archive, assert_returns};
@@ -105,14 +103,7 @@ fn a_restore_outlasts_failed_starts_and_ends_upload_links() {
     office.lose_and_restore("");
     let data = office.node.data().to_owned();
     for open_files in 12..=20 {
-        let mut start = Command::new("sh");
-        start.args(["-c", &format!("ulimit -n {open_files}; exec \"$@\""), "sh"]);
-        start.arg(filegrid_harness::program()).arg("--data").arg(&data);
-        for listener in ["listen", "listen-tls", "ftp", "ftps", "sftp", "admin", "metrics"] {
-            start.args([&format!("--{listener}"), "127.0.0.1:0"]);
-        }
-        start.env("FILEGRID_LOW_WATER_MIB", "1");
-        assert!(!start.output().unwrap().status.success());
+        failed_start(&node_command(&data), &format!("-n {open_files}"));
     }
     std::fs::create_dir_all(data.join("shard-00/log/lost+found")).unwrap();
     office.node.start_again();

@@ -1,6 +1,6 @@
 //! Objects and targets stay as they are while a file needs them, or another owner has them.
 
-use filegrid_harness::poll;
+use filegrid_harness::{poll, poll_eq};
 use futures::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ fn a_target_stays_while_the_bin_has_one_of_its_files() {
     let delete = || office.ask("DELETE", &format!("/targets/{id}"));
     delete().is_problem(409);
     assert_eq!(office.ask("DELETE", "/bin").status, 204);
-    poll(|| delete().status == 204);
+    poll_eq!(delete().status, 204);
 }
 
 #[test]
@@ -132,14 +132,14 @@ fn two_associations_that_begin_in_an_empty_place_replace_nothing() {
     let mirror = node.json(&token, "/mirrors", &json!({"target": target, "prefix": "copy"}));
     let mirror = format!("/mirrors/{}", mirror.json()["id"].as_str().unwrap());
     let status = || node.request(&token, "GET", &mirror, &[], b"").json()["status"].clone();
-    poll(|| status()["isCurrent"] == true);
+    poll_eq!(status()["isCurrent"], true);
     node.put("/both", b"first");
     wait_until_current(node, &first);
     assert_eq!(
         node.upload_as(&token, &[("f", "both", b"second")], None).status,
         200
     );
-    poll(|| status()["conflicts"] == 1);
+    poll_eq!(status()["conflicts"], 1);
     assert_eq!(office.object("copy/both").unwrap(), "first");
 }
 

@@ -9,11 +9,11 @@ mod lost_reply;
 mod members;
 mod without_node;
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{self, Output};
 
 use filegrid_common::registry::RegistryCommand;
+use filegrid_harness::{ports, watchdog};
 use filegrid_meta::cluster_state::{Start, StoreCommand};
 use filegrid_meta::config::{self, Overrides};
 use filegrid_meta::server::MemberServer;
@@ -31,10 +31,8 @@ struct TestCluster {
 impl TestCluster {
     /// Starts three members with the files of `cluster init` alone. A fourth address is free.
     fn start() -> Self {
-        let listeners: Vec<_> = (0..4)
-            .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
-            .collect();
-        let addresses = listeners.iter().map(|of| of.local_addr().unwrap().to_string());
+        let first = ports::reserve();
+        let addresses = (first..first + 4).map(|port| format!("127.0.0.1:{port}"));
         let mut world = Self {
             addresses: addresses.collect(),
             runtime: tokio::runtime::Builder::new_multi_thread()
@@ -45,7 +43,6 @@ impl TestCluster {
             directory: tempfile::tempdir().unwrap(),
             serving: Vec::new(),
         };
-        drop(listeners);
         let members: Vec<_> = world.addresses.iter().take(3).zip(1..).collect();
         let members: Vec<_> = members.iter().map(|(at, id)| format!("{id}@{at}")).collect();
         let made = world.init(&members.join(","));
@@ -176,6 +173,7 @@ fn refusal(output: &Output) -> String {
 }
 
 fn call(arguments: &[&str]) -> Output {
+    watchdog::watch();
     let mut command = process::Command::new(env!("CARGO_BIN_EXE_filegridctl"));
     command.args(arguments).output().unwrap()
 }

@@ -1,28 +1,24 @@
 //! Real servers of partners, for flows: OpenSSH, vsftpd, ProFTPD, Pure-FTPd and MinIO.
 //!
-//! Each listens on a free port of the loopback address, can be killed, and starts again with its files.
+//! Each listens on a reserved port of the loopback address, can be killed, and starts again with its files.
 
 mod bucket;
 pub mod exchange;
 mod programs;
 
 use std::fs::{self, File, Permissions};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Arc;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use self::bucket::Bucket;
-use crate::poll;
-use crate::process::spawn;
-
-/// Starts of a server whose port another test may take first.
-const STARTS_MAX_COUNT: usize = 5;
+use crate::process::{kill_with_descendants, spawn};
+use crate::{Patience, poll, ports, teardown};
 
 /// Program of a partner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,48 +37,52 @@ pub enum PartnerKind {
     Minio,
 }
 
-/// Server of a partner. It is killed when it is dropped.
+/// Server of a partner. Unless the test kills it, it runs until the test's nodes have ended.
 pub struct PartnerServer {
     /// Program of the server.
     pub kind: PartnerKind,
     /// Fields of a target that uses the server, with its credentials.
     pub target: Value,
-    child: Option<Child>,
+    process: Option<ProcessTree>,
     port: u16,
-    directory: TempDir,
+    directory: Arc<TempDir>,
+}
+
+/// Process that is killed with the processes of its sessions when it is dropped.
+struct ProcessTree(Child);
+
+impl Drop for ProcessTree {
+    fn drop(&mut self) {
+        kill_with_descendants(&mut self.0);
+    }
 }
 
 impl PartnerServer {
     /// Starts a server without files.
     pub fn start(kind: PartnerKind) -> Self {
-        let mut log = String::new();
-        for _ in 0..STARTS_MAX_COUNT {
-            let directory = tempfile::tempdir().unwrap();
-            // Pure-FTPd serves its account as another user.
-            fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();
-            create_open_directory(&directory.path().join("files"));
-            let port = free_port();
-            let mut server = Self {
-                kind,
-                target: programs::configure(kind, directory.path(), port),
-                child: None,
-                port,
-                directory,
-            };
-            if server.try_start() {
-                if kind == PartnerKind::Minio {
-                    poll(|| Bucket(port).create());
-                }
-                return server;
-            }
-            log = server.log();
+        let directory = tempfile::tempdir().unwrap();
+        // Pure-FTPd serves its account as another user.
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();
+        create_open_directory(&directory.path().join("files"));
+        let port = ports::reserve();
+        let mut server = Self {
+            kind,
+            target: programs::configure(kind, directory.path(), port),
+            process: None,
+            port,
+            directory: Arc::new(directory),
+        };
+        assert!(server.try_start(), "{kind:?} does not start: {}", server.log());
+        if kind == PartnerKind::Minio {
+            poll(|| Bucket(port).create());
         }
-        panic!("{kind:?} does not start: {log}");
+        server
     }
 
     /// Starts a killed server again.
     pub fn start_again(&mut self) {
-        poll(|| self.try_start());
+        // A killed session may still hold the port.
+        Patience::USUAL.poll(|| self.try_start().then_some(()).ok_or_else(|| self.log()));
     }
 
     fn try_start(&mut self) -> bool {
@@ -96,45 +96,29 @@ impl PartnerServer {
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
             .stderr(log);
-        let (child, port) = (self.child.insert(spawn(&mut command)), self.port);
+        let (child, port) = (
+            &mut self.process.insert(ProcessTree(spawn(&mut command))).0,
+            self.port,
+        );
         let mut has_ended = false;
         poll(|| {
             has_ended = child.try_wait().unwrap().is_some();
             has_ended || TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
         if has_ended {
-            self.child = None;
+            self.process = None;
         }
         !has_ended
     }
 
     /// Kills the server with the processes of its sessions.
     pub fn kill(&mut self) {
-        let Some(mut child) = self.child.take() else {
-            return;
-        };
-        if child.try_wait().unwrap().is_some() {
-            return;
-        }
-        // Sessions leave the process group. A stopped process starts no further one, and reaps none.
-        let (mut found, mut pending) = (Vec::new(), vec![Pid::from_child(&child)]);
-        while let Some(pid) = pending.pop() {
-            if kill_process(pid, Signal::STOP).is_ok() {
-                poll(|| status_of(pid).is_none_or(|(state, _)| matches!(state, 'T' | 'Z')));
-                pending.extend(children_of(pid));
-                found.push(pid);
-            }
-        }
-        for pid in found.into_iter().rev() {
-            // It may have ended by itself.
-            let _ = kill_process(pid, Signal::KILL);
-        }
-        child.wait().unwrap();
+        self.process = None;
     }
 
     /// Panics if the server has ended by itself.
     fn assert_running(&mut self) {
-        let status = self.child.as_mut().unwrap().try_wait().unwrap();
+        let status = self.process.as_mut().unwrap().0.try_wait().unwrap();
         assert_eq!(status, None, "{}", self.log());
     }
 
@@ -159,36 +143,8 @@ impl PartnerServer {
 
 impl Drop for PartnerServer {
     fn drop(&mut self) {
-        self.kill();
+        teardown::keep((self.process.take(), Arc::clone(&self.directory)));
     }
-}
-
-/// Returns a free port below those that the kernel assigns.
-///
-/// Another socket would get one of these while its server is down.
-fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let index = std::process::id() * 101 + TAKEN.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(12_000 + index % 20_000).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
-}
-
-/// Returns the state and the parent of a process.
-fn status_of(pid: Pid) -> Option<(char, i32)> {
-    let status = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    let mut fields = status.rsplit_once(") ")?.1.split(' ');
-    Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
-}
-
-fn children_of(parent: Pid) -> Vec<Pid> {
-    let entries = fs::read_dir("/proc").unwrap().flatten();
-    let all = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    all.filter(|pid| status_of(*pid).is_some_and(|(_, id)| id == parent.as_raw_nonzero().get()))
-        .collect()
 }
 
 /// Creates a directory and its parents, in which every user may write.

@@ -1,40 +1,37 @@
 //! Requests to the REST API, the operator's API and the metrics of a server.
 
-use std::net::TcpStream;
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::Server;
 use crate::wire::Wire;
-use crate::{Connection, Response, form, request};
+use crate::{Connection, Patience, Response, connect, form, request};
 
 impl Server {
     /// Logs in and returns a token. Retries while the server has not read the registry yet.
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
+    #[track_caller]
     pub fn login(&self, keys: &[String]) -> String {
         let body = json!({"AssociationKey": keys[0], "AccessKey": keys[1], "SecretKey": keys[2]});
-        for _ in 0..4 {
+        // Failed logins are throttled, so the attempts are rare.
+        let reply = Patience::new(500, 30).poll(|| {
             let reply = self.json("", "/apiaccess/auth", &body);
-            if reply.status == 200 {
-                let reply = reply.json();
-                let lifetime = self.settings.iter().find(|(key, _)| key == "token_lifetime_s");
-                let lifetime = lifetime.map_or("900", |(_, seconds)| seconds.as_str());
-                assert_eq!(reply["expires_in"].to_string(), lifetime);
-                return reply["token"].as_str().unwrap().to_owned();
+            match reply.status {
+                200 => Ok(reply.json()),
+                401 => Err(format!("cannot log in: {}\n{}", reply.text(), self.log())),
+                status => panic!("cannot log in: {status} {}", reply.text()),
             }
-            assert_eq!(reply.status, 401);
-            std::thread::sleep(Duration::from_millis(500));
-        }
-        panic!("cannot log in: {}", self.log());
+        });
+        let lifetime = self.settings.iter().find(|(key, _)| key == "token_lifetime_s");
+        let lifetime = lifetime.map_or("900", |(_, seconds)| seconds.as_str());
+        assert_eq!(reply["expires_in"].to_string(), lifetime);
+        reply["token"].as_str().unwrap().to_owned()
     }
 
     /// Opens a connection to the REST API.
     pub fn connect(&self) -> Connection {
         let listener = if self.has_tls_client { "https" } else { "http" };
-        let stream = TcpStream::connect(("127.0.0.1", self.port_of(listener))).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let stream = connect(self.port_of(listener));
         stream.set_nodelay(true).unwrap();
         let wire = if self.has_tls_client {
             let configured = self.settings.iter().find(|(key, _)| key == "tls_certificates");
@@ -83,10 +80,28 @@ impl Server {
         connection.reply(method)
     }
 
+    /// Returns the value of a metric, given by its name and labels.
+    #[track_caller]
+    pub fn metric(&self, series: &str) -> f64 {
+        let text = self.probe("/metrics").text();
+        let found = text
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        let Some(found) = found else {
+            panic!("{series} is missing in\n{text}")
+        };
+        found.parse().unwrap()
+    }
+
+    /// Returns the bytes of the buffers that transfers hold.
+    #[track_caller]
+    pub fn buffer_bytes(&self) -> usize {
+        self.metric("filegrid_transfer_buffers_bytes") as usize
+    }
+
     /// Opens a connection without TLS to a listener.
     pub fn connect_to(&self, listener: &str) -> Connection {
-        let stream = TcpStream::connect(("127.0.0.1", self.port_of(listener))).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let stream = connect(self.port_of(listener));
         Connection::new(Wire::Plain(stream))
     }
 

@@ -1,19 +1,21 @@
 //! Server process under test.
 
 mod client;
+mod command;
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use filegridctl::admin_client::AdminClient;
 use filegridctl::settings::AdminSettings;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 
-use crate::built_programs::node_program;
-use crate::signal;
+pub use self::command::{failed_start, node_command, node_command_with, program};
+use crate::signal::{self, Signal};
+use crate::{Patience, process};
 
 /// Running node with its data directory.
 pub struct Server {
@@ -127,31 +129,18 @@ impl Server {
     }
 
     fn on(data: &Path, settings: Vec<(String, String)>, change: impl FnOnce(&mut Command)) -> Self {
-        let mut command = Command::new(program());
-        command.arg("--data").arg(data).args([
-            "--listen",
-            "127.0.0.1:0",
-            "--listen-tls",
-            "127.0.0.1:0",
-            "--admin",
-            "127.0.0.1:0",
-            "--metrics",
-            "127.0.0.1:0",
-            "--shards",
-            "2",
-        ]);
-        command
-            .env("FILEGRID_FTP", "127.0.0.1:0")
-            .env("FILEGRID_FTPS", "127.0.0.1:0")
-            .env("FILEGRID_SFTP", "127.0.0.1:0")
-            .env("FILEGRID_LOG_SEGMENT_MIB", "8")
-            .env("FILEGRID_LOW_WATER_MIB", "1");
-        command.env("FILEGRID_CORS_ORIGINS", "https://app.example.com");
-        // Returns freed memory at once, so that the memory in use can be measured.
-        command.env("MIMALLOC_PURGE_DELAY", "0");
-        for (key, value) in &settings {
-            command.env(format!("FILEGRID_{}", key.to_uppercase()), value);
-        }
+        // Some tests open thousands of connections, and the usual limit is 1,024 files.
+        let limit = getrlimit(Resource::Nofile);
+        let _ = setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: limit.maximum,
+                ..limit
+            },
+        );
+        let mut all = vec![("cors_origins", "https://app.example.com")];
+        all.extend(settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let mut command = node_command_with(data, &all);
         command.stdout(Stdio::piped()).stderr(
             std::fs::File::options()
                 .create(true)
@@ -161,7 +150,7 @@ impl Server {
         );
         let _ = std::fs::remove_file(data.join("ports.json"));
         change(&mut command);
-        let child = command.spawn().unwrap();
+        let child = process::spawn(&mut command);
         let mut server = Self {
             child,
             data: data.to_owned(),
@@ -194,19 +183,18 @@ impl Server {
     }
 
     /// Waits until the server accepts connections, and returns its ports.
-    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
     fn wait(&mut self) -> Value {
-        loop {
+        Patience::PROCESS.poll(|| {
             if let Ok(ports) = std::fs::read(self.data.join("ports.json")) {
                 let ports: Value = serde_json::from_slice(&ports).unwrap();
                 let port = u16::try_from(ports["http"].as_u64().unwrap()).unwrap();
                 if TcpStream::connect(("127.0.0.1", port)).is_ok() {
-                    return ports;
+                    return Ok(ports);
                 }
             }
             assert!(self.child.try_wait().unwrap().is_none(), "{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+            Err(format!("the node does not listen:\n{}", self.log()))
+        })
     }
 
     /// Kills the server and starts it again.
@@ -224,13 +212,13 @@ impl Server {
     /// Stops the server cleanly.
     pub fn stop_in_order(&mut self) {
         self.terminate();
-        let status = self.child.wait().unwrap();
+        let status = self.wait_for_end();
         assert!(status.success(), "{status}: {}", self.log());
     }
 
     /// Waits until the server has ended, and starts it again.
     pub fn restart(&mut self) {
-        self.child.wait().unwrap();
+        self.wait_for_end();
         self.start_again();
     }
 
@@ -254,12 +242,55 @@ impl Server {
 
     /// Sends SIGTERM, and does not wait.
     pub fn terminate(&self) {
-        signal::send(self.pid(), signal::Signal::TERM);
+        signal::send(self.pid(), Signal::TERM);
     }
 
     /// Waits until the server has ended.
+    #[track_caller]
     pub fn wait_for_end(&mut self) -> std::process::ExitStatus {
-        self.child.wait().unwrap()
+        process::wait(&mut self.child)
+    }
+
+    /// Kills the nodes of a cluster so that none of them sees another one end, and logs a warning.
+    pub fn kill_together<'s>(nodes: impl IntoIterator<Item = &'s mut Self>) {
+        // A failed test checks no log.
+        if std::thread::panicking() {
+            return;
+        }
+        let mut nodes: Vec<_> = nodes.into_iter().collect();
+        nodes.iter_mut().for_each(|node| node.prepare_end());
+        nodes.retain_mut(|node| matches!(node.child.try_wait(), Ok(None)));
+        for node in &nodes {
+            signal::suspend(node.pid());
+        }
+        for node in nodes {
+            node.child.kill().unwrap();
+            node.child.wait().unwrap();
+        }
+    }
+
+    /// Waits for the required messages, which may follow their cause. In a failed test, shows why the node has ended.
+    fn prepare_end(&mut self) {
+        let Ok(status) = self.child.try_wait() else { return };
+        match (status, std::thread::panicking()) {
+            (Some(status), true) => println!("The node has ended with {status}:\n{}", self.log()),
+            (None, false) => {
+                // The check of the log reports a message that stays missing, once the node has been killed.
+                let mut attempts = 0..200;
+                let has_all = |log: String| self.announced.iter().all(|text| log.contains(text));
+                crate::poll(|| self.announced.is_empty() || has_all(self.log()) || attempts.next().is_none());
+            }
+            (Some(_), false) | (None, true) => {}
+        }
+    }
+
+    /// Waits until the log contains a text.
+    #[track_caller]
+    pub fn wait_for_log(&self, text: &str) {
+        Patience::USUAL.poll(|| match self.log() {
+            log if log.contains(text) => Ok(()),
+            log => Err(format!("the log lacks {text:?}:\n{log}")),
+        });
     }
 
     /// Returns the log of all starts.
@@ -310,12 +341,7 @@ impl Server {
     /// Runs a command on the server's data and returns its output.
     pub fn run(&self, arguments: &[&str]) -> String {
         let mut command = Command::new(program());
-        let output = command
-            .args(arguments)
-            .arg("--data")
-            .arg(&self.data)
-            .output()
-            .unwrap();
+        let output = process::run(command.args(arguments).arg("--data").arg(&self.data));
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{errors}");
         String::from_utf8(output.stdout).unwrap()
@@ -372,11 +398,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        if std::thread::panicking()
-            && let Ok(Some(status)) = self.child.try_wait()
-        {
-            println!("The node has ended with {status}:\n{}", self.log());
-        }
+        self.prepare_end();
         let _ = self.child.kill();
         let _ = self.child.wait();
         // After a restart, the new value checks the log.
@@ -384,11 +406,6 @@ impl Drop for Server {
             self.check_log();
         }
     }
-}
-
-/// Returns the program under test. The variable `FILEGRID` may have the absolute path of another build.
-pub fn program() -> PathBuf {
-    std::env::var_os("FILEGRID").map_or_else(node_program, PathBuf::from)
 }
 
 fn owned(settings: &[(&str, &str)]) -> Vec<(String, String)> {
