@@ -1,4 +1,4 @@
-// Looks at a node whose disk is too full for uploads, names it, and takes it out of service.
+// Looks at a node whose disk is too full for uploads, names it, and takes it out of service. Also looks at a cluster.
 
 import assert from "node:assert";
 import { HOSTILE, act, checkState, press, upload } from "./browser.mjs";
@@ -6,42 +6,55 @@ import { GERMAN_PHONE, TABLET, addCustomer, admin, checkViews, follow, openConso
 import { restUrl, rowWith, see, submit, visit } from "./console_steps.mjs";
 
 const ALL_IS_WELL = "Nothing needs your attention.";
-const DAY_MS = 86_400_000;
 
-/** Shows states that one node cannot have: another node is silent, and the status cannot be read at all. */
-async function checkOutages(page, status) {
-  const certificates = [{ name: "/etc/filegrid/tls.pem", expiresAt: Date.now() + 9.5 * DAY_MS }];
-  const healthy = { ...status, name: "berlin-1", alarms: [], certificates, copies: { wanted: 3, inSync: 2 } };
-  const silent = { node: "00000000000000b2", name: "berlin-2", isReachable: false, alarms: [] };
-  let reply = { json: { items: [healthy, silent] } };
-  await page.route("**/admin/status", (route) => route.fulfill(reply));
-  await visit(page, "Overview");
-  await see(page, "berlin-2: the node does not reply.");
-  await rowWith(page, "berlin-1").filter({ hasText: "9 days left" }).filter({ hasText: "2 of 3" }).waitFor();
-  await checkState(page, "console with a silent node");
-  reply = { json: { items: [healthy] } };
-  await see(page, ALL_IS_WELL);
-  reply = { status: 503, json: { detail: "the node is stopping" } };
-  await see(page, "The state of the nodes is unknown.");
-  assert.equal(await page.getByText(ALL_IS_WELL).count(), 0);
-  await checkState(page, "console without a status");
-}
-
-/** With several nodes, the form of a new association names them, and proposes the emptiest one that is in service. */
-async function checkChoiceOfHome(page, { node }) {
-  const items = [
-    { id: "00000000000000b2", associations: 9 },
-    { id: "00000000000000b3", associations: 0, drained: true },
-    { id: node, associations: 2 },
-  ];
-  await page.route("**/admin/nodes", (route) => route.fulfill({ json: { items } }));
+/** With several nodes, the form of a new association names those that are in service, the emptiest one first. */
+async function checkChoiceOfHome(page) {
   await visit(page, "Associations");
   await press(page, "New association");
   await page.getByLabel("Home node").waitFor();
   const choices = await page.getByLabel("Home node").locator("option").allTextContents();
-  assert.deepEqual(choices, ["berlin-1 (2 associations)", "berlin-2 (9 associations)"]);
+  assert.match(choices.join(), /^berlin-2 \(0 associations\),berlin-1 \(1 association/);
   await submit(page, { Name: "Globex" }, "Create");
+  await see(page.locator(".facts"), "berlin-2");
+}
+
+/**
+ * Looks at two healthy nodes, berlin-1 and berlin-2, and takes the second one out of service for a while.
+ * @param {import("playwright-core").Browser} browser
+ */
+export async function checkCluster(browser) {
+  const page = await openConsole(browser);
+  for (const name of ["berlin-1", "berlin-2"]) {
+    const row = rowWith(page, name).filter({ hasText: /\d [GMT]B free/ });
+    await row.filter({ hasText: "60 days left" }).filter({ hasText: "2 of 2" }).waitFor();
+  }
+  await see(page, ALL_IS_WELL);
+  await checkState(page, "console with two nodes");
+  await checkChoiceOfHome(page);
+
+  await visit(page, "Overview");
+  await act(page, "berlin-2", "Take out of service");
+  await press(page.getByRole("dialog"), "Take out of service");
+  await see(rowWith(page, "berlin-2"), "Out of service");
+  await visit(page, "Associations");
+  await press(page, "New association");
+  await submit(page, { Name: "Initech" }, "Create");
   await see(page.locator(".facts"), "berlin-1");
+}
+
+/**
+ * Looks at the same cluster after berlin-2 has stopped, and then loses the connection to berlin-1 too.
+ * @param {import("playwright-core").Browser} browser
+ */
+export async function checkOutage(browser) {
+  const page = await openConsole(browser);
+  await see(page, "berlin-2: the node has no contact with the cluster.");
+  await rowWith(page, "berlin-1").filter({ hasText: "1 of 2" }).waitFor();
+  await checkState(page, "console with a silent node");
+  await page.context().setOffline(true);
+  await see(page, "The state of the nodes is unknown.");
+  assert.equal(await page.getByText(ALL_IS_WELL).count(), 0);
+  await checkState(page, "console without a status");
 }
 
 export async function checkNodes(browser) {
@@ -76,6 +89,4 @@ export async function checkNodes(browser) {
   ];
   await checkViews(await openConsole(browser, GERMAN_PHONE), views("Festplatte ist fast voll"), "on a phone");
   await checkViews(await openConsole(browser, TABLET), views("disk is nearly full"), "on a tablet");
-  await checkOutages(page, status);
-  await checkChoiceOfHome(page, status);
 }

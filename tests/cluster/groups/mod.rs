@@ -3,6 +3,7 @@
 mod damage;
 mod failover;
 mod history;
+mod lists;
 mod moves;
 mod operations;
 mod partners;

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::Admin;
+use super::other_nodes::ClusterPage;
 use crate::limits::ADMIN_PAGE_MAX_COUNT;
 
 #[derive(Serialize)]
@@ -21,7 +22,7 @@ struct FailureJson<'a> {
 impl Admin {
     /// Lists the newest failures first. Older ones are in the access log, so there is only one page.
     pub(super) async fn list_failures(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let mut all = self.items_of_other_nodes(exchange).await;
+        let mut all: ClusterPage = self.items_of_other_nodes(exchange, self.other_processes()).await;
         let node = self.node_id();
         for failure in &recent_failures() {
             let json = FailureJson { node: &node, failure };

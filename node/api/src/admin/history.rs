@@ -12,6 +12,7 @@ use filegrid_tree::AssociationId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::other_nodes::read_reply;
 use super::{Admin, find_association, reply};
 use crate::events::{HistoryRequest, HistorySource};
 use crate::unavailable;
@@ -88,10 +89,7 @@ impl HistorySource for ClusterHistory<'_> {
         let (own, others) = futures::join!(self.own_page(query, (cursor, limit)), others);
         let mut page = own?;
         for (node, response) in others {
-            let response = response.filter(|response| response.status == 200);
-            let theirs =
-                response.and_then(|response| serde_json::from_slice::<NodePage>(&response.body).ok());
-            let Some(theirs) = theirs else {
+            let Some(theirs) = read_reply::<NodePage>(node, response) else {
                 if self.must_be_whole {
                     return Err(unavailable(format!(
                         "cannot read the history: node {node:016x} does not reply"

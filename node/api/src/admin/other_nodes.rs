@@ -3,24 +3,49 @@
 use std::collections::{BTreeSet, HashMap};
 
 use filegrid_base::error::Error;
+use filegrid_cluster::relay::Peer;
 use filegrid_http::exchange::Exchange;
 use filegrid_http::relay::{NodeQuery, NodeResponse, relay_request, remote_home};
 use filegrid_tree::AssociationId;
 use futures::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Admin;
 use crate::internal;
 
-/// Page of a list to which all nodes contribute.
-#[derive(Default, Serialize, Deserialize)]
+/// Page of a list to which all nodes contribute. Each node sends its own items in this form too.
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ClusterPage {
-    pub(super) items: Vec<Value>,
+pub(super) struct ClusterPage<T = Value> {
+    pub(super) items: Vec<T>,
     pub(super) cursor: Option<String>,
-    /// IDs of the nodes that did not reply: their items are missing.
+    /// IDs of the nodes that did not reply: their items are missing. A status of 0.3 lacks the field.
+    #[serde(default)]
     pub(super) unavailable_nodes: Vec<String>,
+}
+
+impl<T> Default for ClusterPage<T> {
+    fn default() -> Self {
+        Self {
+            items: Vec::new(),
+            cursor: None,
+            unavailable_nodes: Vec::new(),
+        }
+    }
+}
+
+/// Decodes the reply of another node; `None` if it has sent none, an error, or one that cannot be read.
+///
+/// A node of an earlier version may not know the route, so only the last case is logged.
+pub(super) fn read_reply<T: DeserializeOwned>(node: u64, response: Option<NodeResponse>) -> Option<T> {
+    let response = response.filter(|response| response.status == 200)?;
+    let reply = serde_json::from_slice(&response.body).inspect_err(|error| {
+        let (node, expected) = (format!("{node:016x}"), std::any::type_name::<T>());
+        tracing::warn!(node, expected, %error, "cannot read the reply of another node");
+    });
+    reply.ok()
 }
 
 impl Admin {
@@ -29,46 +54,55 @@ impl Admin {
         format!("{:016x}", self.registrar.registry().host())
     }
 
-    /// Sends a request to all other nodes, unless it comes from one of them.
+    /// Returns the processes of all other nodes. Sessions and failures belong to a process, whichever groups it serves.
+    pub(super) fn other_processes(&self) -> Vec<Peer> {
+        let (registry, own) = (self.registrar.current(), self.registrar.registry().host());
+        let others = registry.nodes().filter(|node| node.id != own);
+        others.map(|node| Peer::Process(node.id)).collect()
+    }
+
+    /// Sends a request to other nodes, unless it comes from one of them.
     ///
-    /// Returns their IDs and responses. A node that does not reply in time has none.
+    /// Returns their IDs and responses. A node that does not reply in time has none, or is left out if it was removed.
     pub(super) async fn ask_other_nodes(
         &self,
         exchange: &mut Exchange,
         method: &str,
-    ) -> Vec<(u64, Option<NodeResponse>)> {
-        let registry = self.registrar.current();
-        let nodes = registry.nodes().map(|node| node.id);
-        self.query_nodes(exchange, method, nodes).await
-    }
-
-    /// Does the same for some nodes.
-    async fn query_nodes(
-        &self,
-        exchange: &mut Exchange,
-        method: &str,
-        nodes: impl Iterator<Item = u64>,
+        peers: Vec<Peer>,
     ) -> Vec<(u64, Option<NodeResponse>)> {
         if exchange.is_relayed() {
             return Vec::new();
         }
         let target = exchange.head().target().to_owned();
-        self.send_to_nodes(&NodeQuery::new(exchange, method, &target), nodes)
-            .await
+        let mut responses = self
+            .send_to_peers(&NodeQuery::new(exchange, method, &target), peers)
+            .await;
+        let registry = self.registrar.current();
+        let is_removed = |id| registry.node(id).is_some_and(|node| node.is_leaving);
+        responses.retain(|(id, response)| response.is_some() || !is_removed(*id));
+        responses
     }
 
-    /// Sends a request to some nodes, but not to this one.
+    /// Returns the nodes that serve the files of some home nodes, without this one.
+    pub(super) fn other_homes(&self, homes: impl Iterator<Item = u64>) -> Vec<Peer> {
+        homes
+            .filter(|id| *id != self.cluster.node())
+            .map(Peer::Home)
+            .collect()
+    }
+
+    /// Sends a request to the nodes that serve the files of some home nodes, but not to this one.
     pub(crate) async fn send_to_nodes(
         &self,
         query: &NodeQuery,
         nodes: impl Iterator<Item = u64>,
     ) -> Vec<(u64, Option<NodeResponse>)> {
-        let others = nodes.filter(|id| *id != self.cluster.node());
-        let responses = others.map(|id| {
-            let response = query.send(&self.node_pool, id);
-            async move { (id, response.await) }
-        });
-        join_all(responses).await
+        self.send_to_peers(query, self.other_homes(nodes)).await
+    }
+
+    async fn send_to_peers(&self, query: &NodeQuery, peers: Vec<Peer>) -> Vec<(u64, Option<NodeResponse>)> {
+        let send = async |peer: Peer| (peer.id(), query.send(&self.node_pool, peer).await);
+        join_all(peers.into_iter().map(send)).await
     }
 
     /// Lets the home node of an association reply to a request. Returns false if that is this node.
@@ -101,14 +135,16 @@ impl Admin {
             .filter_map(|key| registry.association_state(key));
         let homes = states.filter_map(|state| Some(state.association().home?.node));
         let homes: BTreeSet<_> = homes.collect();
-        let responses = self.query_nodes(exchange, "GET", homes.into_iter()).await;
+        let homes = self.other_homes(homes.into_iter());
+        let responses = self.ask_other_nodes(exchange, "GET", homes).await;
         if responses.is_empty() {
             return self.json_of(exchange, body).await;
         }
         let mut body = serde_json::to_value(body).map_err(internal)?;
-        let responses = responses.into_iter().filter_map(|(_, response)| response);
-        for response in responses.filter(|response| response.status == 200) {
-            let theirs = serde_json::from_slice(&response.body).unwrap_or_default();
+        for theirs in responses
+            .into_iter()
+            .filter_map(|(id, response)| read_reply(id, response))
+        {
             copy_fields(theirs, &mut body, fields);
         }
         self.json_of(exchange, &body).await
@@ -117,14 +153,14 @@ impl Admin {
     /// Returns the items that the other nodes have for the request for a list, in no particular order.
     ///
     /// The page has a cursor if one of the nodes has more items.
-    pub(super) async fn items_of_other_nodes(&self, exchange: &mut Exchange) -> ClusterPage {
+    pub(super) async fn items_of_other_nodes<T: DeserializeOwned>(
+        &self,
+        exchange: &mut Exchange,
+        peers: Vec<Peer>,
+    ) -> ClusterPage<T> {
         let mut all = ClusterPage::default();
-        for (id, response) in self.ask_other_nodes(exchange, "GET").await {
-            // A node of an earlier version does not know the list.
-            let response = response.filter(|response| response.status == 200);
-            let page =
-                response.and_then(|response| serde_json::from_slice::<ClusterPage>(&response.body).ok());
-            match page {
+        for (id, response) in self.ask_other_nodes(exchange, "GET", peers).await {
+            match read_reply::<ClusterPage<T>>(id, response) {
                 Some(page) => {
                     all.items.extend(page.items);
                     all.cursor = all.cursor.or(page.cursor);
@@ -171,6 +207,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_status_page_of_version_0_3_is_read() {
+        let read = |body: &str| {
+            let (status, body) = (200, body.as_bytes().to_vec());
+            read_reply::<ClusterPage>(7, Some(NodeResponse { status, body }))
+        };
+        assert_eq!(read(r#"{"items":[1],"cursor":null}"#).unwrap().items, [json!(1)]);
+        assert!(read(r#"{"items":1}"#).is_none());
+    }
 
     #[test]
     fn only_the_home_node_fills_the_fields_of_an_item() {

@@ -37,7 +37,7 @@ impl Admin {
     pub(super) async fn list_sessions(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let request = PageRequest::parse(exchange.head())?;
         let after: Option<RequestId> = request.after()?;
-        let others = self.items_of_other_nodes(exchange).await;
+        let others = self.items_of_other_nodes(exchange, self.other_processes()).await;
         let mut sessions = open_sessions::all();
         sessions.retain(|session| after.is_none_or(|after| session.client.id > after));
         sessions.sort_unstable_by_key(|session| session.client.id);
@@ -62,7 +62,10 @@ impl Admin {
             return self.no_content(exchange).await;
         }
         let mut silent_node = None;
-        for (node, response) in self.ask_other_nodes(exchange, "DELETE").await {
+        for (node, response) in self
+            .ask_other_nodes(exchange, "DELETE", self.other_processes())
+            .await
+        {
             match response.map(|response| response.status) {
                 Some(204) => return self.no_content(exchange).await,
                 Some(404) => {}

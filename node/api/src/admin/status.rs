@@ -9,6 +9,7 @@ use filegrid_http::exchange::Exchange;
 use serde::{Deserialize, Serialize};
 
 use super::Admin;
+use super::other_nodes::ClusterPage;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -30,36 +31,46 @@ impl Admin {
             report: Some(self.health.report()),
             ..StatusJson::default()
         };
-        let mut all = BTreeMap::from([(self.node_id(), own)]);
-        if !exchange.is_relayed() {
-            let (others, nodes) = futures::join!(self.items_of_other_nodes(exchange), self.cluster.nodes());
-            for status in others
-                .items
-                .into_iter()
-                .filter_map(|item| StatusJson::deserialize(item).ok())
-            {
-                add(&mut all, status);
-            }
-            let is_down = |id: u64| {
-                nodes
-                    .iter()
-                    .flatten()
-                    .any(|status| status.node.id == id && status.is_down)
+        if exchange.is_relayed() {
+            let page = ClusterPage {
+                items: vec![own],
+                ..ClusterPage::default()
             };
-            for node in self.registrar.current().nodes() {
-                let status = all
-                    .entry(format!("{:016x}", node.id))
-                    .or_insert_with_key(|id| StatusJson {
-                        node: id.clone(),
-                        alarms: vec![missing(is_down(node.id))],
-                        ..StatusJson::default()
-                    });
-                status.name.clone_from(&node.name);
-            }
-            if let (Err(error), Some(own)) = (&nodes, all.get_mut(&self.node_id())) {
-                let text = format!("the metadata cluster does not reply: {error}");
-                own.alarms.push(Alarm::critical("FilegridNoLeader", text));
-            }
+            return self.json_of(exchange, &page).await;
+        }
+        let mut all = BTreeMap::from([(self.node_id(), own)]);
+        // A group that another node serves has alarms of its own.
+        let registry = self.registrar.current();
+        let moved = registry.groups().filter(|group| group.primary != group.id);
+        let peers = [
+            self.other_processes(),
+            self.other_homes(moved.map(|group| group.id)),
+        ]
+        .concat();
+        let (others, nodes) =
+            futures::join!(self.items_of_other_nodes(exchange, peers), self.cluster.nodes());
+        for status in others.items {
+            add(&mut all, status);
+        }
+        let is_down = |id: u64| {
+            nodes
+                .iter()
+                .flatten()
+                .any(|status| status.node.id == id && status.is_down)
+        };
+        for node in registry.nodes() {
+            let status = all
+                .entry(format!("{:016x}", node.id))
+                .or_insert_with_key(|id| StatusJson {
+                    node: id.clone(),
+                    alarms: vec![missing(is_down(node.id))],
+                    ..StatusJson::default()
+                });
+            status.name.clone_from(&node.name);
+        }
+        if let (Err(error), Some(own)) = (&nodes, all.get_mut(&self.node_id())) {
+            let text = format!("the metadata cluster does not reply: {error}");
+            own.alarms.push(Alarm::critical("FilegridNoLeader", text));
         }
         self.json_of(exchange, &Page::whole(all.into_values().collect()))
             .await
@@ -85,6 +96,6 @@ fn missing(is_down: bool) -> Alarm {
     }
     Alarm::warning(
         "FilegridNoStatus",
-        "the node has sent no status: it serves no group at the moment, runs an older version, or cannot be reached",
+        "the node has sent no status: it runs an older version, or cannot be reached",
     )
 }

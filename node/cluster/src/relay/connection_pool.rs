@@ -20,7 +20,7 @@ use filegrid_net::{
 use filegrid_tree::AssociationId;
 use futures::future::{Either, select};
 
-use super::{Route, dial_primary, may_fail_over};
+use super::{Peer, Route, dial_primary, may_fail_over};
 use crate::limits::{
     FAILOVER_POLL, RELAY_CONNECT_MS, RELAY_IDLE_MAX_COUNT, RELAY_IDLE_S, RELAY_RETRY_S,
     RELAY_UNREACHABLE_PAUSE_MS,
@@ -51,7 +51,7 @@ pub struct NodeConnectionPool {
     cluster: Arc<MetadataClient>,
     tls: Option<Arc<NodeTls>>,
     sweeper: Rc<TimeoutSweeper>,
-    idle: RefCell<HashMap<u64, Vec<NodeConnection>>>,
+    idle: RefCell<HashMap<Peer, Vec<NodeConnection>>>,
 }
 
 impl NodeConnectionPool {
@@ -101,9 +101,12 @@ impl NodeConnectionPool {
     /// # Errors
     ///
     /// [`Error::Unavailable`] if the node cannot be reached.
-    pub async fn get(&self, node: u64) -> Result<(NodeConnection, bool), Error> {
+    pub async fn get(&self, node: impl Into<Peer>) -> Result<(NodeConnection, bool), Error> {
+        let node = node.into();
         while let Some(connection) = self.take_idle(node) {
-            let notices_failover = connection.is_watched || self.registry.current().replication().is_none();
+            let notices_failover = connection.is_watched
+                || matches!(node, Peer::Process(_))
+                || self.registry.current().replication().is_none();
             if connection.is_reusable() && notices_failover {
                 return Ok((connection, true));
             }
@@ -116,11 +119,17 @@ impl NodeConnectionPool {
     /// # Errors
     ///
     /// [`Error::Unavailable`] if the node cannot be reached.
-    pub async fn connect(&self, node: u64) -> Result<NodeConnection, Error> {
+    pub async fn connect(&self, node: impl Into<Peer>) -> Result<NodeConnection, Error> {
+        let node = match node.into() {
+            Peer::Home(home) => home,
+            process @ Peer::Process(id) => {
+                return self.dial(process).await.map_err(|why| unavailable(id, &why));
+            }
+        };
         if self.cluster.is_unreachable(node) && !may_fail_over(&self.registry, node) {
             return Err(unavailable(node, "it could not be reached a moment ago"));
         }
-        match dial_primary(&self.registry, node, uring::sleep, || self.dial(node)).await {
+        match dial_primary(&self.registry, node, uring::sleep, || self.dial(node.into())).await {
             Ok(connection) => {
                 self.cluster.set_unreachable_until(node, None);
                 Ok(connection)
@@ -147,30 +156,30 @@ impl NodeConnectionPool {
     }
 
     /// Returns a connection to the pool. No request may be running on it.
-    pub fn put(&self, node: u64, mut connection: NodeConnection) {
+    pub fn put(&self, node: impl Into<Peer>, mut connection: NodeConnection) {
         connection.idle_since = clock::monotonic();
         connection.receiving.enter(Phase::Idle);
         connection.inbound.rest();
         let mut idle = self.idle.borrow_mut();
-        let connections = idle.entry(node).or_default();
+        let connections = idle.entry(node.into()).or_default();
         if connections.len() < RELAY_IDLE_MAX_COUNT {
             connections.push(connection);
         }
     }
 
-    fn take_idle(&self, node: u64) -> Option<NodeConnection> {
+    fn take_idle(&self, node: Peer) -> Option<NodeConnection> {
         self.idle.borrow_mut().get_mut(&node)?.pop()
     }
 
-    async fn dial(&self, home: u64) -> Result<NodeConnection, String> {
-        let route = Route::to(&self.registry, home)?;
+    async fn dial(&self, peer: Peer) -> Result<NodeConnection, String> {
+        let route = Route::to(&self.registry, peer)?;
         let name = &route.address;
         let opened = async {
             let address = match name.parse() {
                 Ok(address) => address,
                 Err(_) => self.cluster.resolve(name.clone()).await?,
             };
-            self.open(home, &route, address).await
+            self.open(peer, &route, address).await
         };
         let timeout = uring::sleep(Duration::from_millis(RELAY_CONNECT_MS));
         match select(pin!(opened), pin!(timeout)).await {
@@ -179,7 +188,7 @@ impl NodeConnectionPool {
         }
     }
 
-    async fn open(&self, home: u64, route: &Route, address: SocketAddr) -> Result<NodeConnection, String> {
+    async fn open(&self, peer: Peer, route: &Route, address: SocketAddr) -> Result<NodeConnection, String> {
         if self.tls.is_none() && !address.ip().to_canonical().is_loopback() {
             return Err("plain text is for loopback only, set certificates".to_owned());
         }
@@ -191,12 +200,12 @@ impl NodeConnectionPool {
         let socket = Socket::connect(local, address).await;
         let socket = Rc::new(socket.map_err(|error| error.to_string())?);
         socket.notice_loss();
-        let is_watched = self.registry.current().replication().is_some();
+        let is_watched = matches!(peer, Peer::Home(_)) && self.registry.current().replication().is_some();
         if is_watched {
             let registry = Arc::clone(&self.registry);
             uring::spawn(close_after_failover(
                 registry,
-                (home, route.node),
+                (peer.id(), route.node),
                 Rc::downgrade(&socket),
             ));
         }

@@ -24,7 +24,31 @@ pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
 pub use self::node_dialer::{NodeDialer, connect_to_node};
 pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
-/// Way to the files of a home node.
+/// Destination of a connection to another node. The ID of a home node converts to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Peer {
+    /// The node that serves the files of this home node, which is another one after a failover.
+    Home(u64),
+    /// The process of this node itself, even if it serves no files.
+    Process(u64),
+}
+
+impl Peer {
+    /// Returns the ID of the node.
+    #[must_use]
+    pub fn id(self) -> u64 {
+        let (Self::Home(id) | Self::Process(id)) = self;
+        id
+    }
+}
+
+impl From<u64> for Peer {
+    fn from(home: u64) -> Self {
+        Self::Home(home)
+    }
+}
+
+/// Way to the files of a home node, or to a process.
 struct Route {
     /// Node that serves them.
     node: u64,
@@ -35,14 +59,17 @@ struct Route {
 }
 
 impl Route {
-    fn to(registry: &RegistryCache, home: u64) -> Result<Self, &'static str> {
+    fn to(registry: &RegistryCache, peer: Peer) -> Result<Self, &'static str> {
         let registry = registry.current();
-        let node = registry.serving_node(home);
+        let (node, group) = match peer {
+            Peer::Home(home) => (registry.serving_node(home), registry.group(home)),
+            Peer::Process(node) => (node, None),
+        };
         let address = registry.node(node).map(|node| node.relay.clone());
         let address = address
             .filter(|address| !address.is_empty())
             .ok_or("the node has not announced a relay address; set relay in its configuration")?;
-        let preface = registry.group(home).map(|_| GroupPreface::Clients(home).write());
+        let preface = group.map(|group| GroupPreface::Clients(group.id).write());
         Ok(Self {
             node,
             address,

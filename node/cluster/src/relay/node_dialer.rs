@@ -45,7 +45,7 @@ impl NodeDialer {
             node,
             address,
             preface,
-        } = Route::to(&self.registry, home)?;
+        } = Route::to(&self.registry, home.into())?;
         let open = async {
             let (reader, mut writer) = connect_to_node(&self.security, node, &address, &preface).await?;
             writer.write_all(first).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
-use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool};
+use filegrid_cluster::relay::{NodeConnection, NodeConnectionPool, Peer};
 use filegrid_net::{Phase, RelayHeader, RelayPayload};
 use futures::future::{Either, select};
 
@@ -74,7 +74,8 @@ impl NodeQuery {
     }
 
     /// Sends the request to a node, and returns its response; `None` if it does not reply in time.
-    pub async fn send(&self, pool: &NodeConnectionPool, node: u64) -> Option<NodeResponse> {
+    pub async fn send(&self, pool: &NodeConnectionPool, node: impl Into<Peer>) -> Option<NodeResponse> {
+        let node = node.into();
         let timeout = uring::sleep(TIMEOUT);
         match select(pin!(self.exchange(pool, node)), pin!(timeout)).await {
             Either::Left((response, _)) => response.ok(),
@@ -82,7 +83,7 @@ impl NodeQuery {
         }
     }
 
-    async fn exchange(&self, pool: &NodeConnectionPool, node: u64) -> Result<NodeResponse, Error> {
+    async fn exchange(&self, pool: &NodeConnectionPool, node: Peer) -> Result<NodeResponse, Error> {
         let (connection, was_idle) = pool.get(node).await?;
         match self.exchange_on(connection, pool, node).await {
             // The node may have closed the idle connection just then.
@@ -95,7 +96,7 @@ impl NodeQuery {
         &self,
         mut connection: NodeConnection,
         pool: &NodeConnectionPool,
-        node: u64,
+        node: Peer,
     ) -> Result<NodeResponse, Error> {
         connection.outbound.send(&self.0, b"").await?;
         connection.receiving.enter(Phase::Head);

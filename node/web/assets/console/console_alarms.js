@@ -10,7 +10,7 @@ import { language, t } from "/web/texts.js";
  */
 const GERMAN = {
   FilegridDown: "der Knoten hat keinen Kontakt zum Cluster",
-  FilegridNoStatus: "der Knoten meldet nichts: Er bedient keine Gruppe, ist älter oder nicht erreichbar",
+  FilegridNoStatus: "der Knoten meldet nichts: Er ist älter oder nicht erreichbar",
   FilegridDiskLow: "die Festplatte ist fast voll, daher werden Uploads abgelehnt",
   FilegridDiskFillsUp: "beim jetzigen Tempo ist die Festplatte innerhalb eines Tages voll",
   FilegridSlowDisk: "mehr als 1 % der Schreibvorgänge dauern eine halbe Sekunde",
