@@ -1,5 +1,7 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
+use std::time::Duration;
+
 use filegrid_common::limits::{DESCRIPTION_MAX_BYTES, FRAME_MAX_BYTES};
 
 /// Longest name of a cluster: each hello has it, and the header of a backup.
@@ -49,6 +51,18 @@ pub(crate) const BACKUPS_MAX_COUNT: usize = 2;
 pub(crate) const BACKUP_IDLE_TIMEOUT_S: u64 = 60;
 /// Time without messages after which a node counts as down. A running node sends one each second.
 pub(crate) const NODE_DOWN_AFTER_MS: u64 = 10_000;
+/// Interval at which a node reports its protocol level to each member.
+pub(crate) const LEVEL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which such a report counts: two more may be late.
+pub(crate) const LEVEL_REPORT_VALID: Duration = Duration::from_secs(3);
+/// Time for which a member keeps it: until a node that has stopped counts as down.
+pub(crate) const LEVEL_REPORT_KEPT: Duration = Duration::from_millis(2 * NODE_DOWN_AFTER_MS);
+/// Time for a member to show its protocol level while a client waits for a change.
+pub(crate) const LEVEL_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for all nodes to report before the cluster version is raised. Earlier signs of life have expired by then.
+pub(crate) const RAISE_WAIT: Duration = Duration::from_secs(4);
+/// Interval at which the reports are read during that time.
+pub(crate) const RAISE_POLL: Duration = Duration::from_millis(250);
 /// Entries on one page of an operator's listing: at most some 2 KiB each.
 pub(crate) const OPERATOR_PAGE_MAX_COUNT: usize = 1000;
 

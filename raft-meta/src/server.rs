@@ -1,10 +1,13 @@
 //! Runs a member: Raft with its log and listener, the state machine, and the services.
 
 use std::fs::File;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::data_dir::{open_data_dir, write_ports};
+use filegrid_common::data_version::mark_cluster_version;
 use filegrid_common::rpc::{CallError, Destination, Dialer, Identity, Listener, Method, Service, Transport};
 use filegrid_common::threads;
 use futures::future::BoxFuture;
@@ -67,6 +70,8 @@ impl MemberServer {
         let service =
             |member: &Member| OperatorService::new(NodeService::new(member.clone(), store), &config.cluster);
         let mut server = Self::start_with(config, lock, machine, service).await?;
+        let follow = follow_cluster_version(server.nodes().clone(), config.data.clone());
+        server.listener.spawn(follow);
         if let Some(listen) = &config.listen {
             let dialer = || {
                 Dialer::new(
@@ -174,6 +179,25 @@ impl<S: Service> MemberServer<S> {
         let writer = self.writer;
         // If the writer panicked, the panic handler has already reported it.
         let _ = tokio::task::spawn_blocking(move || writer.join()).await;
+    }
+}
+
+/// Keeps earlier releases out of the cluster and out of the data directory, once the cluster version is raised.
+async fn follow_cluster_version(nodes: NodeService, data: PathBuf) {
+    let (mut changes, mut known) = (nodes.store().registry_position(), Level::BASE);
+    loop {
+        let version = nodes.store().registry().cluster_version();
+        if version > known {
+            known = version;
+            nodes.member().require_level(version);
+            // Without the mark, an earlier release still stops at the row. Only its message is less clear.
+            if let Err(error) = mark_cluster_version(&data, version) {
+                tracing::warn!(error, "cannot mark the data directory with the cluster version");
+            }
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
     }
 }
 

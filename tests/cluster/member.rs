@@ -198,7 +198,11 @@ pub(crate) fn old_registry(server: &Server) -> Value {
     let text = std::fs::read(server.data().join("registry.json")).unwrap();
     let mut registry: Value = serde_json::from_slice(&text).unwrap();
     let rows = registry["rows"].as_array_mut().unwrap();
-    rows.retain(|row| row.get("TakenOver").is_none() && row.get("Chain").is_none());
+    rows.retain(|row| {
+        ["TakenOver", "Chain", "ClusterVersion"]
+            .iter()
+            .all(|kind| row.get(kind).is_none())
+    });
     for row in rows {
         if let Some(association) = row.get_mut("Association") {
             association["home"] = Value::Null;

@@ -29,3 +29,4 @@ mod secure;
 mod ship;
 mod sign_on;
 mod uploads;
+mod version;

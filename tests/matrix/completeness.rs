@@ -83,6 +83,8 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
     GET /admin/lost
+    GET /admin/cluster-version
+    POST /admin/cluster-version/raise
     GET /admin/secrets-keys
     POST /admin/secrets-keys/{id}/use
     GET POST /admin/targets

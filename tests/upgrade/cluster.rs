@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
@@ -76,6 +77,70 @@ impl Cluster {
         Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
+    /// Asserts that the operator's command and the API of the first node both refuse to raise the version.
+    fn refuses_to_raise(&self, named: &str) {
+        let refused = self.ctl(&["cluster", "raise-version"]).unwrap_err();
+        assert!(refused.contains(named), "{refused}");
+        let refused = self.admin(0, "POST", "/admin/cluster-version/raise");
+        assert!(
+            refused["detail"]
+                .as_str()
+                .is_some_and(|text| text.contains(named)),
+            "{refused}"
+        );
+    }
+
+    /// Sends a request to the operator's API of a node.
+    fn admin(&self, index: usize, method: &str, path: &str) -> Value {
+        let files = ["node-1", "node-2"].map(|node| self.home.join(node).join("data/operator.token"));
+        let token = files
+            .iter()
+            .find_map(|file| std::fs::read_to_string(file).ok())
+            .unwrap();
+        let token = format!("Authorization: Bearer {}", token.trim());
+        let url = format!(
+            "http://127.0.0.1:{}{path}",
+            usize::from(self.port) + 10 * index + 13
+        );
+        serde_json::from_str(&curl(&["-X", method, &url, "-H", &token])).unwrap()
+    }
+
+    /// Waits until the cluster version and the levels of the members, then of both nodes, are these.
+    fn wait_for_levels(&self, expected: [&str; 6]) {
+        poll(|| {
+            let shown = self.ctl(&["cluster", "version"]).unwrap_or_default();
+            let level = |kind: &str, id: &str| {
+                let mut all = shown[kind].as_array().into_iter().flatten();
+                all.find(|one| one["id"] == id)
+                    .map_or(Value::Null, |one| one["level"].clone())
+            };
+            let members = ["1", "2", "3"].map(|id| level("members", id));
+            let nodes = [0, 1].map(|index| level("nodes", &self.node_id(index)));
+            json!([&[shown["version"].clone()][..], &members[..], &nodes[..]].concat()) == json!(expected)
+        });
+    }
+
+    fn node_id(&self, index: usize) -> String {
+        let link = std::fs::read_link(self.home.join(format!("node-{}", index + 1))).unwrap();
+        link.to_str()
+            .unwrap()
+            .strip_prefix("cluster/node-")
+            .unwrap()
+            .to_owned()
+    }
+
+    /// Stops a process, and asserts that other programs refuse its data directory. Leaves it stopped.
+    fn refuses_to_start(&mut self, directory: &str, programs: &Path) {
+        self.replace(directory, programs);
+        let process = self.processes.get_mut(directory).unwrap();
+        poll(|| process.try_wait().unwrap().is_some());
+        let log = std::fs::read_to_string(self.home.join(directory).join("log")).unwrap();
+        assert!(
+            log.contains("it was written by filegrid 0.4.0"),
+            "{directory}: {log}"
+        );
+    }
+
     /// Replaces a member, and waits until it has applied the entries that the others have by now.
     fn replace_member(&mut self, id: u64, programs: &Path) {
         self.replace(&format!("cluster/member-{id}"), programs);
@@ -97,8 +162,7 @@ impl Cluster {
     /// Replaces a node while clients use the cluster. Their requests may fail until it is ready again.
     fn replace_node(&mut self, index: usize, programs: &Path, clients: &Clients) {
         let directory = format!("node-{}", index + 1);
-        let link = std::fs::read_link(self.home.join(&directory)).unwrap();
-        let id = link.to_str().unwrap().strip_prefix("cluster/node-").unwrap();
+        let id = &self.node_id(index);
         poll(|| self.ctl(&["node", "drain", id]).is_ok());
         clients.restarts[index].fetch_add(1, Ordering::AcqRel);
         self.replace(&directory, programs);
@@ -197,9 +261,9 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         // One machine after the other: the third one has no node.
         cluster.replace_member(1, new);
         cluster.replace_node(0, new, &clients);
-        // The old processes would stop at the command.
-        let refused = configure(&tokens[0]);
-        assert!(refused.contains("still runs version 0.2.0"), "{refused}");
+        // The old processes know this command, so it needs no later cluster version.
+        let created = configure(&tokens[0]);
+        assert!(created.contains("\"created\""), "{created}");
         cluster.replace_member(2, new);
         cluster.replace_node(1, new, &clients);
         cluster.replace_member(3, new);
@@ -210,7 +274,7 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         assert!(!names.is_empty());
         clients.check_at(home, |number| number % 2, names);
     }
-    poll(|| configure(&tokens[0]).contains("\"created\""));
+    cluster.ctl(&["cluster", "raise-version"]).unwrap();
     cluster.ctl(&["fsck"]).unwrap();
     assert_eq!(cluster.ctl(&["lost"]).unwrap(), json!([]));
     for directory in cluster.processes.keys() {
@@ -239,4 +303,88 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
         }
         cluster.start(&directory, new);
     }
+}
+
+#[test]
+#[ignore = "takes minutes; needs history, curl"]
+fn the_cluster_version_is_raised_only_after_the_upgrade() {
+    let (old, new) = (&release_programs::last(), built_programs::directory());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut cluster, _, _) = create(directory.path(), free_ports(), old);
+    let undrain = |cluster: &Cluster| poll(|| cluster.ctl(&["node", "undrain", &cluster.node_id(0)]).is_ok());
+    undrain(&cluster);
+
+    // A new node and a new `filegridctl` meet an old leader, and then a new follower that would forward to it.
+    cluster.replace("node-1", new);
+    let admin = ("127.0.0.1", cluster.port + 13);
+    poll(|| TcpStream::connect(admin).is_ok());
+    cluster.refuses_to_raise("member 1 still runs version 0.3");
+    cluster.replace_member(1, new);
+    cluster.wait_for_levels(["0.3", "0.4", "0.3", "0.3", "0.4", "0.3"]);
+    cluster.refuses_to_raise("member 2 still runs version 0.3");
+
+    // The console of each version shows the node of the other one.
+    for (asked, other, version) in [(0, 1, "0.3.1"), (1, 0, env!("CARGO_PKG_VERSION"))] {
+        poll(|| {
+            let status = cluster.admin(asked, "GET", "/admin/status");
+            let mut items = status["items"].as_array().unwrap().iter();
+            items.any(|item| item["node"] == cluster.node_id(other) && item["version"] == version)
+        });
+        for list in ["/admin/sessions", "/admin/failures", "/admin/history"] {
+            assert_eq!(
+                cluster.admin(asked, "GET", list)["unavailableNodes"],
+                json!([]),
+                "{list}"
+            );
+        }
+    }
+
+    cluster.replace_member(2, new);
+    cluster.replace_member(3, new);
+    let old_node = format!("node {} still runs version 0.3", cluster.node_id(1));
+    cluster.refuses_to_raise(&old_node);
+    cluster.replace("node-2", new);
+    cluster.wait_for_levels(["0.3", "0.4", "0.4", "0.4", "0.4", "0.4"]);
+
+    // Until the version is raised, each process can be rolled back.
+    cluster.replace("node-2", old);
+    cluster.refuses_to_raise(&format!("node {} ", cluster.node_id(1)));
+    cluster.replace_member(3, old);
+    cluster.wait_for_levels(["0.3", "0.4", "0.4", "0.3", "0.4", "0.3"]);
+    cluster.replace("node-2", new);
+    cluster.replace_member(3, new);
+    cluster.wait_for_levels(["0.3", "0.4", "0.4", "0.4", "0.4", "0.4"]);
+
+    assert_eq!(
+        cluster.ctl(&["cluster", "raise-version"]).unwrap()["version"],
+        "0.4"
+    );
+    for directory in ["node-2", "cluster/member-3"] {
+        let mark = cluster.home.join(directory).join("data/version");
+        poll(|| std::fs::read_to_string(&mark).unwrap() == "0.4.0\n");
+        cluster.refuses_to_start(directory, old);
+        cluster.start(directory, new);
+    }
+    cluster.wait_for_levels(["0.4"; 6]);
+
+    // An old member with an empty directory is not admitted either.
+    let (authority, address) = (
+        cluster.home.join("cluster"),
+        format!("127.0.0.1:{}", cluster.port + 4),
+    );
+    let certificate = [
+        "cluster",
+        "certificate",
+        "member",
+        authority.to_str().unwrap(),
+        "4",
+        &address,
+    ];
+    cluster.ctl(&certificate).unwrap();
+    File::create(authority.join("member-4/log")).unwrap();
+    cluster.start("cluster/member-4", old);
+    poll(|| TcpStream::connect(&address).is_ok());
+    let refused = cluster.ctl(&["cluster", "add", "4", &address]).unwrap_err();
+    assert!(refused.contains("member 4: it runs version 0.3"), "{refused}");
+    undrain(&cluster);
 }

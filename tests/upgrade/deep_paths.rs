@@ -1,21 +1,60 @@
 //! Test of stored paths beyond the limits of depth and length, which 0.2.0 has accepted.
+//!
+//! Later releases refuse to create such paths, because the tree has a bound for the paths below each directory. The
+//! test removes these rows, which 0.2.0 did not write, so that the last release accepts the moves that 0.2.0 did.
 
+use std::ops::ControlFlow;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use filegrid_harness::{Response, Server};
+use filegrid_store::kv::{FjallStore, KvBatch, KvStore as _};
 use serde_json::{Value, json};
 
 use crate::upgrade::release_programs;
 
-/// Starts the last release. After a restart, the server is this version.
-fn start_release() -> Server {
+/// Replaces the program of a command by the last release.
+fn use_release(command: &mut Command) {
     let mut release = Command::new(release_programs::last().join("filegrid"));
-    Server::start_by(&[], |command| {
-        let variables = command.get_envs().filter_map(|(key, value)| Some((key, value?)));
-        release.args(command.get_args()).envs(variables);
-        release.stdout(Stdio::piped()).stderr(Stdio::null());
-        *command = release;
-    })
+    let variables = command.get_envs().filter_map(|(key, value)| Some((key, value?)));
+    release.args(command.get_args()).envs(variables);
+    release.stdout(Stdio::piped()).stderr(Stdio::null());
+    *command = release;
+}
+
+/// Removes the path bounds from the tree of a stopped server. With `is_noted`, the next start computes them again.
+fn remove_path_bounds(data: &Path, is_noted: bool) {
+    let (rows, mut batch) = (FjallStore::open(&data.join("tree")).unwrap(), KvBatch::default());
+    let scanned = rows.snapshot().scan(&[], &[0xff], &mut |key, value| {
+        if key[0] == b'y' && key.len() == 34 {
+            batch.delete(key.to_vec());
+        } else if key[0] == b'a' && is_noted {
+            let mut flags: Value = serde_json::from_slice(value).unwrap();
+            flags.as_object_mut().unwrap().remove("has_path_bounds").unwrap();
+            batch.put(key.to_vec(), serde_json::to_vec(&flags).unwrap());
+        }
+        ControlFlow::Continue(())
+    });
+    scanned.unwrap();
+    rows.write(batch).unwrap();
+    futures::executor::block_on(rows.persist()).unwrap();
+}
+
+/// Stops a server, and starts the last release on its data. After a restart, the server is this version.
+fn restart_without_bounds(mut server: Server) -> Server {
+    server.stop_in_order();
+    remove_path_bounds(server.data(), false);
+    let directory = tempfile::tempdir().unwrap();
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a")
+            .arg(server.data())
+            .arg(directory.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    Server::start_on(directory, server.keys().to_vec(), "", &[], use_release)
 }
 
 fn move_entry(server: &Server, from: &str, to: &str) -> Response {
@@ -44,16 +83,21 @@ fn paged(server: &Server, limit: usize) -> Vec<String> {
 #[test]
 #[ignore = "takes minutes; needs history"]
 fn stored_paths_beyond_the_limits_stay_usable() {
-    let mut server = start_release();
-    let (deep, long) = ("/d".repeat(2000), format!("/{}", "n".repeat(254)).repeat(14));
-    server.put(&format!("{deep}/f"), b"bottom");
+    let server = Server::start_by(&[], use_release);
+    let (half, long) = ("/d".repeat(250), format!("/{}", "n".repeat(254)).repeat(14));
+    server.call("/api/mkdir", json!({ "Params": half }));
+    server.put(&format!("/e{}/f", "/d".repeat(249)), b"bottom");
     server.call("/api/mkdir", json!({"Params": format!("/a{long}")}));
     server.put(&format!("/b{long}/f"), b"1");
-    let moved = format!("/a{long}/b");
+    let (deep, moved) = (half.repeat(2), format!("/a{long}/b"));
+    let mut server = restart_without_bounds(server);
+    assert_eq!(move_entry(&server, "/e", &format!("{half}/d")).status, 200);
     assert_eq!(move_entry(&server, "/b", &moved).status, 200);
     let before = server.tree();
-    assert_eq!(before.len(), 2033);
-    server.stop_and_restart();
+    assert_eq!(before.len(), 533);
+    server.stop_in_order();
+    remove_path_bounds(server.data(), true);
+    server.start_again();
 
     assert_eq!(server.tree(), before);
     assert_eq!(paged(&server, 7), before);

@@ -310,6 +310,10 @@ enum Cluster {
     Certificate(Certificate),
     /// Show the leader, the state of each member, and the positions of the nodes' logs.
     Status,
+    /// Show the cluster version, and the protocol level of each member and node. Also works on a single server.
+    Version,
+    /// Complete an upgrade: allow all features of this release, and end the possibility to roll back.
+    RaiseVersion,
     /// Keep copies of all files on several nodes from now on.
     EnableGroups,
     /// Change a setting of the groups.
@@ -407,6 +411,7 @@ impl Cli {
     }
 
     fn cluster(&self, command: &Cluster) -> Result<CommandOutput, String> {
+        let has_members = || settings::has_credentials(self.config.as_deref(), variables());
         match command {
             Cluster::Init {
                 directory,
@@ -434,6 +439,10 @@ impl Cli {
                 };
                 init::node(&AuthorityDirectory::open(directory)?, directory, &id, *address)
             }
+            Cluster::Version if !has_members()? => self.admin_client()?.show_version(),
+            Cluster::Version => self.with_client(async |operator| operator.show_version().await),
+            Cluster::RaiseVersion if !has_members()? => self.admin_client()?.raise_version(),
+            Cluster::RaiseVersion => self.with_client(async |operator| operator.raise_version().await),
             Cluster::EnableGroups => self.with_client(async |operator| operator.enable_groups().await),
             Cluster::Set(setting) => self.with_client(async |operator| setting.run(operator).await),
             Cluster::Rejected => self.with_client(async |operator| operator.rejected().await),

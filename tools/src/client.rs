@@ -58,6 +58,7 @@ impl OperatorClient {
         &self,
         command: &RegistryCommand,
     ) -> Result<Result<Outcome, RegistryError>, String> {
+        self.check_level(command).await?;
         let body = serde_json::to_vec(command).map_err(|error| error.to_string())?;
         let answer = self.retry(REGISTER, body).await?;
         match Reply::decode(&answer).map_err(|error| unreadable(&error))? {

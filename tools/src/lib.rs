@@ -9,6 +9,7 @@ pub mod bin;
 pub mod cli;
 pub mod client;
 pub mod cluster;
+mod cluster_version;
 mod flows;
 pub mod fsck;
 mod groups;

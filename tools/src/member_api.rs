@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use filegrid_common::clock;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::limits::BIN_DAYS_DEFAULT;
 use filegrid_common::registry::{
     Account, ApiUser, AssociationState, Author, FIRST_OPERATOR, Registry, RegistryCommand,
@@ -13,7 +14,7 @@ use filegrid_common::registry::{
 use filegrid_common::rpc::{CallError, RpcError};
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::cluster_state::LostPage;
-use filegrid_meta::node_api::has_old_process;
+use filegrid_meta::node_api::ClusterLevels;
 use filegrid_meta::node_api::{
     LIST, LOST, ListRequest, NODE_LIST, NodeStatus, REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate,
     TreePage, write_position,
@@ -64,7 +65,8 @@ impl MemberApi {
         refused.map_or(Ok(()), |refusal| Err(refusal.to_string()))?;
         let done = self.runtime.block_on(async {
             let author = Author::of_kind("operator", clock::now_ms());
-            let is_old = has_old_process(&self.operator.client).await == Some(true);
+            let levels = ClusterLevels::read_quickly(&self.operator.client).await;
+            let is_old = levels.is_ok_and(|levels| levels.name_older(Level::V0_3).is_some());
             let command = if is_old {
                 command.clone()
             } else {

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use filegrid_common::atomic_file;
+use filegrid_common::cluster_version::Level;
+use filegrid_common::data_version::mark_cluster_version;
 use filegrid_common::registry::{Registry, RegistryPosition, Row, RowChange};
 use serde::{Deserialize, Serialize};
 
@@ -134,6 +136,11 @@ impl StoredRegistry {
             return Ok(());
         }
         self.position = None;
+        for change in &changes {
+            if let RowChange::Put(Row::ClusterVersion(version)) = change {
+                mark_version(&self.path, *version)?;
+            }
+        }
         let json = serde_json::to_vec(&Entry {
             from: (from.revision, from.chain),
             changes,
@@ -230,6 +237,14 @@ pub fn read_data(data: &Path) -> Result<Registry, String> {
     })
 }
 
+/// Marks the `DATA` of a registry file before that gets a cluster version.
+///
+/// An earlier release would skip the changes from there on, and start with outdated accounts.
+fn mark_version(path: &Path, version: Level) -> Result<(), String> {
+    path.parent()
+        .map_or(Ok(()), |data| mark_cluster_version(data, version))
+}
+
 fn path(data: &Path) -> PathBuf {
     data.join("registry.json")
 }
@@ -287,6 +302,7 @@ fn create(path: &Path) -> std::io::Result<File> {
 
 /// Writes a whole registry atomically and returns its length in bytes.
 pub(super) fn write(path: &Path, registry: &Registry) -> Result<u64, String> {
+    mark_version(path, registry.cluster_version())?;
     let content = Content {
         format: FORMAT,
         rows: registry.rows().collect(),

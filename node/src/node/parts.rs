@@ -11,7 +11,9 @@ use filegrid_base::metrics::{Health, NO_RELAY};
 use filegrid_base::{clock, uring};
 use filegrid_cluster::metadata::{self, MetadataClient, MetadataConfig, SessionContext};
 use filegrid_cluster::relay::NodeDialer;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::credentials::random_node;
+use filegrid_common::registry::RegistryCommand;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_ftp::session_state::TlsPolicy;
@@ -366,7 +368,11 @@ pub(super) fn open_registry(
     let registry = RegistryCache::open(&config.data, || {
         let create = || auth::first_registry(secrets, clock::now_s());
         let (registry, credentials) = if is_new {
-            create().map(|(registry, credentials)| (registry, Some(credentials)))?
+            let (mut registry, credentials) = create()?;
+            // A new server has no release to roll back to.
+            let raised = registry.apply(&RegistryCommand::RaiseVersion { level: Level::OWN });
+            raised.map_err(|refusal| refusal.to_string())?;
+            (registry, Some(credentials))
         } else {
             metadata::join(&config.metadata, host, create)?
         };

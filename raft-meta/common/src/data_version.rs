@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use crate::atomic_file;
+use crate::cluster_version::Level;
 
 /// Version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -28,6 +29,18 @@ const READABLE_SINCE: &str = "0.3.0";
 /// A message that names the needed version, or the cause if `DATA/version` cannot be read or written.
 pub fn check_version(data: &Path) -> Result<(), String> {
     check(data, VERSION, READABLE_SINCE)
+}
+
+/// Marks a data directory whose registry has a cluster version, so that earlier releases refuse it at their start.
+///
+/// # Errors
+///
+/// The cause if `DATA/version` cannot be read or written.
+pub fn mark_cluster_version(data: &Path, version: Level) -> Result<(), String> {
+    if version <= Level::BASE {
+        return Ok(());
+    }
+    check(data, VERSION, &format!("{version}.0"))
 }
 
 fn check(data: &Path, own: &str, readable_since: &str) -> Result<(), String> {

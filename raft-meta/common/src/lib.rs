@@ -8,6 +8,7 @@ pub mod backoff;
 pub mod calendar;
 pub mod chunk;
 pub mod clock;
+pub mod cluster_version;
 pub mod config_loader;
 pub mod credentials;
 pub mod data_dir;

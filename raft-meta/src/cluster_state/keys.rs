@@ -94,6 +94,7 @@ pub(super) fn registry(row: &RowKey) -> Vec<u8> {
         RowKey::Configuration(association, name) => (b'i', &association.as_bytes()[..], name.as_bytes()),
         RowKey::SecretsKey => (b'j', &[][..], &[][..]),
         RowKey::NodeKeys(node) => (b'k', &node.to_be_bytes()[..], &[][..]),
+        RowKey::ClusterVersion => (b'l', &[][..], &[][..]),
         RowKey::Group(id) => (GROUP, &id.to_be_bytes()[..], &[][..]),
     };
     [&[REGISTRY, kind][..], first, second].concat()

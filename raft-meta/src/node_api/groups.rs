@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{AssociationMove, Group, Node, Registry, Replication};
-use filegrid_common::rpc::{CallError, Destination, Identity, RpcError};
+use filegrid_common::rpc::{Destination, Identity, RpcError};
 use filegrid_tree::AssociationId;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::{GROUPS, NODE_LIST, NodeService, NodeStatus, read_node_list};
+use super::{NodeService, member_level};
 use crate::raft::Client;
 
 /// Time without a request after which a node does not count as running.
@@ -19,8 +19,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Time for a member to show that it knows groups.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for a member to show its version before a change, for which a client waits.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Groups and nodes, at least as new as any member had them before the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,53 +71,11 @@ impl Overview {
 /// An older one would stop at their first command.
 pub async fn member_without_groups(client: &Client, members: &[Destination]) -> Option<u64> {
     for member in members {
-        match timeout(
-            MEMBER_TIMEOUT,
-            client.call_member(member, GROUPS, Vec::new().into()),
-        )
-        .await
-        {
-            Ok(Ok(_) | Err(CallError::Refused(RpcError::NotLeader(_) | RpcError::NotNow(_)))) => {}
-            _ => return Some(member.member),
+        if member_level(client.transport(), member, MEMBER_TIMEOUT).await < Some(Level::V0_3) {
+            return Some(member.member);
         }
     }
     None
-}
-
-/// Returns true if a process runs 0.2.0, which stops at a command with an author.
-///
-/// Returns `None` if none is known to, but a member does not reply. That one is being upgraded, or is gone.
-pub async fn has_old_process(client: &Client) -> Option<bool> {
-    let members = client.members();
-    let replies = members.iter().map(|member| {
-        timeout(
-            VERSION_TIMEOUT,
-            client.call_member(member, GROUPS, Vec::new().into()),
-        )
-    });
-    let (mut overview, mut is_certain) = (None, true);
-    for reply in join_all(replies).await {
-        match reply {
-            Ok(Err(CallError::Refused(RpcError::BadRequest(_)))) => return Some(true),
-            Ok(Ok(body)) => overview = serde_json::from_slice::<Overview>(&body).ok(),
-            Ok(Err(CallError::Refused(_))) => {}
-            Ok(Err(_)) | Err(_) => is_certain = false,
-        }
-    }
-    let overview = overview?;
-    if overview.replication.is_some() {
-        return Some(false);
-    }
-    let nodes = timeout(VERSION_TIMEOUT, client.call(NODE_LIST, Vec::new().into()))
-        .await
-        .ok()?
-        .ok()?;
-    // Only nodes with a relay request overviews.
-    let is_old = |status: &NodeStatus| {
-        !status.is_down && !status.node.relay.is_empty() && !overview.running.contains(&status.node.id)
-    };
-    let has_old_node = read_node_list(&nodes)?.iter().any(is_old);
-    (has_old_node || is_certain).then_some(has_old_node)
 }
 
 /// Time of the last request of each node.

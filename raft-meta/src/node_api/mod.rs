@@ -5,6 +5,7 @@
 
 mod change_id;
 mod groups;
+mod levels;
 mod login_throttle;
 mod node_list;
 mod registry;
@@ -18,7 +19,9 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
-pub use self::groups::{Overview, has_old_process, member_without_groups};
+pub use self::groups::{Overview, member_without_groups};
+pub(crate) use self::levels::member_level;
+pub use self::levels::{ClusterLevels, ProcessLevel, check_raise, check_version, report_level};
 pub use self::login_throttle::LoginReports;
 pub use self::node_list::{NodeStatus, read_node_list};
 use self::registry::read_position;
@@ -54,3 +57,5 @@ pub const REGISTRY: Method = Method(Method::APPLICATION.0 + 1);
 pub const LOGIN_REPORTS: Method = Method(Method::APPLICATION.0 + 32);
 /// Returns the [`Overview`] of the groups as JSON, for an empty request. Only the leader replies.
 pub const GROUPS: Method = Method(Method::APPLICATION.0 + 49);
+/// Returns the protocol levels that a member knows, as JSON. A node that sends its own level reports it instead.
+pub const LEVELS: Method = Method(Method::APPLICATION.0 + 50);

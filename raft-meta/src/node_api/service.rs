@@ -34,6 +34,7 @@ pub struct NodeService {
     store: Arc<MetadataStore>,
     board: Arc<Board>,
     pub(super) requests: Arc<super::groups::Requests>,
+    pub(super) levels: Arc<super::levels::NodeReports>,
 }
 
 impl NodeService {
@@ -47,6 +48,7 @@ impl NodeService {
             store,
             board: Arc::new(Board::new(number)),
             requests: Arc::default(),
+            levels: Arc::default(),
         }
     }
 
@@ -275,6 +277,7 @@ impl Service for NodeService {
                     Ok(told.write())
                 }
                 super::GROUPS => write_json(&nodes.overview(&from).await?),
+                super::LEVELS => nodes.exchange_levels(&from, &body),
                 NODE_LIST => write_json(&nodes.node_list().await?),
                 other => Err(unknown(other)),
             }
@@ -298,6 +301,7 @@ impl Service for NodeService {
                     "only an operator may change the replicas".to_owned(),
                 ));
             }
+            self.check_level(&command)?;
             if let RegistryCommand::Move { key, command } = command {
                 let registry = self.store.registry();
                 named = command

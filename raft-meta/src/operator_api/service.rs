@@ -74,6 +74,7 @@ impl OperatorService {
                 "members do not accept this change; use the operator's API of a node".to_owned(),
             ));
         }
+        self.nodes.check_level(&command)?;
         let command = cluster_state::StoreCommand::Registry(command).encode();
         let command = command.map_err(|error| RpcError::BadRequest(error.to_string()))?;
         let proposed = self.nodes.member().propose(&command);
@@ -98,6 +99,7 @@ fn is_operator_command(command: &RegistryCommand) -> bool {
             command,
             RegistryCommand::Compare { .. }
                 | RegistryCommand::Drain { .. }
+                | RegistryCommand::RaiseVersion { .. }
                 | RegistryCommand::CreateAssociation { .. }
                 | RegistryCommand::ChangeAssociation { .. }
                 | RegistryCommand::RetireAssociation { .. }

@@ -62,6 +62,11 @@ impl<C: Transport> Client<C> {
         Self { carrier, known }
     }
 
+    /// Returns the transport, for requests to one particular member.
+    pub(crate) fn transport(&self) -> &C {
+        &self.carrier
+    }
+
     /// Returns the configured members, and those that the cluster has named.
     pub fn members(&self) -> Vec<Destination> {
         self.known.all()

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use filegrid_common::cluster_version::Level;
 use filegrid_common::rpc::{Destination, Method, Transport};
 use openraft::LogIdOptionExt;
 use openraft::error::{CheckIsLeaderError, RaftError};
@@ -48,6 +49,8 @@ pub(super) struct Inner {
     removed: watch::Receiver<bool>,
     /// True while this member must not propose entries.
     pub(super) paused: watch::Sender<bool>,
+    /// Cluster version, which a new member must have reached.
+    pub(super) required_level: parking_lot::Mutex<Level>,
 }
 
 impl Member {
@@ -107,6 +110,7 @@ impl Member {
                 resumed,
                 removed: is_removed,
                 paused,
+                required_level: Level::BASE.into(),
             }),
         };
         started.get_or_init(|| Arc::downgrade(&member.inner));

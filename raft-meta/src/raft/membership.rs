@@ -116,6 +116,7 @@ impl Member {
     pub(super) async fn change_here(&self, change: MembersChange) -> Result<(), MembersError> {
         match change {
             MembersChange::AddLearner(id, address) => {
+                self.check_level(id, Some(&address)).await?;
                 let peer = MemberAddress { address };
                 self.set_members(ChangeMembers::AddNodes([(id, peer)].into()))
                     .await
@@ -131,6 +132,7 @@ impl Member {
             }
             MembersChange::Promote(id) => {
                 self.wait_caught_up(id).await?;
+                self.check_level(id, None).await?;
                 self.set_members(ChangeMembers::AddVoterIds([id].into())).await
             }
             MembersChange::Remove(id) => {

@@ -15,6 +15,7 @@ mod membership;
 mod network;
 mod options;
 mod proposer;
+mod required_level;
 mod retry;
 mod rpc_handler;
 pub(crate) mod runtime;

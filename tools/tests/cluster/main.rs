@@ -7,6 +7,7 @@ mod certificates;
 mod init;
 mod lost_reply;
 mod members;
+mod version;
 mod without_node;
 
 use std::path::{Path, PathBuf};

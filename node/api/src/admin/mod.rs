@@ -5,6 +5,7 @@
 mod accounts;
 mod associations;
 mod bin;
+mod cluster_version;
 mod failures;
 mod history;
 mod lost;

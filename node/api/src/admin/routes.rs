@@ -102,6 +102,12 @@ fn cluster() -> Vec<Route<Admin>> {
         RULES.open(GET, "/admin/nodes", Admin::list_nodes),
         RULES.open(GET, "/admin/nodes/{id}", Admin::get_node),
         RULES.open("PATCH", "/admin/nodes/{id}", Admin::update_node),
+        RULES.open(GET, "/admin/cluster-version", Admin::read_cluster_version),
+        RULES.open(
+            "POST",
+            "/admin/cluster-version/raise",
+            Admin::raise_cluster_version,
+        ),
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
         RULES.open("DELETE", "/admin/sessions/{id}", Admin::end_session),

@@ -133,5 +133,5 @@ async fn fetch<T>(
 }
 
 pub(super) fn unreadable() -> String {
-    "the reply of a member is malformed".to_owned()
+    "the reply of a member is malformed, or needs a later version of this node".to_owned()
 }

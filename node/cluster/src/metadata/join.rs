@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use filegrid_auth::BootstrapCredentials;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{Registry, RegistryPosition};
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
@@ -77,6 +78,10 @@ impl<F: FnOnce() -> Result<(Registry, BootstrapCredentials), String>> Joining<F>
                 && known.operator_token_hash().is_none()
                 && let Some(first) = self.first.take()
             {
+                // A new cluster has no release to roll back to. With an older or stopped member it stays below.
+                if let Err(cause) = self.way.raise_version(Level::OWN).await {
+                    tracing::info!(cause, "the new cluster begins with an earlier cluster version");
+                }
                 self.made = Some(first()?);
             }
             let made = self.made.iter().flat_map(|(own, _)| own.rows());

@@ -5,6 +5,7 @@
 
 mod announce;
 mod backend;
+mod cluster_version;
 mod join;
 mod login_throttle_sync;
 mod lost_tree;
@@ -521,6 +522,7 @@ async fn live(
     tasks.spawn(Arc::clone(&session).run_inbox());
     tasks.spawn(Arc::clone(&session).sync_login_throttle());
     tasks.spawn(Arc::clone(&session).learn_members());
+    tasks.spawn(Arc::clone(&session).report_level());
     let ended = {
         let failed = async {
             match &serving {

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_auth::{RegistryBackend, waiting_changes};
@@ -14,7 +13,6 @@ use filegrid_common::registry::Author;
 use filegrid_common::registry::{Outcome, Registry, RegistryCommand, Row, RowChange};
 use filegrid_meta::cluster_state::{self, MetadataStore, Registered, RegistryDelta, Reply};
 use filegrid_meta::limits::TAKE_OVER_MAX_BYTES;
-use filegrid_meta::node_api::has_old_process;
 use filegrid_meta::node_api::{REGISTRY, RegistryFollower, RegistryItem, RegistryUpdate, write_position};
 use filegrid_meta::raft::Client;
 use filegrid_tree::AssociationId;
@@ -165,6 +163,10 @@ impl Session {
     async fn hand_over(&self, known: &Registry) -> Result<(), String> {
         let (us, host) = (self.context(), self.context().registry.host());
         let ours = us.registry.current();
+        // Its rows may use everything that its version allows.
+        if ours.cluster_version() > known.cluster_version() {
+            self.backend().raise_version(ours.cluster_version()).await?;
+        }
         let mut foreign = HashSet::new();
         if ours.is_taken_over(host) {
             tracing::warn!("the metadata cluster has lost its registry: sending the copy of this node");
@@ -191,7 +193,7 @@ impl Session {
         let patience = Duration::from_millis(REGISTRY_CHANGE_TIMEOUT_MS);
         let entered = timeout(patience, self.entered()).await;
         entered.map_err(|_| unavailable("it has not admitted this node yet"))?;
-        let command = self.for_oldest_version(command).await?;
+        let command = self.for_all_processes(command).await?;
         let Registered { outcome, revision } = match self
             .backend()
             .propose(&cluster_state::StoreCommand::Registry(command))
@@ -204,36 +206,6 @@ impl Session {
         let known = timeout(patience, self.wait_known(revision)).await;
         known.map_err(|_| unavailable("the change is committed, but this node has not received it yet"))?;
         Ok(outcome)
-    }
-
-    /// Removes the author of a command, or refuses it, while the cluster is being upgraded from 0.2.0.
-    async fn for_oldest_version(&self, command: RegistryCommand) -> Result<RegistryCommand, Error> {
-        let is_new = command.needs_upgraded_cluster() || matches!(command, RegistryCommand::Audited { .. });
-        if let MetadataBackend::External(client) = self.backend()
-            && is_new
-            && !self.is_upgraded.load(Ordering::Relaxed)
-        {
-            let registry = self.context().registry.current();
-            let has_new_rows = registry.replication().is_some()
-                || registry.configurations().next().is_some()
-                || registry.announced_secrets_keys().next().is_some();
-            match if has_new_rows {
-                Some(false)
-            } else {
-                has_old_process(client).await
-            } {
-                Some(true) if command.needs_upgraded_cluster() => {
-                    // For some seconds, a node that has stopped looks like an old one.
-                    return Err(unavailable(
-                        "a member or node still runs version 0.2.0, or has just stopped",
-                    ));
-                }
-                Some(true) => return Ok(command.without_author()),
-                Some(false) => self.is_upgraded.store(true, Ordering::Relaxed),
-                None => {}
-            }
-        }
-        Ok(command)
     }
 
     /// Proposes the changes that the command line has requested. Never returns.
@@ -321,6 +293,7 @@ fn association_of(row: &Row) -> AssociationId {
         | Row::SecretsKey(_)
         | Row::NodeKeys { .. }
         | Row::Chain(_)
+        | Row::ClusterVersion(_)
         | Row::Key(_)
         | Row::Operator(_)
         | Row::NamedOperator(_)

@@ -137,6 +137,7 @@ impl RegistryCommand {
             | Self::ChooseSecretsKey { .. }
             | Self::AnnounceSecretsKeys { .. }
             | Self::Reseal { .. }
+            | Self::RaiseVersion { .. }
             | Self::ForgetAudit { .. } => return None,
         })
     }

@@ -6,11 +6,14 @@ use uuid::Uuid;
 
 use super::limits::is_default;
 use super::{
-    Access, AccountLogins, ConsoleRole, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator,
-    Resource, ResourceChange, ResourceKind, Row, Scopes, SigningKey, Webhook, WebhookChange,
+    Access, AccountLogins, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, Resource,
+    ResourceChange, Row, Scopes, SigningKey, Webhook, WebhookChange,
 };
+use crate::cluster_version::Level;
 
 /// A requested change of the registry. It carries everything that is random or read from a clock.
+///
+/// [`RegistryCommand::min_level`] tells which processes understand it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegistryCommand {
     /// Creates an association.
@@ -125,7 +128,7 @@ pub enum RegistryCommand {
         /// Argon2 hash of the same password.
         new: String,
     },
-    /// Uses up a code of an account's second factor. A used one is a conflict. Needs version 0.3.0.
+    /// Uses up a code of an account's second factor. A used one is a conflict.
     UseCode {
         /// AssociationKey.
         association: AssociationId,
@@ -235,7 +238,7 @@ pub enum RegistryCommand {
         /// See [`Node::drained`](super::Node::drained).
         drained: bool,
     },
-    /// Sets the name of a node. Needs version 0.3.0.
+    /// Sets the name of a node.
     NameNode {
         /// ID of the node.
         node: u64,
@@ -247,7 +250,7 @@ pub enum RegistryCommand {
         /// ID of the node.
         node: u64,
     },
-    /// Enables groups, or changes their settings. Members and nodes of version 0.2.0 do not know it.
+    /// Enables groups, or changes their settings.
     SetReplication(super::Replication),
     /// Changes the configuration of a group.
     ChangeGroup {
@@ -272,7 +275,7 @@ pub enum RegistryCommand {
         #[serde(default)]
         if_empty: bool,
     },
-    /// Changes an object, and keeps an [`AuditEntry`](super::AuditEntry). Needs version 0.3.0.
+    /// Changes an object, and keeps an [`AuditEntry`](super::AuditEntry).
     Audited {
         /// Sender and time.
         author: super::Author,
@@ -284,59 +287,36 @@ pub enum RegistryCommand {
         /// Associations, each with the revision of its last such entry.
         until: Vec<(AssociationId, u64)>,
     },
-    /// Changes a configuration and its objects together. Needs version 0.3.0.
+    /// Changes a configuration and its objects together.
     Configure(Box<super::ConfigurationChange>),
-    /// Notes the secrets keys that a node has. Needs version 0.3.0.
+    /// Notes the secrets keys that a node has.
     AnnounceSecretsKeys {
         /// ID of the node.
         node: u64,
         /// IDs of the keys in its file.
         ids: Vec<String>,
     },
-    /// Sets the secrets key with which nodes seal. Needs version 0.3.0.
+    /// Sets the secrets key with which nodes seal.
     ChooseSecretsKey {
         /// Key of the choice on which this one is based. Another one is a conflict.
         expected: Option<String>,
         /// The new choice.
         choice: super::SecretsKeyChoice,
     },
-    /// Replaces sealed texts, without an event in a history. Needs version 0.3.0.
+    /// Replaces sealed texts, without an event in a history.
     Reseal {
         /// The texts. Those that have changed meanwhile are skipped.
         texts: Vec<super::ResealedText>,
     },
+    /// Raises the cluster version; does nothing if it is that high. The proposer has checked all processes.
+    RaiseVersion {
+        /// New version.
+        #[serde(deserialize_with = "Level::deserialize_required")]
+        level: Level,
+    },
 }
 
 impl RegistryCommand {
-    /// Returns true if nodes must not send the command while a process runs 0.2.0, which would stop at it.
-    #[must_use]
-    pub fn needs_upgraded_cluster(&self) -> bool {
-        match self {
-            Self::Audited { command, .. } => command.needs_upgraded_cluster(),
-            Self::CreateResource { resource } => !matches!(
-                resource.kind,
-                ResourceKind::Target | ResourceKind::Mirror | ResourceKind::Retention | ResourceKind::Share
-            ),
-            // An old process would drop the new fields, and let a viewer change everything.
-            Self::CreateOperator { operator } => operator.role != ConsoleRole::Operator,
-            Self::CreateAccount { account, .. } => {
-                !is_default(&account.logins) || account.rsa_key.as_deref().is_some_and(has_authority)
-            }
-            Self::UpdateAccount { change, .. } => {
-                !change.logins.is_empty() || matches!(&change.rsa_key, Edit::Set(keys) if has_authority(keys))
-            }
-            other => matches!(
-                other,
-                Self::Configure(_)
-                    | Self::UseCode { .. }
-                    | Self::NameNode { .. }
-                    | Self::AnnounceSecretsKeys { .. }
-                    | Self::ChooseSecretsKey { .. }
-                    | Self::Reseal { .. }
-            ),
-        }
-    }
-
     /// Returns true if no node may send the command: it decides which disks keep the files of others.
     #[must_use]
     pub fn is_for_operators_only(&self) -> bool {
@@ -346,11 +326,6 @@ impl RegistryCommand {
             other => matches!(other, Self::RemoveNode { .. } | Self::SetReplication(_)),
         }
     }
-}
-
-fn has_authority(keys: &str) -> bool {
-    keys.lines()
-        .any(|line| super::SshKey::authority_in(line).is_some())
 }
 
 /// New values of an association; `None` keeps the old one.

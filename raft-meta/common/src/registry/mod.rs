@@ -18,6 +18,7 @@ mod key;
 mod limits;
 mod logins;
 mod lookup;
+mod min_level;
 mod moves;
 mod node;
 mod operator;

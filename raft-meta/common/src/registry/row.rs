@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Account, ApiUser, Association, NamedOperator, Node, Resource, SigningKey, Webhook};
+use crate::cluster_version::Level;
 
 /// One item of the registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +14,8 @@ pub enum Row {
     Revision(u64),
     /// [`RegistryPosition::chain`](super::RegistryPosition::chain) at that revision.
     Chain(u32),
+    /// Cluster version, once it is above [`Level::BASE`].
+    ClusterVersion(#[serde(deserialize_with = "Level::deserialize_required")] Level),
     /// An association.
     Association(Association),
     /// An API user.
@@ -120,6 +123,8 @@ pub enum RowKey {
     SecretsKey,
     /// ID of the node.
     NodeKeys(u64),
+    /// The only [`Row::ClusterVersion`].
+    ClusterVersion,
 }
 
 /// The change of one row.
@@ -139,6 +144,7 @@ impl Row {
         match self {
             Self::Revision(_) => RowKey::Revision,
             Self::Chain(_) => RowKey::Chain,
+            Self::ClusterVersion(_) => RowKey::ClusterVersion,
             Self::Association(row) => RowKey::Association(row.key),
             Self::User(row) => RowKey::User(row.association, row.access_key.clone()),
             Self::Account(row) => RowKey::Account(row.association, row.id),

@@ -12,11 +12,14 @@ use super::{
     Account, ApiUser, Association, AuditEntry, Configuration, Group, NamedOperator, Node, RegistryPosition,
     Replication, Resource, ResourceKind, Row, RowChange, RowKey, SecretsKeyChoice, SigningKey, Webhook,
 };
+use crate::cluster_version::Level;
 
 /// All rows of the registry, indexed. A clone shares its unchanged associations with the original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registry {
     position: RegistryPosition,
+    /// `None` until the version is raised.
+    cluster_version: Option<Level>,
     tenants: BTreeMap<AssociationId, Arc<AssociationState>>,
     /// The association with [`Association::bare_names`].
     bare_names_of: Option<AssociationId>,
@@ -66,6 +69,12 @@ impl Registry {
     #[must_use]
     pub fn position(&self) -> RegistryPosition {
         self.position
+    }
+
+    /// Returns the cluster version: the protocol level that each process must have.
+    #[must_use]
+    pub fn cluster_version(&self) -> Level {
+        self.cluster_version.unwrap_or(Level::BASE)
     }
 
     /// Returns true if the node's own registry was imported.
@@ -341,6 +350,8 @@ impl Registry {
             Row::Chain(self.position.chain),
         ]
         .into_iter()
+        // A reader learns that it is too old before it meets a row that it does not know.
+        .chain(self.cluster_version.map(Row::ClusterVersion))
         .chain(self.tenants.values().flat_map(|tenant| tenant.rows()))
         .chain(self.operator_resources.values().map(resource_row))
         .chain(self.keys.iter().map(|key| Row::Key((**key).clone())))
@@ -370,6 +381,8 @@ impl Registry {
         match change {
             RowChange::Put(Row::Revision(revision)) => self.position.revision = revision,
             RowChange::Put(Row::Chain(chain)) => self.position.chain = chain,
+            RowChange::Put(Row::ClusterVersion(level)) => self.cluster_version = Some(level),
+            RowChange::Remove(RowKey::ClusterVersion) => self.cluster_version = None,
             RowChange::Put(Row::TakenOver(node)) => drop(self.taken_over.insert(node)),
             RowChange::Put(Row::Node(row)) => drop(self.nodes.insert(row.id, Arc::new(row))),
             RowChange::Put(Row::Compare { node, number }) => drop(self.compares.insert(node, number)),

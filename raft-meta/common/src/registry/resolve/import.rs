@@ -35,6 +35,8 @@ impl Registry {
             Row::Revision(_) | Row::Chain(_) | Row::Compare { .. } => false,
             // Their revisions are those of another registry.
             Row::Audit(_) => false,
+            // The node has raised the version before, which checks the other processes.
+            Row::ClusterVersion(_) => false,
             Row::Association(association) => return self.association_to_import(node, association),
             Row::User(user) => {
                 self.association_state(user.association).is_some()

@@ -23,6 +23,7 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize};
 
 use super::{AssociationChange, Registry, RegistryCommand, RegistryError, Row, RowChange};
+use crate::cluster_version::Level;
 use crate::limits::{DESCRIPTION_MAX_BYTES, HASH_MAX_BYTES};
 
 /// Result of a command.
@@ -165,6 +166,7 @@ impl Registry {
             }
             RegistryCommand::AnnounceSecretsKeys { node, ids } => self.announce_secrets_keys(*node, ids),
             RegistryCommand::Reseal { texts } => Ok(self.reseal(texts)),
+            RegistryCommand::RaiseVersion { level } => Ok(self.raise_version(*level)),
         }
     }
 
@@ -177,6 +179,11 @@ impl Registry {
         let applied = self.resolve(command)?;
         applied.rows.iter().cloned().for_each(|row| self.put(row));
         Ok(applied)
+    }
+
+    fn raise_version(&self, level: Level) -> ResolvedCommand {
+        let old = self.cluster_version();
+        done(replaced(&old, old.max(level), Row::ClusterVersion))
     }
 
     fn compare(&self, node: u64) -> Result<ResolvedCommand, RegistryError> {

@@ -13,6 +13,7 @@ mod resource;
 mod ssh_key;
 mod take_over;
 mod user;
+mod version;
 mod webhook;
 
 use filegrid_tree::AssociationId;

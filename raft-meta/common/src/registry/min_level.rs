@@ -1,0 +1,302 @@
+//! The protocol level that each registry command needs.
+//!
+//! An older process stops at a command or variant that it does not know. It drops an unknown field without a word,
+//! and would then ignore a restriction. So this file names every variant and field, and has neither `..` nor a
+//! catch-all arm: an addition does not compile until it has a level.
+
+use super::limits::is_default;
+use super::{
+    Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange, ConsoleRole, Edit,
+    GroupChange, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, NewAccount, NewUser,
+    RegistryCommand, ReplicaCommand, Replication, Resource, ResourceChange, ResourceKind, Row, Scope, Scopes,
+    SshKey, UserChange, Webhook, WebhookChange,
+};
+use crate::cluster_version::Level;
+
+/// Level of what may be sent to every process.
+const ANY: Level = Level::V0_2;
+
+/// Returns the highest level of the fields of a struct, all of which must be listed.
+///
+/// The fields before the semicolon are closed: they go to every process. Each later one has its level, as in
+/// `folders => if_set(folders, Level::V0_4)`.
+macro_rules! level_of_fields {
+    ($value:expr, $type:ident { $($old:ident),* $(; $($field:ident => $level:expr),+ $(,)?)? }) => {{
+        let $type { $($old: _,)* $($($field,)+)? } = $value;
+        ANY $($(.max($level))+)?
+    }};
+}
+
+impl RegistryCommand {
+    /// Returns the level that each process needs before the command may be proposed.
+    ///
+    /// The author of [`RegistryCommand::Audited`] does not count: the proposer removes it for 0.2.0.
+    #[must_use]
+    #[rustfmt::skip]
+    pub fn min_level(&self) -> Level {
+        match self {
+            Self::CreateAssociation { key: _, name: _, node: _, created_at: _, created_by: _ }
+            | Self::UpdateAssociation { key: _, name: _, enabled: _ }
+            | Self::RetireAssociation { key: _ }
+            | Self::DeleteAssociation { key: _ }
+            | Self::Place { key: _, node: _, from: _ }
+            | Self::DeleteUser { association: _, access_key: _ }
+            | Self::ReplacePasswordHash { association: _, id: _, old: _, new: _ }
+            | Self::DeleteAccount { association: _, id: _ }
+            | Self::DeleteWebhook { association: _, id: _ }
+            | Self::DeleteResource { association: _, id: _ }
+            | Self::Compare { node: _ }
+            | Self::SetOperator { sha256: _ }
+            | Self::DeleteOperator { name: _ }
+            | Self::PublishKey { key: _, now_s: _ }
+            | Self::ForgetKeys { now_s: _, token_s: _ }
+            | Self::Announce { node: _, relay: _, public_url: _ }
+            | Self::Drain { node: _, drained: _ } => ANY,
+
+            Self::UseCode { association: _, id: _, code: _ }
+            | Self::NameNode { node: _, name: _ }
+            | Self::RemoveNode { node: _ }
+            | Self::SetReplication(Replication { replicas: _, replace_after_s: _, min_in_sync: _ })
+            | Self::ForgetAudit { until: _ }
+            | Self::AnnounceSecretsKeys { node: _, ids: _ }
+            | Self::ChooseSecretsKey { expected: _, choice: _ }
+            | Self::Reseal { texts: _ } => Level::V0_3,
+
+            Self::RaiseVersion { level } => Level::V0_4.max(*level),
+
+            Self::ChangeAssociation { key: _, change } => of_association_change(change),
+            Self::Move { key: _, command } => of_move(command),
+            Self::CreateUser { association: _, user } => of_user(user),
+            Self::UpdateUser { association: _, access_key: _, change } => of_user_change(change),
+            Self::CreateAccount { association: _, account } => of_account(account),
+            Self::UpdateAccount { association: _, id: _, change } => of_account_change(change),
+            Self::CreateWebhook { webhook } => of_webhook(webhook),
+            Self::UpdateWebhook { association: _, id: _, change } => of_webhook_change(change),
+            Self::CreateResource { resource } => of_resource(resource),
+            Self::UpdateResource { association: _, id: _, change } => of_resource_change(change),
+            Self::CreateOperator { operator } => of_operator(operator),
+            Self::ChangeGroup { id: _, change } => of_group_change(change),
+            Self::TakeOver { node: _, rows, is_all: _, if_empty: _ } => of_rows(rows),
+            Self::Audited { author, command } => of_author(author).max(command.min_level()),
+            Self::Configure(change) => of_configuration(change),
+        }
+    }
+
+    /// Returns true if the cluster version may rise for this command: a user or an operator has asked for it.
+    ///
+    /// What the server does by itself must not end the possibility to roll back.
+    #[must_use]
+    pub fn may_raise_version(&self) -> bool {
+        let is_client = |author: &Author| author.actor != "system";
+        match self {
+            Self::RaiseVersion { .. } => true,
+            Self::Audited { author, .. } => is_client(author),
+            Self::Configure(change) => is_client(&change.author),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the level of a field that JSON omits while it has its default.
+fn if_set<T: Default + PartialEq>(value: &T, level: Level) -> Level {
+    if is_default(value) { ANY } else { level }
+}
+
+fn highest(levels: impl Iterator<Item = Level>) -> Level {
+    levels.max().unwrap_or(ANY)
+}
+
+fn of_association_change(change: &AssociationChange) -> Level {
+    level_of_fields!(change, AssociationChange {
+        name, enabled, handle, bare_names, cors_origins, bin_days, keep_replaced, forbids_sharing, history_days,
+        history_max_bytes;
+        limits => of_limits_change(limits),
+    })
+}
+
+fn of_limits(limits: &Limits) -> Level {
+    level_of_fields! { limits, Limits {
+        max_bytes, max_files, max_sessions, allowed_networks, upload_bytes_per_second, download_bytes_per_second
+    }}
+}
+
+fn of_limits_change(change: &LimitsChange) -> Level {
+    level_of_fields! { change, LimitsChange {
+        max_bytes, max_files, max_sessions, allowed_networks, upload_bytes_per_second, download_bytes_per_second
+    }}
+}
+
+fn of_user(user: &NewUser) -> Level {
+    level_of_fields!(user, NewUser {
+        access_key, secret_hash, root, description, expires_at, created_at, created_by;
+        scopes => of_scopes(*scopes),
+    })
+}
+
+fn of_user_change(change: &UserChange) -> Level {
+    level_of_fields!(change, UserChange {
+        secret_hash, root, description, enabled, expires_at;
+        scopes => scopes.map_or(ANY, of_scopes),
+    })
+}
+
+#[rustfmt::skip]
+fn of_scopes(scopes: Scopes) -> Level {
+    highest(scopes.iter().map(|scope| match scope {
+        Scope::FileCreate | Scope::FileRead | Scope::FileList | Scope::FileRename | Scope::FileDelete
+        | Scope::AccountCreate | Scope::AccountGet | Scope::AccountList | Scope::AccountUpdate
+        | Scope::AccountDelete | Scope::Edge | Scope::EventRead | Scope::WebhookManage | Scope::LinkCreate
+        | Scope::TargetManage | Scope::MirrorManage | Scope::RetentionManage | Scope::ShareManage => ANY,
+        Scope::HistoryRead | Scope::ExpectationManage | Scope::FlowManage | Scope::KeyManage
+        | Scope::UserManage | Scope::BrandManage => Level::V0_3,
+    }))
+}
+
+fn of_account(account: &NewAccount) -> Level {
+    level_of_fields!(account, NewAccount {
+        username, chroot, password_hash, description, enabled, publish_unconfirmed, created_at, created_by;
+        access => of_access(*access),
+        rsa_key => rsa_key.as_deref().map_or(ANY, of_ssh_keys),
+        limits => of_limits(limits),
+        logins => of_logins(logins),
+    })
+}
+
+fn of_account_change(change: &AccountChange) -> Level {
+    level_of_fields!(change, AccountChange {
+        username, chroot, password_hash, description, enabled, publish_unconfirmed;
+        access => access.map_or(ANY, of_access),
+        rsa_key => match rsa_key {
+            Edit::Set(keys) => of_ssh_keys(keys),
+            Edit::Keep | Edit::Clear => ANY,
+        },
+        limits => of_limits_change(limits),
+        logins => highest(logins.iter().map(of_login_change)),
+    })
+}
+
+fn of_access(access: Access) -> Level {
+    match access {
+        Access::ReadOnly | Access::ReadWrite | Access::WriteOnly => ANY,
+    }
+}
+
+fn of_ssh_keys(keys: &str) -> Level {
+    let has_authority = keys.lines().any(|line| SshKey::authority_in(line).is_some());
+    if_set(&has_authority, Level::V0_3)
+}
+
+fn of_logins(logins: &AccountLogins) -> Level {
+    level_of_fields!(logins, AccountLogins {
+        ;
+        scopes => if_set(scopes, Level::V0_3).max(of_scopes(*scopes)),
+        self_service => if_set(self_service, Level::V0_3),
+        require_totp => if_set(require_totp, Level::V0_3),
+        totp => if_set(totp, Level::V0_3),
+        app_passwords => if_set(app_passwords, Level::V0_3),
+        identity => if_set(identity, Level::V0_3),
+    })
+}
+
+fn of_login_change(change: &LoginChange) -> Level {
+    match change {
+        LoginChange::Scopes(scopes) => Level::V0_3.max(of_scopes(*scopes)),
+        LoginChange::ExpectVersion(_)
+        | LoginChange::SelfService(_)
+        | LoginChange::RequireTotp(_)
+        | LoginChange::Totp(_)
+        | LoginChange::AddPassword(_)
+        | LoginChange::RemovePassword(_)
+        | LoginChange::Confirm(_, _) => Level::V0_3,
+    }
+}
+
+fn of_webhook(webhook: &Webhook) -> Level {
+    level_of_fields! { webhook, Webhook {
+        association, id, url, types, paths, exclude, description, ordered, checksum, link_url, format,
+        digest_seconds, enabled, disabled_reason, root, created_by, created_at, begin, secrets
+    }}
+}
+
+fn of_webhook_change(change: &WebhookChange) -> Level {
+    level_of_fields! { change, WebhookChange {
+        url, types, paths, exclude, description, ordered, checksum, link_url, format, digest_seconds, enabled,
+        disabled_reason, secrets, expected_secret, root, created_by
+    }}
+}
+
+fn of_resource(resource: &Resource) -> Level {
+    level_of_fields!(resource, Resource {
+        association, id, settings, sealed, uses, enabled, disabled_reason, root, created_by, account, created_at,
+        revision;
+        kind => match kind {
+            ResourceKind::Target | ResourceKind::Mirror | ResourceKind::Retention | ResourceKind::Share => ANY,
+            ResourceKind::Expectation | ResourceKind::Flow | ResourceKind::Key | ResourceKind::Provider
+            | ResourceKind::Brand => Level::V0_3,
+        },
+    })
+}
+
+fn of_resource_change(change: &ResourceChange) -> Level {
+    level_of_fields! { change, ResourceChange {
+        settings, sealed, uses, enabled, disabled_reason, root, created_by, expected_revision
+    }}
+}
+
+fn of_operator(operator: &NamedOperator) -> Level {
+    level_of_fields!(operator, NamedOperator {
+        name, token_sha256, created_at, created_by;
+        role => match role {
+            ConsoleRole::Operator => ANY,
+            ConsoleRole::Viewer => Level::V0_3,
+        },
+    })
+}
+
+fn of_author(author: &Author) -> Level {
+    level_of_fields! { author, Author { time_ms, protocol, actor, name, address, request_id } }
+}
+
+fn of_configuration(change: &ConfigurationChange) -> Level {
+    Level::V0_3.max(level_of_fields!(change, ConfigurationChange {
+        association, name, expected_revision, result;
+        author => of_author(author),
+        commands => highest(commands.iter().map(RegistryCommand::min_level)),
+    }))
+}
+
+#[rustfmt::skip]
+fn of_move(command: &MoveCommand) -> Level {
+    match command {
+        MoveCommand::Begin { to: _, interrupts: _ }
+        | MoveCommand::Advance { version: _, phase: _, obstacle: _ }
+        | MoveCommand::Finish(_)
+        | MoveCommand::Return(_)
+        | MoveCommand::Reclaim { node: _, generation: _ }
+        | MoveCommand::Confirm => Level::V0_3,
+    }
+}
+
+#[rustfmt::skip]
+fn of_group_change(change: &GroupChange) -> Level {
+    match change {
+        GroupChange::AddReplica(_) | GroupChange::RemoveReplica(_) | GroupChange::ForcePrimary(_) => Level::V0_3,
+        GroupChange::Replica { node: _, version: _, command } => match command {
+            ReplicaCommand::BecomePrimary { replica: _, start: _ }
+            | ReplicaCommand::TransferPrimary { to: _, has_lost: _ }
+            | ReplicaCommand::AddInSync { node: _, replica: _ }
+            | ReplicaCommand::RemoveInSync(_)
+            | ReplicaCommand::AddLearner(_)
+            | ReplicaCommand::Drop(_)
+            | ReplicaCommand::Report(_) => Level::V0_3,
+        },
+    }
+}
+
+/// Returns the cluster version of the registry that the rows come from. None of its rows is above that.
+fn of_rows(rows: &[Row]) -> Level {
+    highest(rows.iter().filter_map(|row| match row {
+        Row::ClusterVersion(level) => Some(*level),
+        _ => None,
+    }))
+}

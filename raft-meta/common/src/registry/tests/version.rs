@@ -1,0 +1,77 @@
+//! Tests of the cluster version, and of the levels of commands.
+
+use super::*;
+use crate::cluster_version::Level;
+
+const RAISE: RegistryCommand = RegistryCommand::RaiseVersion { level: Level::OWN };
+
+#[test]
+fn the_version_is_stored_once_it_is_raised_and_never_falls() {
+    let mut registry = registry(1);
+    let lower = RegistryCommand::RaiseVersion { level: Level::BASE };
+    assert_eq!(registry.apply(&lower).unwrap().rows, []);
+    assert_eq!(registry.cluster_version(), Level::BASE);
+    assert!(!registry.rows().any(|row| row.key() == RowKey::ClusterVersion));
+
+    registry.apply(&RAISE).unwrap();
+    for command in [RAISE, lower] {
+        assert_eq!(registry.apply(&command).unwrap().rows, []);
+    }
+    assert_eq!(registry.cluster_version(), Level::OWN);
+    assert_eq!(registry.rows().collect::<Registry>(), registry);
+}
+
+#[test]
+fn a_later_cluster_version_cannot_be_decoded() {
+    let row = serde_json::from_str::<Row>(r#"{"ClusterVersion":"99.0"}"#);
+    let command = serde_json::from_str::<RegistryCommand>(r#"{"RaiseVersion":{"level":"99.0"}}"#);
+    for error in [row.unwrap_err(), command.unwrap_err()] {
+        assert!(error.to_string().contains("cluster version is 99.0"), "{error}");
+    }
+}
+
+#[test]
+fn a_command_needs_the_highest_level_of_its_parts() {
+    let author = || Author::of_kind("operator", 1);
+    let plain = create(1, account("anna"));
+    assert_eq!(plain.clone().by(author()).min_level(), Level::V0_2);
+    let mut guarded = account("anna");
+    guarded.logins.require_totp = true;
+    assert_eq!(create(1, guarded).by(author()).min_level(), Level::V0_3);
+    let configure = |commands| {
+        RegistryCommand::Configure(Box::new(ConfigurationChange {
+            author: author(),
+            association: key(1),
+            name: "main".to_owned(),
+            expected_revision: None,
+            commands,
+            result: None,
+        }))
+    };
+    assert_eq!(configure(vec![plain.clone()]).min_level(), Level::V0_3);
+    assert_eq!(configure(vec![plain, RAISE]).min_level(), Level::OWN);
+}
+
+#[test]
+fn an_import_needs_the_version_of_its_registry_and_does_not_raise_it() {
+    let mut own = registry(1);
+    own.apply(&RAISE).unwrap();
+    // The first piece of a large registry has the version too.
+    let import = RegistryCommand::TakeOver {
+        node: 7,
+        rows: own.rows().take(3).collect(),
+        is_all: false,
+        if_empty: false,
+    };
+    assert_eq!(import.min_level(), Level::OWN);
+    let mut cluster = Registry::default();
+    cluster.apply(&import).unwrap();
+    assert_eq!(cluster.cluster_version(), Level::BASE);
+}
+
+#[test]
+fn changes_of_the_server_itself_may_not_raise_the_version() {
+    let by = |actor| delete(1, 1).by(Author::of_kind(actor, 1));
+    assert!(RAISE.may_raise_version() && by("operator").may_raise_version());
+    assert!(!by("system").may_raise_version() && !delete(1, 1).may_raise_version());
+}
