@@ -12,10 +12,9 @@ from install import install
 from needs import ROOT, TARGET, search_path
 from tally import Tally
 
-# Many tests wait for timers, so further threads fill the cores.
-THREADS = len(os.sched_getaffinity(0)) * 2
-# Sizes of tests. Plain `cargo test` uses smaller ones.
-SIZES = {"FILEGRID_PARAMIKO_MIB": "256", "NEXTEST_TEST_THREADS": str(THREADS), "RUST_TEST_THREADS": str(THREADS - 1)}
+CORES = len(os.sched_getaffinity(0))
+# Sizes of tests; plain `cargo test` uses smaller ones. Many tests wait for timers, so further threads fill the cores.
+SIZES = {"FILEGRID_PARAMIKO_MIB": "256", "NEXTEST_TEST_THREADS": str(3 * CORES), "RUST_TEST_THREADS": str(CORES + 1)}
 LONG_SIZES = {
     "FILEGRID_SEEDS": "400",
     "FILEGRID_CRASH_ROUNDS": "100",
