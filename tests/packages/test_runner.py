@@ -66,6 +66,10 @@ class Runner(unittest.TestCase):
     def test_the_second_part_leaves_out_what_cargo_test_runs(self):
         self.assertEqual(self.results("good", "ignored_only")[1][-1], "2 passed, 0 failed, 2 skipped")
 
+    def test_a_run_without_a_pattern_leaves_out_tests_too(self):
+        status, lines = self.results("", "ignored_only")
+        self.assertEqual((status, lines[-2:]), (1, ["FAILED bad", "2 passed, 1 failed, 2 skipped"]))
+
     def test_a_failure_is_named(self):
         self.assertEqual(self.results("bad"), (1, ["FAILED bad", "0 passed, 1 failed, 0 skipped"]))
 

@@ -62,32 +62,37 @@ def run(selection: Selection, tally: Tally) -> None:
             expected.append(name)
     if not expected:
         return
-    # Cargo repeats the command line after a failure, so it has the shorter list.
-    choice = expected if tally.pattern else [word for name in left_out for word in ("--skip", name)]
-    options = ["--ignored" if tally.is_ignored_only else "--include-ignored", "--exact", *choice]
     execute = run_nextest if shutil.which("cargo-nextest") else run_cargo
-    passed, status = execute(selection.workspace, options)
+    passed, status = execute(selection.workspace, tally, list(left_out))
     # A test without a result, such as one of a program that has crashed, counts as failed.
     failed = sorted((Counter(expected) - Counter(passed)).elements())
     tally.passed += len(passed)
     tally.fail(failed or ([f"the runner, with status {status}"] if status else []))
 
 
-def run_nextest(workspace: Path, options: list[str]) -> tuple[list[str], int]:
+def run_nextest(workspace: Path, tally: Tally, left_out: list[str]) -> tuple[list[str], int]:
     """Returns the tests that passed, and the exit status. .config/nextest.toml has the timeouts and the order."""
     with tempfile.TemporaryDirectory() as directory:
         report, settings = Path(directory, "report.xml"), Path(directory, "settings.toml")
         settings.write_text(f'[profile.default.junit]\npath = "{report}"\n')
-        command = [*NEXTEST, f"--tool-config-file=runner:{settings}", "--", *options]
+        # nextest disregards `--skip` beside `--exact`.
+        wanted = f"test(~{tally.pattern})" if tally.pattern else "all()"
+        wanted += "".join(f" - test(={name})" for name in left_out)
+        command = [*NEXTEST, f"--tool-config-file=runner:{settings}", f"--filterset={wanted}"]
+        command.append("--run-ignored=only" if tally.is_ignored_only else "--run-ignored=all")
         status = subprocess.run(command, cwd=workspace, check=False).returncode
         cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
         faults = {"failure", "error", "skipped", "flakyFailure", "flakyError"}
         return [case.attrib["name"] for case in cases if not faults & {part.tag for part in case}], status
 
 
-def run_cargo(workspace: Path, options: list[str]) -> tuple[list[str], int]:
+def run_cargo(workspace: Path, tally: Tally, left_out: list[str]) -> tuple[list[str], int]:
     """Returns the tests that passed, and the exit status."""
-    command, lines = [*CARGO, "--tests", "--", "--show-output", *options], []
+    command = [*CARGO, "--tests", "--", "--show-output", "--ignored" if tally.is_ignored_only else "--include-ignored"]
+    # `--exact` applies to the names to skip too, so the pattern must become a list of names.
+    chosen = names(workspace, tally.pattern) if tally.pattern else []
+    command += ["--exact", *chosen, *(f"--skip={name}" for name in left_out)]
+    lines = []
     with subprocess.Popen(command, cwd=workspace, stdout=subprocess.PIPE, text=True, errors="replace") as cargo:
         for line in cargo.stdout or ():
             print(line, end="", flush=True)
