@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 
-use filegrid_harness::example_cluster::{ExampleCluster, curl, free_ports, tokens};
+use filegrid_harness::example_cluster::{ExampleCluster, curl, tokens};
 use filegrid_harness::ftp::PASSWORD;
 use filegrid_harness::signal::{self, Signal};
-use filegrid_harness::{built_programs, poll};
+use filegrid_harness::{built_programs, poll, ports};
 use serde_json::{Value, json};
 
 use crate::netns::site::Site;
@@ -234,7 +234,7 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
     let old = release_programs::last();
     let new = built_programs::directory();
     let directory = tempfile::tempdir().unwrap();
-    let port = free_ports();
+    let port = ports::reserve();
     let (mut cluster, associations, tokens) = create(directory.path(), port, &old);
     let url = format!("http://127.0.0.1:{}/configurations/main", port + 11);
     let document =
@@ -310,7 +310,7 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
 fn the_cluster_version_is_raised_only_after_the_upgrade() {
     let (old, new) = (&release_programs::last(), built_programs::directory());
     let directory = tempfile::tempdir().unwrap();
-    let (mut cluster, _, _) = create(directory.path(), free_ports(), old);
+    let (mut cluster, _, _) = create(directory.path(), ports::reserve(), old);
     let undrain = |cluster: &Cluster| poll(|| cluster.ctl(&["node", "undrain", &cluster.node_id(0)]).is_ok());
     undrain(&cluster);
 

@@ -154,7 +154,9 @@ fn the_console_shows_both_nodes_and_the_loss_of_one() {
     )
     .unwrap();
     let file = file.to_str().unwrap();
-    let mut cluster = Cluster::replicated(2, &[("tls_certificates", file), ("tls_keys", file)]);
+    // With SFTP, each of these nodes would have host keys of its own, which raises an alarm.
+    let settings = [("tls_certificates", file), ("tls_keys", file), ("sftp", "off")];
+    let mut cluster = Cluster::replicated(2, &settings);
     for (index, node) in cluster.nodes.iter().enumerate() {
         let (path, name) = (
             format!("/admin/nodes/{}", cluster.name(index)),

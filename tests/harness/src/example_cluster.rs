@@ -4,7 +4,6 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-pub use crate::ports::reserve as free_ports;
 use crate::process::{self, run, spawn};
 use crate::signal::{self, Signal};
 
