@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use filegrid_auth::{SecretBox, first_registry};
 use filegrid_base::clock;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{RegistryCommand, Row, SecretsKeyChoice};
 use filegrid_harness::{Server, poll, program, until};
 use filegrid_meta::cluster_state::StoreCommand;
@@ -182,6 +183,10 @@ fn share_links_of_a_replaced_key_survive_joining_a_cluster_that_has_chosen_its_k
         choice,
     }));
     assert!(member.store().registry().secrets_key().is_some());
+    // A new server would wait for the level of the cluster's first node, which never runs here.
+    member.propose(&StoreCommand::Registry(RegistryCommand::RaiseVersion {
+        level: Level::OWN,
+    }));
 
     let mut node = Server::start();
     node.put("/f", b"content");
