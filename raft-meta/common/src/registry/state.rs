@@ -379,47 +379,41 @@ impl Registry {
     /// Applies the change of one row. Ignores users and other objects of an unknown association.
     pub fn put(&mut self, change: RowChange) {
         match change {
-            RowChange::Put(Row::Revision(revision)) => self.position.revision = revision,
-            RowChange::Put(Row::Chain(chain)) => self.position.chain = chain,
-            RowChange::Put(Row::ClusterVersion(level)) => self.cluster_version = Some(level),
-            RowChange::Remove(RowKey::ClusterVersion) => self.cluster_version = None,
-            RowChange::Put(Row::TakenOver(node)) => drop(self.taken_over.insert(node)),
-            RowChange::Put(Row::Node(row)) => drop(self.nodes.insert(row.id, Arc::new(row))),
-            RowChange::Put(Row::Compare { node, number }) => drop(self.compares.insert(node, number)),
-            RowChange::Put(Row::Replication(row)) => self.replication = Some(row),
-            RowChange::Put(Row::Group(row)) => drop(Arc::make_mut(&mut self.groups).insert(row.id, row)),
-            RowChange::Put(Row::Audit(row)) => {
+            RowChange::Put(row) => self.put_row(row),
+            RowChange::Remove(key) => self.remove_row(key),
+        }
+    }
+
+    fn put_row(&mut self, row: Row) {
+        match row {
+            Row::Revision(revision) => self.position.revision = revision,
+            Row::Chain(chain) => self.position.chain = chain,
+            Row::ClusterVersion(level) => self.cluster_version = Some(level),
+            Row::TakenOver(node) => drop(self.taken_over.insert(node)),
+            Row::Node(row) => drop(self.nodes.insert(row.id, Arc::new(row))),
+            Row::Compare { node, number } => drop(self.compares.insert(node, number)),
+            Row::Replication(row) => self.replication = Some(row),
+            Row::Group(row) => drop(Arc::make_mut(&mut self.groups).insert(row.id, row)),
+            Row::Audit(row) => {
                 Arc::make_mut(&mut self.audit).insert((row.association, row.revision), Arc::from(row));
             }
-            RowChange::Remove(RowKey::Audit(association, revision)) => {
-                Arc::make_mut(&mut self.audit).remove(&(association, revision));
-            }
-            RowChange::Put(Row::Configuration(row)) => {
+            Row::Configuration(row) => {
                 Arc::make_mut(&mut self.configurations)
                     .insert((row.association, row.name.clone()), Arc::from(row));
             }
-            RowChange::Remove(RowKey::Configuration(association, name)) => {
-                Arc::make_mut(&mut self.configurations).remove(&(association, name));
-            }
-            RowChange::Put(Row::SecretsKey(row)) => self.secrets_key = Some(Arc::new(row)),
-            RowChange::Remove(RowKey::SecretsKey) => self.secrets_key = None,
-            RowChange::Put(Row::NodeKeys { node, ids }) => {
-                drop(Arc::make_mut(&mut self.node_keys).insert(node, ids))
-            }
-            RowChange::Remove(RowKey::NodeKeys(node)) => {
-                drop(Arc::make_mut(&mut self.node_keys).remove(&node))
-            }
-            RowChange::Put(Row::Association(row)) => self.put_association(row),
-            RowChange::Put(Row::User(row)) => self.with(row.association, |tenant| {
+            Row::SecretsKey(row) => self.secrets_key = Some(Arc::new(row)),
+            Row::NodeKeys { node, ids } => drop(Arc::make_mut(&mut self.node_keys).insert(node, ids)),
+            Row::Association(row) => self.put_association(row),
+            Row::User(row) => self.with(row.association, |tenant| {
                 tenant.users.insert(row.access_key.clone(), Arc::new(row));
             }),
-            RowChange::Put(Row::Account(row)) => self.with(row.association, |tenant| {
+            Row::Account(row) => self.with(row.association, |tenant| {
                 tenant.put_account(row);
             }),
-            RowChange::Put(Row::Webhook(row)) => self.with(row.association, |tenant| {
+            Row::Webhook(row) => self.with(row.association, |tenant| {
                 tenant.webhooks.insert(row.id, Arc::from(row));
             }),
-            RowChange::Put(Row::Resource(row)) => {
+            Row::Resource(row) => {
                 let (association, id, kind) = (row.association, row.id, row.kind);
                 if let Some(resources) = self.resources_mut(association) {
                     resources.insert(id, Arc::from(row));
@@ -428,57 +422,71 @@ impl Registry {
                     }
                 }
             }
-            RowChange::Put(Row::Key(row)) => {
+            Row::Key(row) => {
                 self.keys.retain(|key| key.kid != row.kid);
                 self.keys.push(Arc::new(row));
                 self.keys
                     .sort_by(|a, b| (a.signs_from, &a.kid).cmp(&(b.signs_from, &b.kid)));
             }
-            RowChange::Put(Row::Operator(sha256)) => self.operator = Some(sha256),
-            RowChange::Put(Row::NamedOperator(row)) => {
+            Row::Operator(sha256) => self.operator = Some(sha256),
+            Row::NamedOperator(row) => {
                 Arc::make_mut(&mut self.named_operators).insert(row.name.clone(), row);
             }
-            RowChange::Put(Row::BareName { name, association }) => {
+            Row::BareName { name, association } => {
                 self.old_bare_names.insert(name, association);
             }
-            RowChange::Put(Row::Handle { handle, association }) => {
+            Row::Handle { handle, association } => {
                 self.handles.insert(handle, association);
             }
-            RowChange::Remove(RowKey::Operator) => self.operator = None,
-            RowChange::Remove(RowKey::NamedOperator(name)) => {
+        }
+    }
+
+    fn remove_row(&mut self, key: RowKey) {
+        match key {
+            RowKey::ClusterVersion => self.cluster_version = None,
+            RowKey::Audit(association, revision) => {
+                Arc::make_mut(&mut self.audit).remove(&(association, revision));
+            }
+            RowKey::Configuration(association, name) => {
+                Arc::make_mut(&mut self.configurations).remove(&(association, name));
+            }
+            RowKey::SecretsKey => self.secrets_key = None,
+            RowKey::NodeKeys(node) => drop(Arc::make_mut(&mut self.node_keys).remove(&node)),
+            RowKey::Operator => self.operator = None,
+            RowKey::NamedOperator(name) => {
                 Arc::make_mut(&mut self.named_operators).remove(&name);
             }
-            RowChange::Remove(RowKey::Revision) => self.position.revision = 0,
-            RowChange::Remove(RowKey::Chain) => self.position.chain = 0,
-            RowChange::Remove(RowKey::TakenOver(node)) => drop(self.taken_over.remove(&node)),
-            RowChange::Remove(RowKey::Node(node)) => drop(self.nodes.remove(&node)),
-            RowChange::Remove(RowKey::Compare(node)) => drop(self.compares.remove(&node)),
-            RowChange::Remove(RowKey::Replication) => self.replication = None,
-            RowChange::Remove(RowKey::Group(id)) => drop(Arc::make_mut(&mut self.groups).remove(&id)),
-            RowChange::Remove(RowKey::Association(key)) => {
+            RowKey::Revision => self.position.revision = 0,
+            RowKey::Chain => self.position.chain = 0,
+            RowKey::TakenOver(node) => drop(self.taken_over.remove(&node)),
+            RowKey::Node(node) => drop(self.nodes.remove(&node)),
+            RowKey::Compare(node) => drop(self.compares.remove(&node)),
+            RowKey::Replication => self.replication = None,
+            RowKey::Group(id) => drop(Arc::make_mut(&mut self.groups).remove(&id)),
+            RowKey::Association(key) => {
                 self.count_origins(key, &[]);
                 self.tenants.remove(&key);
                 self.undecided.remove(&key);
                 self.bare_names_of = self.bare_names_of.filter(|other| *other != key);
             }
-            RowChange::Remove(RowKey::User(association, access_key)) => self.with(association, |tenant| {
+            RowKey::User(association, access_key) => self.with(association, |tenant| {
                 tenant.users.remove(&access_key);
             }),
-            RowChange::Remove(RowKey::Account(association, id)) => self.with(association, |tenant| {
+            RowKey::Account(association, id) => self.with(association, |tenant| {
                 tenant.remove_account(id);
             }),
-            RowChange::Remove(RowKey::Webhook(association, id)) => self.with(association, |tenant| {
+            RowKey::Webhook(association, id) => self.with(association, |tenant| {
                 tenant.webhooks.remove(&id);
             }),
-            RowChange::Remove(RowKey::Resource(association, id)) => {
+            RowKey::Resource(association, id) => {
                 let removed = self.resources_mut(association).and_then(|all| all.remove(&id));
                 if removed.is_some_and(|removed| is_public(removed.kind)) {
                     Arc::make_mut(&mut self.public_ids).remove(&(id, association));
                 }
             }
-            RowChange::Remove(RowKey::Key(kid)) => self.keys.retain(|key| key.kid != kid),
-            RowChange::Remove(RowKey::BareName(name)) => drop(self.old_bare_names.remove(&name)),
-            RowChange::Remove(RowKey::Handle(handle)) => drop(self.handles.remove(&handle)),
+            RowKey::Key(kid) => self.keys.retain(|key| key.kid != kid),
+            RowKey::BareName(name) => drop(self.old_bare_names.remove(&name)),
+            RowKey::Handle(handle) => drop(self.handles.remove(&handle)),
         }
     }
 
