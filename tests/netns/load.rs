@@ -41,6 +41,9 @@ fn ask(door: &NodeEndpoint, method: &str, target: &str, kind: &str, body: &[u8])
         .find_map(|line| line.strip_prefix("content-length: "))?;
     let body = bytes[end + 4..].to_vec();
     (body.len() == length.parse::<usize>().unwrap()).then_some(())?;
+    // This response says as little about the outcome as a closed connection.
+    let is_cut_off = serde_json::from_slice::<Value>(&body).is_ok_and(|problem| problem["code"] == "cut-off");
+    (!is_cut_off).then_some(())?;
     let status = head.split(' ').nth(1)?.parse().unwrap();
     Some(Answer { status, head, body })
 }

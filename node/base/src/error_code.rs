@@ -90,6 +90,7 @@ error_codes! {
     Internal "internal" 500 "The server has failed. Its log has the cause.",
     BadGateway "bad-gateway" 502 "Another node did not respond.",
     Unavailable "unavailable" 503 "The node cannot serve the request at the moment.",
+    CutOff "cut-off" 503 "The node has stopped, and has executed the request completely or not at all.",
     Restoring "restoring" 503 "The archived file is returning from a cold storage class.",
     StorageFull "storage-full" 507 "The disk is full.",
     QuotaExceeded "quota-exceeded" 507 "A quota is full. `field` is `maxBytes` or `maxFiles`, and `limit` its value.",

@@ -140,7 +140,9 @@ fn a_request_is_answered_while_one_front_replaces_another() {
         admin
             .drain(&format!("{:016x}", cluster.ids[1]), is_drained)
             .unwrap();
-        waiting.reply("POST").is_problem(503);
+        let reply = waiting.reply("POST");
+        reply.is_problem(503);
+        assert_eq!(reply.json()["code"], "cut-off");
     }
     assert_files(node, &[1]);
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
+use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
@@ -287,30 +288,35 @@ async fn answer<S: Service>(service: &S, exchange: &mut Exchange, is_draining: b
         encode,
     }));
     let origin = exchange.origin.as_ref();
-    let detail = if is_draining {
-        "the node is stopping"
+    let error = if is_draining {
+        refusal("the node is stopping")
     } else if origin.is_some_and(|origin| origin.permit.is_none()) {
-        "too many connections"
+        refusal("too many connections")
     } else {
         // On the heap, so that a connection that waits for a request takes little memory.
         let result = Box::pin(service.call(exchange)).await;
         if exchange.connection.watch.has_sent_last_reply() {
-            exchange.status = problem::status(&refusal(CUT_OFF));
+            exchange.status = problem::status(&cut_off());
             return result;
         }
         if !matches!(result, Err(Error::Fenced)) || !exchange.withdraw_response() {
             return result;
         }
         exchange.close_after();
-        CUT_OFF
+        cut_off()
     };
-    Box::pin(service.refuse(exchange, refusal(detail))).await
+    Box::pin(service.refuse(exchange, error)).await
+}
+
+/// Returns the error for a request with an unknown outcome. Its code tells it from a refusal, which changes nothing.
+fn cut_off() -> Error {
+    refusal(CUT_OFF).with(ErrorCode::CutOff)
 }
 
 /// Encodes the response to a request that the deadline of a shutdown cuts off.
 fn encode_cut_off(request_id: RequestId, has_body: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    if let Some(reply) = problem::error_response(&refusal(CUT_OFF), request_id) {
+    if let Some(reply) = problem::error_response(&cut_off(), request_id) {
         let length = BodyLength::Exact(reply.body.len() as u64);
         reply.head.write(&mut out, length, false, true, request_id);
         if has_body {
