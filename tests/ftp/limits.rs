@@ -115,7 +115,7 @@ fn downloads_by_different_protocols_share_the_rate_of_the_association() {
             http.write_all(&download).unwrap();
             receive(http, by_http, is_over);
         });
-        let _end = SetOnDrop(&is_over);
+        let _end = SetOnDrop(is_over);
         assert_fair(&received, 4_000_000);
     });
     let all = received.iter().map(|count| count.load(Ordering::Relaxed));

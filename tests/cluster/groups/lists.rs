@@ -143,6 +143,10 @@ fn each_node_lists_everything_once_while_one_serves_both_groups() {
 
 #[test]
 #[ignore = "needs node, chromium-headless-shell, npm:playwright-core, npm:axe-core"]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the certificate expires by the real clock"
+)]
 fn the_console_shows_both_nodes_and_the_loss_of_one() {
     let (directory, key) = (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
     let mut parameters = CertificateParams::new(["localhost".to_owned()]).unwrap();

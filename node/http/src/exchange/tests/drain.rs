@@ -105,7 +105,12 @@ impl Server {
     /// Begins the drain, and returns when it has closed the idle connections.
     async fn stop(&self, deadline: Duration) {
         let shard = Rc::clone(&self.shard);
-        let drained = async move { shard.drain.drain(&[shard.sweeper.clone()], deadline).await };
+        let drained = async move {
+            shard
+                .drain
+                .drain(std::slice::from_ref(&shard.sweeper), deadline)
+                .await
+        };
         uring::spawn(drained.map(drop));
         for _ in 0..10 {
             uring::sleep(Duration::from_millis(1)).await;
