@@ -244,6 +244,12 @@ fn play(seed: u64) {
 }
 
 #[test]
+fn the_first_seeds_continue_their_uploads() {
+    play_all(0..4, play);
+}
+
+#[test]
+#[ignore = "slow"]
 fn uploads_continue_after_power_cuts_and_publish_with_one_event() {
     play_all(seeds(60), play);
 }

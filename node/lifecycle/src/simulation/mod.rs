@@ -1,6 +1,6 @@
 //! Simulation of a node with storage targets that fail as real ones do. A seed decides the whole run.
 //!
-//! `SEED=n cargo test --workspace --lib simulation::targets` replays one seed, with the log of the node in its trace.
+//! `SEED=n tests/run simulation::targets` replays one seed, with the log of the node in its trace.
 //! `FILEGRID_SEEDS=n` runs that many, from `FILEGRID_FIRST_SEED` on.
 //!
 //! | module | contents |
@@ -54,11 +54,18 @@ fn play(seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn targets_never_cost_a_byte() {
-    play_all(seeds(40), |seed| drop(play(seed)));
+fn the_first_seeds_cost_no_byte() {
+    play_all(0..4, |seed| drop(play(seed)));
 }
 
 #[test]
+#[ignore = "slow"]
+fn targets_never_cost_a_byte() {
+    play_all(seeds(440), |seed| drop(play(seed)));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_run() {
     play_all(0..6, |seed| {
         let (first, second) = (play(seed), play(seed));

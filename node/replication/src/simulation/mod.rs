@@ -3,7 +3,7 @@
 //! Replicas, committers, log shipping and the members' state machine are the real code. Disks, network and clocks are
 //! simulated, and the members agree without Raft, which has a simulation of its own.
 //!
-//! `SEED=n cargo test --workspace --lib simulation::groups` replays one seed, and prints its trace if it fails.
+//! `SEED=n tests/run simulation::groups` replays one seed, and prints its trace if it fails.
 //! `FILEGRID_SEEDS=n` runs that many, from `FILEGRID_FIRST_SEED` on.
 //!
 //! | module | contents |
@@ -76,11 +76,18 @@ fn assert_met(seeds: Range<u64>, fault: Fault, text: &str) {
 }
 
 #[test]
+fn the_first_seeds_lose_nothing() {
+    play_all(0..2, |seed| drop(assert_survives(seed, &Fault::ALL)));
+}
+
+#[test]
+#[ignore = "slow"]
 fn groups_lose_nothing_and_answer_in_time() {
     play_all(seeds(20), |seed| drop(assert_survives(seed, &Fault::ALL)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
     play_all(seeds(6), |seed| {
         for damage in [Damage::ChangedBit, Damage::BadBlock] {
@@ -90,6 +97,7 @@ fn a_catch_up_keeps_the_bytes_that_the_primary_has_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_cannot_serve_removes_no_backup() {
     // In the last seed the dying disk stores a probe after it has failed one.
     play_all(seeds(4).chain([49]), |seed| {
@@ -98,16 +106,19 @@ fn a_primary_that_cannot_serve_removes_no_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_successor_whose_probe_fails_starts_again() {
     assert_met(seeds(2), Fault::FailedProbe, "cannot serve a group");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_successor_with_a_truncated_segment_removes_no_intact_one() {
     assert_met(seeds(2), Fault::Truncation, "is missing or truncated");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_run() {
     play_all(0..2, |seed| {
         let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));
@@ -129,6 +140,7 @@ fn assert_noticed(mistake: Mistake, faults: &[Fault], complaint: &str) {
 const NOT_LINEARIZABLE: &str = "is not linearizable";
 
 #[test]
+#[ignore = "slow"]
 fn notices_commands_for_an_old_version() {
     assert_noticed(
         Mistake::IgnoreVersions,
@@ -138,21 +150,25 @@ fn notices_commands_for_an_old_version() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_an_empty_disk_that_counts_for_the_lost_one() {
     assert_noticed(Mistake::KeepReplicaId, &[Fault::LostDisk], NOT_LINEARIZABLE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_learner_that_becomes_primary() {
     assert_noticed(Mistake::Break(Rule::OnlyInSyncLeads), &[Fault::Storm], "");
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_primary_that_serves_with_an_older_disk() {
     assert_noticed(Mistake::IgnoreLoss, &[Fault::OlderDisk], NOT_LINEARIZABLE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_primary_that_serves_while_others_count_as_in_sync() {
     assert_noticed(
         Mistake::OpenAtOnce,
@@ -162,6 +178,7 @@ fn notices_a_primary_that_serves_while_others_count_as_in_sync() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_primary_that_does_not_wait_for_a_removal() {
     assert_noticed(
         Mistake::Break(Rule::WaitForRemoval),
@@ -171,6 +188,7 @@ fn notices_a_primary_that_does_not_wait_for_a_removal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_forgotten_promotion() {
     assert_noticed(
         Mistake::Break(Rule::WaitForPromoted),
@@ -180,16 +198,19 @@ fn notices_a_forgotten_promotion() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_reads_that_trust_a_clock() {
     assert_noticed(Mistake::TrustLease, &[Fault::Pause], NOT_LINEARIZABLE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_promotion_without_a_catch_up() {
     assert_noticed(Mistake::Break(Rule::CatchUpFirst), &[Fault::Kill], "");
 }
 
 #[test]
+#[ignore = "slow"]
 fn notices_a_backup_that_does_not_sync() {
     assert_noticed(Mistake::SkipSyncs, &[Fault::Blackout], "");
 }

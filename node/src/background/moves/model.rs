@@ -210,32 +210,40 @@ impl World {
     }
 }
 
-#[test]
-fn one_node_has_all_changes_after_any_faults_and_a_restore_of_the_cluster() {
-    play_all(seeds(500), |seed| {
-        let (mut world, mut backup) = (World::new(seed), None);
-        for turn in 0..100 {
-            let node = 1 + world.random.below(NODES as u64);
-            let has_arrived = world
-                .log(node)
-                .residence
-                .is_some_and(|residence| residence.state == Arrived);
-            match world.random.below(10) {
-                0 => drop(world.apply(MoveCommand::Begin {
-                    to: node,
-                    interrupts: false,
-                })),
-                1 if has_arrived => *world.log(node) = Log::default(),
-                _ => drop(world.step(node)),
-            }
-            backup = backup.or_else(|| (turn == seed % 100).then(|| world.registry.clone()));
+fn move_with_faults(seed: u64) {
+    let (mut world, mut backup) = (World::new(seed), None);
+    for turn in 0..100 {
+        let node = 1 + world.random.below(NODES as u64);
+        let has_arrived = world
+            .log(node)
+            .residence
+            .is_some_and(|residence| residence.state == Arrived);
+        match world.random.below(10) {
+            0 => drop(world.apply(MoveCommand::Begin {
+                to: node,
+                interrupts: false,
+            })),
+            1 if has_arrived => *world.log(node) = Log::default(),
+            _ => drop(world.step(node)),
         }
-        world.settle();
-        let home = world.row().home.unwrap().node;
-        (world.registry, world.delayed) = (backup.unwrap(), Vec::new());
-        world.step(home);
-        world.settle();
-    });
+        backup = backup.or_else(|| (turn == seed % 100).then(|| world.registry.clone()));
+    }
+    world.settle();
+    let home = world.row().home.unwrap().node;
+    (world.registry, world.delayed) = (backup.unwrap(), Vec::new());
+    world.step(home);
+    world.settle();
+}
+
+#[test]
+fn the_first_seeds_leave_one_node_with_all_changes() {
+    play_all(0..20, move_with_faults);
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_node_has_all_changes_after_any_faults_and_a_restore_of_the_cluster() {
+    play_all(seeds(500), move_with_faults);
 }
 
 #[test]

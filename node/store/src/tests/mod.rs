@@ -1,6 +1,6 @@
 //! Simulation of the store on a disk that loses power: thousands of seeds, each with a few lives.
 //!
-//! `SEED=n cargo test -p filegrid-store tests::` replays one seed; `FILEGRID_SEEDS=n` runs that many.
+//! `SEED=n tests/run NAME` replays one seed; `FILEGRID_SEEDS=n` runs that many.
 //!
 //! To prove that the tests can fail, mechanisms were removed from the store one at a time. The second column is
 //! the first seed that failed then, or the module whose cases failed, where seeds rarely do.
@@ -72,6 +72,12 @@ fn comparable_rows(rows: &MemoryStore) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
+fn the_first_seeds_survive_power_cuts() {
+    play_all(0..6, |seed| Run::new(seed).play());
+}
+
+#[test]
+#[ignore = "slow"]
 fn acknowledged_changes_survive_power_cuts() {
     play_all(seeds(200), |seed| Run::new(seed).play());
 }

@@ -281,6 +281,12 @@ fn play(seed: u64) {
 }
 
 #[test]
+fn the_first_seeds_move_an_association_whole() {
+    play_all(0..2, play);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_moved_association_is_whole_and_leaves_nothing_behind() {
     play_all(seeds(20), play);
 }

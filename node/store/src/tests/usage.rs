@@ -329,52 +329,60 @@ fn random_command(random: &mut Random, life: &Life) -> Command {
     }
 }
 
-#[test]
-fn the_usage_is_exact_after_any_change() {
-    play_all(seeds(40), |seed| {
-        let (disk, rows, mut life) = start();
-        let mut random = Random::new(seed);
-        let store = life.stores[usize::from(LOG)].clone();
-        let committer = Rc::clone(&life.committers[usize::from(LOG)]);
-        commit(&mut life, &Protocol::Api.into(), Command::StoreEvents).unwrap();
-        for _ in 0..60 {
-            let source = ChangeSource {
-                bin: BinPolicy {
-                    keeps_deleted: random.one_in(2),
-                    keeps_replaced: random.one_in(2),
-                },
-                ..Protocol::Api.into()
-            };
-            if random.one_in(2) {
-                let depth = usize::try_from(1 + random.below(3)).unwrap();
-                let names: Vec<_> = (0..depth).map(|_| random.below(3).to_string()).collect();
-                let (name, length) = (format!("/{}", names.join("/")), random.below(500));
-                let file = [(name.as_str(), body(usize::try_from(length).unwrap()))];
-                let published = publish_as(&store, association(LOG), source, &file);
-                let _ = life.pool.run_until(published);
-            } else {
-                let command = random_command(&mut random, &life);
-                match commit(&mut life, &source, command) {
-                    Ok(()) | Err(StoreError::Tree(_)) => {}
-                    Err(error) => panic!("{error}"),
-                }
+fn change_and_count(seed: u64) {
+    let (disk, rows, mut life) = start();
+    let mut random = Random::new(seed);
+    let store = life.stores[usize::from(LOG)].clone();
+    let committer = Rc::clone(&life.committers[usize::from(LOG)]);
+    commit(&mut life, &Protocol::Api.into(), Command::StoreEvents).unwrap();
+    for _ in 0..60 {
+        let source = ChangeSource {
+            bin: BinPolicy {
+                keeps_deleted: random.one_in(2),
+                keeps_replaced: random.one_in(2),
+            },
+            ..Protocol::Api.into()
+        };
+        if random.one_in(2) {
+            let depth = usize::try_from(1 + random.below(3)).unwrap();
+            let names: Vec<_> = (0..depth).map(|_| random.below(3).to_string()).collect();
+            let (name, length) = (format!("/{}", names.join("/")), random.below(500));
+            let file = [(name.as_str(), body(usize::try_from(length).unwrap()))];
+            let published = publish_as(&store, association(LOG), source, &file);
+            let _ = life.pool.run_until(published);
+        } else {
+            let command = random_command(&mut random, &life);
+            match commit(&mut life, &source, command) {
+                Ok(()) | Err(StoreError::Tree(_)) => {}
+                Err(error) => panic!("{error}"),
             }
-            if random.one_in(5) {
-                life.pool.run_until(committer.purge()).unwrap();
-            }
-            audit(&rows);
         }
-        drop((life, store, committer));
-        // The tree has lost some or all batches, which the log has.
-        let kept = if random.one_in(2) { 0 } else { random.next_u64() };
-        let older = rows.power_cut(|batches| usize::try_from(kept % (batches as u64 + 1)).unwrap());
-        drop(Life::open(&disk.power_cycle(Faults::default()), &older).unwrap());
-        audit(&older);
-        assert!(
-            without_position(&older) == without_position(&rows),
-            "the replay gives other rows"
-        );
-    });
+        if random.one_in(5) {
+            life.pool.run_until(committer.purge()).unwrap();
+        }
+        audit(&rows);
+    }
+    drop((life, store, committer));
+    // The tree has lost some or all batches, which the log has.
+    let kept = if random.one_in(2) { 0 } else { random.next_u64() };
+    let older = rows.power_cut(|batches| usize::try_from(kept % (batches as u64 + 1)).unwrap());
+    drop(Life::open(&disk.power_cycle(Faults::default()), &older).unwrap());
+    audit(&older);
+    assert!(
+        without_position(&older) == without_position(&rows),
+        "the replay gives other rows"
+    );
+}
+
+#[test]
+fn the_first_seeds_count_the_usage_exactly() {
+    play_all(0..2, change_and_count);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_usage_is_exact_after_any_change() {
+    play_all(seeds(40), change_and_count);
 }
 
 /// Returns all rows but the applied positions, and the path bounds, which a recount may lower.

@@ -150,6 +150,12 @@ fn simulate(seed: u64) -> usize {
 }
 
 #[test]
+fn the_first_seeds_lose_no_command() {
+    play_all(0..2, |seed| assert!(simulate(seed) > 0));
+}
+
+#[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost() {
     let seeds = seeds(96);
     let count = (seeds.end - seeds.start).div_ceil(4);
