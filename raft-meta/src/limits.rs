@@ -59,7 +59,9 @@ pub(crate) const LEVEL_REPORT_VALID: Duration = Duration::from_secs(3);
 pub(crate) const LEVEL_REPORT_KEPT: Duration = Duration::from_millis(2 * NODE_DOWN_AFTER_MS);
 /// Time for a member to show its protocol level while a client waits for a change.
 pub(crate) const LEVEL_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for all nodes to report before the cluster version is raised. Earlier signs of life have expired by then.
+/// Time for all nodes to report before the cluster version is raised.
+///
+/// Earlier signs of life have expired by then.
 pub(crate) const RAISE_WAIT: Duration = Duration::from_secs(4);
 /// Interval at which the reports are read during that time.
 pub(crate) const RAISE_POLL: Duration = Duration::from_millis(250);

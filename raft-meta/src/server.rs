@@ -182,7 +182,7 @@ impl<S: Service> MemberServer<S> {
     }
 }
 
-/// Keeps earlier releases out of the cluster and out of the data directory, once the cluster version is raised.
+/// Keeps earlier releases out of the cluster and the data directory, once the version is raised.
 async fn follow_cluster_version(nodes: NodeService, data: PathBuf) {
     let (mut changes, mut known) = (nodes.store().registry_position(), Level::BASE);
     loop {

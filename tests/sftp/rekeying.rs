@@ -44,7 +44,9 @@ fn an_upload_survives_rekeying_by_the_node() {
     assert!(server.get("/f").body == bytes);
 }
 
-/// Uploads by SFTP and SCP at once, then downloads, then does all four. Each step repeats until the keys have changed.
+/// Uploads by SFTP and SCP at once, then downloads, then does all four.
+///
+/// Each step repeats until the keys have changed.
 fn transfer_across_rekeying(server: &Server, limits: Limits) {
     let line = line_to(server);
     let bytes = random_bytes(6 * MIB, 1);
@@ -113,7 +115,9 @@ fn channels_survive_rekeying_by_the_client_after_time() {
     );
 }
 
-/// The keys change after the ten first windows of 32 MiB, when whole wide windows would exceed the limit of russh.
+/// The keys change after the ten first windows of 32 MiB.
+///
+/// Whole wide windows would then exceed the limit of russh.
 #[test]
 #[ignore = "slow"]
 fn ten_uploads_share_the_bytes_in_flight() {
@@ -195,7 +199,9 @@ fn openssh_survives_its_own_rekeying() {
     copy_across_rekeying(&server(), "RekeyLimit=6M");
 }
 
-/// Creates a sparse file of 4 GiB and 1 MiB, and returns its random bytes from 1 MiB before that boundary.
+/// Creates a sparse file of 4 GiB and 1 MiB.
+///
+/// Returns its random bytes from 1 MiB before that boundary.
 fn create_huge_file(path: &Path) -> Vec<u8> {
     let (file, end) = (File::create(path).unwrap(), random_bytes(2 * MIB, 2));
     file.write_all_at(&random_bytes(2 * MIB, 1), 0).unwrap();
@@ -203,7 +209,7 @@ fn create_huge_file(path: &Path) -> Vec<u8> {
     end
 }
 
-/// Crosses the real threshold of rekeying, and the range of 32 bits in offsets, sizes and the sums of windows.
+/// Crosses the real threshold of rekeying, and the range of 32 bits in offsets, sizes and windows.
 #[test]
 #[ignore = "takes minutes; needs scp"]
 fn files_beyond_4_gib_pass_in_both_directions() {

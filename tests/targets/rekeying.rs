@@ -1,4 +1,4 @@
-//! Tests of our SFTP client over a long line during which SSH renews its keys, and with a file beyond 4 GiB.
+//! Tests of our SFTP client with rekeying over a long line, and with a file beyond 4 GiB.
 
 use std::time::Duration;
 

@@ -37,7 +37,9 @@ const KEY_SECRET: &str = "000000000000000000000000000000000000000000000000000000
 const OBJECTS: &str = "FILEGRID_TEST_OBJECTS";
 const OBJECTS_PORT: &str = "FILEGRID_TEST_OBJECTS_PORT";
 
-/// Running server with an empty bucket. Unless the test kills it, it runs until the test's nodes have ended.
+/// Running server with an empty bucket.
+///
+/// Unless the test kills it, it runs until the test's nodes have ended.
 pub(crate) struct TargetServer {
     process: Option<ServerProcess>,
     pub(crate) port: u16,

@@ -22,7 +22,9 @@ fn use_release(command: &mut Command) {
     *command = release;
 }
 
-/// Removes the path bounds from the tree of a stopped server. With `is_noted`, the next start computes them again.
+/// Removes the path bounds from the tree of a stopped server.
+///
+/// With `is_noted`, the next start computes them again.
 fn remove_path_bounds(data: &Path, is_noted: bool) {
     let (rows, mut batch) = (FjallStore::open(&data.join("tree")).unwrap(), KvBatch::default());
     let scanned = rows.snapshot().scan(&[], &[0xff], &mut |key, value| {
@@ -40,7 +42,9 @@ fn remove_path_bounds(data: &Path, is_noted: bool) {
     futures::executor::block_on(rows.persist()).unwrap();
 }
 
-/// Stops a server, and starts the last release on its data. After a restart, the server is this version.
+/// Stops a server, and starts the last release on its data.
+///
+/// After a restart, the server is this version.
 fn restart_without_bounds(mut server: Server) -> Server {
     server.stop_in_order();
     remove_path_bounds(server.data(), false);

@@ -310,7 +310,9 @@ enum Cluster {
     Certificate(Certificate),
     /// Show the leader, the state of each member, and the positions of the nodes' logs.
     Status,
-    /// Show the cluster version, and the protocol level of each member and node. Also works on a single server.
+    /// Show the cluster version, and the protocol level of each member and node.
+    ///
+    /// Also works on a single server.
     Version,
     /// Complete an upgrade: allow all features of this release, and end the possibility to roll back.
     RaiseVersion,

@@ -34,7 +34,9 @@ impl OperatorClient {
         self.show_version().await
     }
 
-    /// Checks that each process understands a command. An older member would not refuse a field that it lacks.
+    /// Checks that each process understands a command.
+    ///
+    /// An older member would not refuse a field that it lacks.
     pub(crate) async fn check_level(&self, command: &RegistryCommand) -> Result<(), String> {
         match command.min_level() {
             needed if needed <= Level::BASE => Ok(()),

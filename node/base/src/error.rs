@@ -153,7 +153,9 @@ pub enum Error {
     /// The node has a bug (500). The text is logged and hidden from clients.
     #[error("internal: {0}")]
     Internal(String),
-    /// The log is fenced. The outcome is unknown: HTTP replies with `cut-off`, and other protocols disconnect.
+    /// The log is fenced.
+    ///
+    /// The outcome is unknown: HTTP replies with `cut-off`, and other protocols disconnect.
     #[error("the log is fenced")]
     Fenced,
     /// The client has disconnected and gets no reply.

@@ -410,6 +410,8 @@ impl Handler for Connection {
         Ok(())
     }
 
+    /// Returns the size of the next window.
+    ///
     /// russh calls this after it has extended a window, and uses the result for the next one, of any channel.
     fn adjust_window(&mut self, channel: ChannelId, current: u32) -> u32 {
         let is_uploading = |serving: &&Serving| serving.received >= SFTP_UPLOADING_MIN_BYTES;

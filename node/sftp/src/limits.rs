@@ -42,7 +42,9 @@ pub(crate) const SFTP_WINDOW_BYTES: u32 = 2 << 20;
 pub(crate) const SFTP_WIDE_WINDOW_BYTES: u32 = 16 << 20;
 /// Sum of the wide windows of a connection. The rest of the bytes in flight is for other channels.
 pub(crate) const SFTP_WIDE_WINDOWS_MAX_BYTES: u32 = SSH_REKEY_IN_FLIGHT_MAX_BYTES - SFTP_WIDE_WINDOW_BYTES;
-/// Received bytes from which a channel shares the wide windows, so that one which only lists files slows no upload.
+/// Received bytes from which a channel shares the wide windows.
+///
+/// A channel that only lists files must slow no upload.
 pub(crate) const SFTP_UPLOADING_MIN_BYTES: u64 = 1 << 20;
 /// Window of a channel whose client does not read its replies: nearly none, as SSH cannot grant 0.
 pub(crate) const SFTP_TIGHT_WINDOW_BYTES: u32 = 16;
@@ -67,20 +69,24 @@ pub(crate) const SFTP_REQUESTS_FREE_BYTES: usize =
 /// russh renews the first window once, when half of it is used, before the node can choose another size.
 pub(crate) const SFTP_REQUESTS_CUT_OFF_BYTES: usize =
     SFTP_REQUESTS_MAX_BYTES + SFTP_FIRST_WINDOW_BYTES as usize * 3 / 2 + SFTP_PACKET_MAX_BYTES;
-/// Requests behind unread replies that the node reads from a plain stream, which has no window to close.
+/// Requests behind unread replies that the node reads from a plain stream without a window.
 ///
 /// Stopping at once would end long downloads: a relay link closes if it is not read for 25 seconds.
 pub(crate) const SFTP_STREAM_STALLED_MAX_BYTES: usize = 32 << 20;
 /// Room that the budget must have for a wide window: the queued requests that this window can add.
 pub(crate) const SFTP_WIDE_WINDOW_ROOM_BYTES: usize =
     2 * (SFTP_WIDE_WINDOW_BYTES - SFTP_WINDOW_BYTES) as usize;
-/// Longest request that is queued without an allocation of its own, whose overhead no budget would count.
+/// Longest request that is queued without an allocation of its own.
+///
+/// No budget would count the overhead of many small allocations.
 pub(crate) const SFTP_REQUEST_PACKED_MAX_BYTES: u16 = 1 << 10;
 /// Unsent replies of a session: enough to keep the client busy.
 pub(crate) const SFTP_REPLIES_MAX_BYTES: usize = 1 << 20;
 /// Size up to which small replies are sent together.
 pub(crate) const SFTP_REPLIES_JOINED_BYTES: usize = 16 << 10;
-/// Replies for a closed channel at which its session stops: more than the acknowledgements of queued writes.
+/// Replies for a closed channel at which its session stops.
+///
+/// That is more than the acknowledgements of queued writes.
 pub(crate) const SFTP_REPLIES_DISCARDED_MAX_BYTES: usize = 64 << 10;
 /// SSH connections before login: each may cost a key exchange.
 pub(crate) const SFTP_STARTS_MAX_COUNT: usize = 256;

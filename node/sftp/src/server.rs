@@ -417,7 +417,9 @@ fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Conf
     }
 }
 
-/// Returns the thresholds for renewing the keys. Tests lower them by two variables, which are no settings.
+/// Returns the thresholds for renewing the keys.
+///
+/// Tests lower them by two variables, which are no settings.
 fn rekey_limits() -> Limits {
     let lowered = |name: &str| std::env::var(name).ok()?.parse::<u32>().ok();
     let bytes = lowered("FILEGRID_TEST_SSH_REKEY_BYTES").map_or(usize::MAX, |bytes| bytes as usize);

@@ -31,7 +31,9 @@ impl Level {
     /// Version of a cluster whose registry stores none.
     pub const BASE: Self = Self::V0_3;
 
-    /// Decodes a level that the cluster requires. A process below it must not continue, so that is an error.
+    /// Decodes a level that the cluster requires.
+    ///
+    /// A process below it must not continue, so that is an error.
     pub(crate) fn deserialize_required<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let level = Self::deserialize(from)?;
         if level > Self::OWN {
@@ -90,7 +92,7 @@ mod tests {
         }
     }
 
-    /// A data directory is marked with the release of the cluster version, and this program must still open it.
+    /// This program must open a data directory that is marked with the release of its level.
     #[test]
     fn the_own_level_is_not_above_this_release() {
         let release = concat!(

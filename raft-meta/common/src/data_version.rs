@@ -31,7 +31,9 @@ pub fn check_version(data: &Path) -> Result<(), String> {
     check(data, VERSION, READABLE_SINCE)
 }
 
-/// Marks a data directory whose registry has a cluster version, so that earlier releases refuse it at their start.
+/// Marks a data directory whose registry has a cluster version.
+///
+/// Earlier releases then refuse the directory at their start.
 ///
 /// # Errors
 ///

@@ -57,5 +57,7 @@ pub const REGISTRY: Method = Method(Method::APPLICATION.0 + 1);
 pub const LOGIN_REPORTS: Method = Method(Method::APPLICATION.0 + 32);
 /// Returns the [`Overview`] of the groups as JSON, for an empty request. Only the leader replies.
 pub const GROUPS: Method = Method(Method::APPLICATION.0 + 49);
-/// Returns the protocol levels that a member knows, as JSON. A node that sends its own level reports it instead.
+/// Returns the protocol levels that a member knows, as JSON.
+///
+/// A node that sends its own level reports it instead.
 pub const LEVELS: Method = Method(Method::APPLICATION.0 + 50);

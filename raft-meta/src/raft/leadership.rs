@@ -8,7 +8,7 @@ use openraft::ServerState;
 use super::type_config::Raft;
 use crate::limits::LEADER_TIMEOUT_S;
 
-/// Checks that this member leads and that a majority has replied to it, as far as Raft's last report shows.
+/// Checks that this member leads and that a majority has replied to it, by Raft's last report.
 ///
 /// A leader that restarts continues in its term, even if it was replaced meanwhile. The commands that it accepted
 /// until it learns that would have an unknown outcome.
@@ -30,7 +30,9 @@ pub(super) fn check(raft: &Raft) -> Result<(), Option<Destination>> {
     }))
 }
 
-/// Waits for the reply to a write. Returns `None` if it is still missing some seconds after the leadership ended.
+/// Waits for the reply to a write.
+///
+/// Returns `None` if it is still missing some seconds after the leadership ended.
 ///
 /// The next leader usually commits or truncates the entry in that time. But if a snapshot replaces the entry,
 /// openraft never replies.

@@ -117,7 +117,7 @@ impl MemberClient {
         read(answer).ok_or_else(undecodable)
     }
 
-    /// Sends the entries up to `last`, or waits for an earlier call that sends entries from the same position.
+    /// Sends the entries up to `last`, or waits for an earlier call that sends from the same position.
     ///
     /// The call has no timeout of its own: its connection ends if the member acknowledges no data.
     async fn send_entries(

@@ -18,7 +18,9 @@ impl Member {
         *self.inner.required_level.lock() = level;
     }
 
-    /// Checks the level of a new member. A learner may be added before it runs, but only a running one gets a vote.
+    /// Checks the level of a new member.
+    ///
+    /// A learner may be added before it runs, but only a running one gets a vote.
     pub(super) async fn check_level(&self, id: u64, address: Option<&str>) -> Result<(), MembersError> {
         let required = *self.inner.required_level.lock();
         let to = address.map(|address| Destination {

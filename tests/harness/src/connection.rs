@@ -182,7 +182,9 @@ pub fn is_at_end(reader: &mut impl Read) -> bool {
     }
 }
 
-/// Returns all bytes until the peer closes or resets the connection. Panics if it stays open and silent.
+/// Returns all bytes until the peer closes or resets the connection.
+///
+/// Panics if it stays open and silent.
 #[track_caller]
 pub fn read_until_closed(reader: &mut impl Read) -> Vec<u8> {
     let mut bytes = Vec::new();

@@ -19,10 +19,12 @@ use crate::{Patience, teardown};
 pub const RANGE_COUNT: u16 = 40;
 /// First ports of the ranges. Services tend to use lower ports.
 const FIRST_PORTS: RangeInclusive<u16> = 12_000..=65_000;
-/// Directory of the lock files. It ignores `TMPDIR`, which may differ between users who share the ports.
+/// Directory of the lock files.
+///
+/// It ignores `TMPDIR`, which may differ between users who share the ports.
 const LOCKS: &str = "/tmp/filegrid-test-ports";
 
-/// Reserves [`RANGE_COUNT`] free ports of 127.0.0.1 until the current thread ends, and returns the first.
+/// Reserves [`RANGE_COUNT`] free ports of 127.0.0.1 until this thread ends, and returns the first.
 #[track_caller]
 pub fn reserve() -> u16 {
     static CALLS: AtomicUsize = AtomicUsize::new(0);
@@ -46,7 +48,9 @@ pub fn reserve_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, reserve()).into()
 }
 
-/// Returns the first ports of the ranges without ephemeral ports; of all ranges if the kernel leaves none.
+/// Returns the first ports of the ranges without ephemeral ports.
+///
+/// If the kernel leaves no such range, returns those of all ranges.
 fn first_ports() -> Vec<u16> {
     let text = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let mut bounds = text.split_whitespace().map_while(|port| port.parse::<u16>().ok());

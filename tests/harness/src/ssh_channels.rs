@@ -63,7 +63,9 @@ impl SshChannels {
         Self { handle, exchanges }
     }
 
-    /// Connects like a client that reads no replies: each channel has a window of one byte, which never grows.
+    /// Connects like a client that reads no replies.
+    ///
+    /// Each channel has a window of one byte, which never grows.
     pub async fn connect_without_window(port: u16) -> Self {
         let config = client::Config {
             window_size: 1,

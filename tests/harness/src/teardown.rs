@@ -1,4 +1,4 @@
-//! End of a test: values that must outlive its nodes, such as storage targets, and threads that must stop.
+//! End of a test: values that must outlive its nodes, and threads that must stop.
 //!
 //! A node that outlives its target logs an error, which fails the test. So the test's thread owns such values, and
 //! drops them after all local variables, in whatever order the test has declared those.
@@ -13,7 +13,9 @@ thread_local! {
     static KEPT: RefCell<VecDeque<Box<dyn Any>>> = RefCell::default();
 }
 
-/// Keeps a value until the current thread ends. Later values are dropped first, so a server ends before its directory.
+/// Keeps a value until the current thread ends.
+///
+/// Later values are dropped first, so a server ends before its directory.
 ///
 /// The value's `drop` must neither panic nor keep further values.
 pub fn keep(value: impl Any) {
@@ -28,7 +30,9 @@ pub fn target_directory() -> PathBuf {
     path
 }
 
-/// Sets a flag when it is dropped, also by a panic. A scope would otherwise wait for threads that wait for the flag.
+/// Sets a flag when it is dropped, also by a panic.
+///
+/// A scope would otherwise wait for threads that wait for the flag.
 pub struct SetOnDrop<'f>(pub &'f AtomicBool);
 
 impl Drop for SetOnDrop<'_> {

@@ -49,7 +49,9 @@ impl Patience {
     }
 }
 
-/// Polls until a condition is true. [`poll_for`] and [`poll_eq!`](crate::poll_eq) explain a failure better.
+/// Polls until a condition is true.
+///
+/// [`poll_for`] and [`poll_eq!`](crate::poll_eq) explain a failure better.
 #[track_caller]
 pub fn poll(mut is_so: impl FnMut() -> bool) {
     Patience::USUAL.poll(|| is_so().then_some(()).ok_or("the condition is false"));

@@ -6,7 +6,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::{TestCluster, refusal};
 
-/// Relays connections to a member, and closes each one instead of passing on a reply once `is_cut` is true.
+/// Relays connections to a member.
+///
+/// Closes each connection instead of passing on a reply once `is_cut` is true.
 async fn relay(listener: TcpListener, member: String, mut is_cut: impl FnMut() -> bool) {
     loop {
         let (mut client, _) = listener.accept().await.unwrap();

@@ -54,7 +54,9 @@ impl Admin {
         format!("{:016x}", self.registrar.registry().host())
     }
 
-    /// Returns the processes of all other nodes. Sessions and failures belong to a process, whichever groups it serves.
+    /// Returns the processes of all other nodes.
+    ///
+    /// Sessions and failures belong to a process, whichever groups it serves.
     pub(super) fn other_processes(&self) -> Vec<Peer> {
         let (registry, own) = (self.registrar.current(), self.registrar.registry().host());
         let others = registry.nodes().filter(|node| node.id != own);

@@ -65,7 +65,9 @@ impl Json {
         Some(self.fields_mut().remove(index).1)
     }
 
-    /// Applies a merge patch (RFC 7396): objects are merged, null removes a field, and other values replace it.
+    /// Applies a merge patch (RFC 7396).
+    ///
+    /// Objects are merged, null removes a field, and other values replace it.
     pub(super) fn merge(&mut self, patch: Self) {
         match patch {
             Self::Object(fields) => {

@@ -189,7 +189,9 @@ fn decode_target(header: &[u8]) -> Result<Resource, Error> {
     target.ok_or_else(|| Error::BadRequest(format!("{CHANGED_TARGET}: expected a target")))
 }
 
-/// Returns the error for invalid settings. If it names a credential that the target lacks, that one is missing.
+/// Returns the error for invalid settings.
+///
+/// If it names a credential that the target lacks, that one is missing.
 fn refusal(text: String, credentials: &TargetCredentials) -> Error {
     let path = FieldFault::parse(&text).path;
     let present = write_fields(credentials).unwrap_or_default();

@@ -214,7 +214,9 @@ pub struct Counters {
     pub via: [ViaCounters; 7],
     /// Number of file bytes that were copied on their way to the disk.
     pub payload_copied: Counter,
-    /// Bytes of the buffers of transfers. A buffer is subtracted by a wrapping addition, perhaps on another thread.
+    /// Bytes of the buffers of transfers.
+    ///
+    /// A buffer is subtracted by a wrapping addition, perhaps on another thread.
     pub buffer_bytes: Counter,
     /// Number of bytes that the scrub has read.
     pub scrubbed: Counter,

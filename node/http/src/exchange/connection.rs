@@ -308,7 +308,9 @@ async fn answer<S: Service>(service: &S, exchange: &mut Exchange, is_draining: b
     Box::pin(service.refuse(exchange, error)).await
 }
 
-/// Returns the error for a request with an unknown outcome. Its code tells it from a refusal, which changes nothing.
+/// Returns the error for a request with an unknown outcome.
+///
+/// Its code tells it from a refusal, which changes nothing.
 fn cut_off() -> Error {
     refusal(CUT_OFF).with(ErrorCode::CutOff)
 }

@@ -82,7 +82,7 @@ impl RegistryCommand {
         }
     }
 
-    /// Returns true if the cluster version may rise for this command: a user or an operator has asked for it.
+    /// Returns true if the cluster version may rise for this command: a client has asked for it.
     ///
     /// What the server does by itself must not end the possibility to roll back.
     #[must_use]

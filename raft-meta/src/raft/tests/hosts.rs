@@ -70,7 +70,9 @@ impl<M: SimMachine> SimCluster<M> {
         Self::with_members(seed, MEMBERS, machine)
     }
 
-    /// Creates a cluster of another size. Random faults, restores and `settle` cover only [`MEMBERS`] of them.
+    /// Creates a cluster of another size.
+    ///
+    /// Random faults, restores and `settle` cover only [`MEMBERS`] of them.
     pub(super) fn with_members(seed: u64, count: u64, machine: impl Fn() -> M) -> Rc<Self> {
         let host = |id| Host {
             disk: SimDisk::new(seed * 10 + id, Faults::default()),

@@ -14,7 +14,9 @@ use crate::raft::{JointVoters, Member, MembersChange, ProposalResult, ProposeErr
 /// Longer than the time in which a member that has heard from a leader grants no vote.
 const LEASE: Duration = Duration::from_millis(1500);
 
-/// Runs the removal of a voter up to the joint configuration. It gets no further, since nobody polls it.
+/// Runs the removal of a voter up to the joint configuration.
+///
+/// It gets no further, since nobody polls it.
 async fn begin_removal(leader: &Member, id: u64) -> Pin<Box<impl Future>> {
     let entries = leader.status().entries;
     let mut removal = Box::pin(leader.change(MembersChange::Remove(id)));
@@ -87,7 +89,9 @@ async fn elect(member: &Member) {
     elected.await.unwrap();
 }
 
-/// The case of figure 8 in the Raft paper: an entry that one leader has replaced is committed by the next one.
+/// The case of figure 8 in the Raft paper.
+///
+/// An entry that one leader has replaced is committed by the next one.
 #[test]
 fn a_command_whose_entry_was_truncated_is_not_applied_twice() {
     play(0, async {

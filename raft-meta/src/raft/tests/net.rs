@@ -157,7 +157,9 @@ impl Transport for SimTransport {
     }
 }
 
-/// One connection of a member to each other one. A message waits until the earlier ones have been transmitted.
+/// One connection of a member to each other one.
+///
+/// A message waits until the earlier ones have been transmitted.
 pub(crate) struct SimConnections {
     transport: SimTransport,
     /// Time at which each connection has transmitted all its messages.

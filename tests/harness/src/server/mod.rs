@@ -269,7 +269,9 @@ impl Server {
         }
     }
 
-    /// Waits for the required messages, which may follow their cause. In a failed test, shows why the node has ended.
+    /// Waits for the required messages, which may follow their cause.
+    ///
+    /// In a failed test, shows why the node has ended.
     fn prepare_end(&mut self) {
         let Ok(status) = self.child.try_wait() else { return };
         match (status, std::thread::panicking()) {

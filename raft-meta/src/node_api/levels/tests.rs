@@ -1,4 +1,6 @@
-//! Tests of the probes, with the replies of earlier releases. `tests/upgrade/cluster.rs` runs the last one itself.
+//! Tests of the probes, with the replies of earlier releases.
+//!
+//! `tests/upgrade/cluster.rs` runs the last one itself.
 
 use std::collections::BTreeSet;
 

@@ -92,7 +92,9 @@ pub async fn report_level(client: &Client) {
     }
 }
 
-/// Requests the report of a member, or makes one for a release that has none. `None` if it does not reply.
+/// Requests the report of a member, or makes one for a release that has none.
+///
+/// `None` if it does not reply.
 async fn probe(carrier: &dyn Transport, member: &Destination, patience: Duration) -> Option<MemberReport> {
     let report = async {
         match carrier.call(member, LEVELS, Bytes::new()).await {
@@ -263,7 +265,9 @@ fn has_waited_for_nodes(since: Instant) -> bool {
     since.elapsed() >= RAISE_WAIT
 }
 
-/// Identifies a node that does not report its level. Only those of 0.3 request overviews, if they have a relay.
+/// Identifies a node that does not report its level.
+///
+/// Only those of 0.3 request overviews, if they have a relay.
 fn infer_level(status: &NodeStatus, overview: Option<&Overview>, has_ever_reported: bool) -> Option<Level> {
     let overview = overview?;
     if overview.running.contains(&status.node.id) {
@@ -274,7 +278,9 @@ fn infer_level(status: &NodeStatus, overview: Option<&Overview>, has_ever_report
     (is_running && overview.replication.is_none() && !has_ever_reported).then_some(Level::V0_2)
 }
 
-/// Returns the members as the best-informed one knows them. A configuration may lack some, or have removed ones.
+/// Returns the members as the best-informed one knows them.
+///
+/// A configuration may lack some, or have removed ones.
 async fn current_members<C: Transport>(
     client: &Client<C>,
     patience: Duration,
@@ -360,5 +366,4 @@ pub async fn check_raise<C: Transport>(client: &Client<C>, level: Level) -> Resu
 }
 
 #[cfg(test)]
-#[path = "levels_tests.rs"]
 mod tests;
