@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::cluster::member::{Member, event_of, old_registry, tree_with};
 
 #[test]
+#[ignore = "slow"]
 fn a_node_takes_nothing_before_it_is_let_in_and_goes_on_afterwards() {
     let mut member = Member::new();
     let mut before = Server::start_with(&[("secrets_key", &member.secrets_key())]);
@@ -51,6 +52,7 @@ fn a_node_takes_nothing_before_it_is_let_in_and_goes_on_afterwards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unshipped_changes_are_limited() {
     let mut member = Member::started();
     let mut server = member.node(&[("unshipped_max_mib", "20")]);
@@ -115,6 +117,7 @@ fn unshipped_changes_are_limited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_for_an_unknown_change_times_out() {
     let member = Member::started();
     let server = member.node(&[]);

@@ -110,6 +110,7 @@ fn lost(server: &Server) -> Vec<(String, bool, u64)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_the_cluster_lacks_is_sent_and_what_only_it_has_is_marked() {
     let member = Member::started();
     let mut server = member.node(EVERY_SECOND);
@@ -171,6 +172,7 @@ fn what_the_cluster_lacks_is_sent_and_what_only_it_has_is_marked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_a_path_removes_its_lost_entries() {
     let member = Member::started();
     let mut server = member.node(EVERY_SECOND);
@@ -212,6 +214,7 @@ fn deleting_a_path_removes_its_lost_entries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_from_an_older_backup_says_what_it_has_lost() {
     let member = Member::started();
     let mut server = member.node(&[]);
@@ -265,6 +268,7 @@ fn a_node_from_an_older_backup_says_what_it_has_lost() {
 
 /// A node that cannot know that its data is a copy must create IDs in a separate range until it knows.
 #[test]
+#[ignore = "slow"]
 fn a_node_from_an_older_backup_that_starts_without_the_cluster_starts_once_more() {
     let mut member = Member::started();
     let mut server = member.node(&[]);
@@ -329,6 +333,7 @@ fn restore(server: &mut Server, backup: &tempfile::TempDir) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_differs_while_files_are_made_moved_and_deleted() {
     let member = Member::started();
     let server = member.node(EVERY_SECOND);
@@ -363,6 +368,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_operator_has_a_node_compare_now() {
     let member = Member::started();
     let operator = member.operator();

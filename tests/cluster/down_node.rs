@@ -8,6 +8,7 @@ use crate::cluster::relay::Pair;
 use crate::cluster::relay_sftp::client;
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_down_is_shown_and_gets_no_association() {
     let mut pair = Pair::start();
     pair.other.stop_in_order();

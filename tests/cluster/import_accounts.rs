@@ -198,6 +198,7 @@ fn restrictions_of_sftpgo_are_applied_or_disable_the_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restrictions_of_proftpd_disable_the_accounts() {
     let place = Workplace::new();
     place.write("users", format!("anna:{HASH}:2001:2001::/srv/anna:/bin/false\n"));

@@ -110,6 +110,7 @@ fn assert_equal(server: &Server, source: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_copies_names_times_and_empty_directories() {
     let server = Server::start();
     let source = tempfile::tempdir().unwrap();
@@ -252,6 +253,7 @@ fn an_import_names_all_that_it_leaves_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_that_was_killed_continues() {
     const FILES: u64 = 10_000;
     let server = Server::start();

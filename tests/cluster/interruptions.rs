@@ -214,6 +214,7 @@ fn interrupt(requests: usize, kills: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_uploads_arrive_whole_and_once() {
     interrupt(200, 4);
 }

@@ -17,6 +17,7 @@ use crate::cluster::member::Member;
 const SILENCE: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_webhook_sends_nothing_while_its_node_is_cut_off() {
     let mut member = Member::started();

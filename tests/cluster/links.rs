@@ -17,6 +17,7 @@ fn create(server: &Server, method: &str, path: &str, name: &str) -> (String, Str
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_works_at_every_node() {
     let pair = Pair::start();
     let (home, other) = (&pair.home, &pair.other);

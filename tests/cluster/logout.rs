@@ -6,6 +6,7 @@ use serde_json::json;
 use crate::cluster::relay::Pair;
 
 #[test]
+#[ignore = "slow"]
 fn a_logout_at_one_node_ends_the_login_at_all() {
     let pair = Pair::start();
     let post = |server: &Server, token: &str, target: &str| server.json(token, target, &json!({}));

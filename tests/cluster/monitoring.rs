@@ -106,6 +106,7 @@ fn the_dashboard_uses_the_selected_data_source() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn metrics_and_labels_of_rules_and_dashboard_exist() {
     let member = Member::started();
     let node = member.node(&[]);

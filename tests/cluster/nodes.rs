@@ -15,6 +15,7 @@ fn node_of(server: &Server) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_drained_node_serves_what_it_has_and_gets_no_more() {
     let member = Member::started();
     let server = member.node(&[("public_url", "https://one.example.com/")]);

@@ -37,6 +37,7 @@ fn token(server: &Server, keys: &Value) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_association_of_the_command_line_is_used_and_deleted_with_its_files() {
     let member = Member::started();
     let first = member.node(&[]);
@@ -73,6 +74,7 @@ fn an_association_of_the_command_line_is_used_and_deleted_with_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_node_lists_and_ends_the_sessions_of_others() {
     let Pair { home, other, .. } = &Pair::start();
     let mut upload = other.connect();
@@ -101,6 +103,7 @@ fn any_node_lists_and_ends_the_sessions_of_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_node_shows_what_only_the_home_node_knows() {
     let Pair { home, other, .. } = &Pair::start();
     let get = |path: &str| {

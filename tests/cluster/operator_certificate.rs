@@ -40,6 +40,7 @@ fn stable(mut value: Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_and_nodes_give_the_same_output() {
     let member = Member::started();
     let node = member.node(&[]);

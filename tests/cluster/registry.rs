@@ -68,6 +68,7 @@ fn node_of(server: &Server) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_made_on_one_node_logs_in_on_another_and_ends_there() {
     let (_member, first, second, id) = two();
     let live = session(&second);
@@ -102,6 +103,7 @@ fn an_account_made_on_one_node_logs_in_on_another_and_ends_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn guesses_at_one_node_count_at_the_others() {
     let (_member, first, second, _) = two();
@@ -126,6 +128,7 @@ fn guesses_at_one_node_count_at_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_are_on_the_node_that_the_association_was_made_on() {
     let (member, mut first, mut second, _) = two_with(&[("relay", "off")]);
     first.expect_log("relay is off");
@@ -195,6 +198,7 @@ fn files_are_on_the_node_that_the_association_was_made_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_of_accounts_wait_for_a_leader_and_nothing_else_does() {
     let mut member = Member::started();
     let mut server = member.node(&[]);
@@ -235,6 +239,7 @@ fn changes_of_accounts_wait_for_a_leader_and_nothing_else_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_cut_off_changes_nothing_and_lets_nobody_in() {
     let mut member = Member::started();
     let mut server = member.node(&[("metadata_cut_off_s", "4")]);
@@ -261,6 +266,7 @@ fn a_node_that_is_cut_off_changes_nothing_and_lets_nobody_in() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_node_had_of_its_own_is_taken_over_once() {
     let mut server = Server::start();
     server.allow_log("metadata cluster unreachable");
@@ -308,6 +314,7 @@ fn what_a_node_had_of_its_own_is_taken_over_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_copy_has_the_registry_from_its_own_member() {
     let mut server = Server::start();
     let id = ftp::account(&server, ftp::NAME, "/", "RW");

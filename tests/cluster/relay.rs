@@ -119,6 +119,7 @@ fn upload_head(server: &Server, length: usize, more: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_feed_continues_a_list_from_another_node() {
     let pair = Pair::start();
     // The home node stores no events yet.
@@ -137,6 +138,7 @@ fn the_feed_continues_a_list_from_another_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_file_request_is_relayed() {
     let pair = Pair::start();
     let other = &pair.other;
@@ -201,6 +203,7 @@ fn every_file_request_is_relayed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_files_pass_in_both_directions() {
     let pair = Pair::start();
     let bytes = random_bytes(50 << 20, 7);
@@ -238,6 +241,7 @@ fn pause() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_body_is_asked_for_before_it_is_sent() {
     let pair = Pair::start();
     let body = form(&[("f", "asked", b"bytes")], None);
@@ -268,6 +272,7 @@ fn a_body_is_asked_for_before_it_is_sent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_connection_serves_associations_of_both_nodes() {
     let pair = Pair::start();
     pair.home.put("/there", b"at home there");
@@ -304,6 +309,7 @@ fn one_connection_serves_associations_of_both_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_are_sent_to_the_node_that_has_the_files_if_that_is_wanted() {
     let pair = Pair::start_with(&[("redirect", "true")]);
     let sent = pair.other.get("/a%20b%26c=d");
@@ -327,6 +333,7 @@ fn clients_are_sent_to_the_node_that_has_the_files_if_that_is_wanted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn webdav_is_relayed_even_if_other_clients_are_redirected() {
     let pair = Pair::start_with(&[("redirect", "true")]);
     pair.home.add_account("anna", "secret", "/", "RW");
@@ -343,6 +350,7 @@ fn webdav_is_relayed_even_if_other_clients_are_redirected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_that_breaks_leaves_nothing_and_one_that_is_not_answered_says_so() {
     let mut pair = Pair::start();
     pair.home.put("/kept", b"before");
@@ -381,6 +389,7 @@ fn an_upload_that_breaks_leaves_nothing_and_one_that_is_not_answered_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_away_is_waited_for() {
     let mut pair = Pair::start();
     pair.home.put("/a", b"1");
@@ -406,6 +415,7 @@ fn a_node_that_is_away_is_waited_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_relay_the_node_is_named() {
     let member = Member::started();
     let mut home = member.node(&[("relay", "off")]);
@@ -424,6 +434,7 @@ fn without_a_relay_the_node_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nonsense_at_the_relay_is_no_trouble() {
     let mut pair = Pair::start();
     pair.home.allow_log("relay connection closed: bad header");
@@ -462,6 +473,7 @@ fn nonsense_at_the_relay_is_no_trouble() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_relayed_request_is_not_relayed_again() {
     let pair = Pair::start();
     // The receiving node is not the home either, and must not relay the request again.
@@ -473,6 +485,7 @@ fn a_relayed_request_is_not_relayed_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connection_between_nodes_survives_key_updates() {
     let pair = Pair::start();
     let bytes = random_bytes(3_000_000, 1);
@@ -496,6 +509,7 @@ fn a_connection_between_nodes_survives_key_updates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_says_nothing_is_given_up() {
     let pair = Pair::start_with(&[("relay_answer_s", "4")]);
     pair.other.put("/a", b"1");

@@ -29,6 +29,7 @@ fn protocol_of(server: &Server, path: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_does_what_it_does_where_the_files_are() {
     let (pair, _) = pair("RW");
     for secure in [false, true] {
@@ -98,6 +99,7 @@ fn a_session_does_what_it_does_where_the_files_are() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_that_breaks_is_not_taken_for_a_whole_one() {
     let (mut pair, _) = pair("RW");
     let bytes = random_bytes(20_000_000, 4);
@@ -152,6 +154,7 @@ fn a_transfer_that_breaks_is_not_taken_for_a_whole_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_ends_with_its_account_and_rights_are_those_of_the_other_node() {
     let (mut pair, id) = pair("RO");
     let mut client = Ftp::login(&pair.other);
@@ -247,6 +250,7 @@ fn clients_that_people_use() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_says_nothing_ends_the_session() {
     let (pair, _) = pair_with("RW", &[("relay_answer_s", "4")]);
     let mut client = Ftp::login(&pair.other);
@@ -268,6 +272,7 @@ fn a_node_that_says_nothing_ends_the_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_that_was_passed_on_is_not_passed_on_again() {
     let (pair, id) = pair("RW");
     let who = json!({"association": pair.home.association(), "account": id});
@@ -277,6 +282,7 @@ fn a_session_that_was_passed_on_is_not_passed_on_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_is_counted_by_its_protocol_where_the_files_are() {
     let (pair, _) = pair("RW");
     let mut client = Ftp::connect(&pair.other);

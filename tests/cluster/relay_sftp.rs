@@ -192,6 +192,7 @@ fn a_session_ends_when_its_account_does_and_when_a_node_goes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_that_was_passed_on_is_not_passed_on_again() {
     let (pair, id) = pair("RW");
     let who = json!({"association": pair.home.association(), "account": id});

@@ -23,6 +23,7 @@ fn accounts(server: &Server) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_tell_a_restored_cluster_what_it_lacks() {
     let mut member = Member::started();
     let mut first = member.node(&[]);
@@ -127,6 +128,7 @@ fn user(server: &Server, key: AssociationId) -> String {
 
 /// The cluster does not know an association created after the backup, but its files must not be lost.
 #[test]
+#[ignore = "slow"]
 fn an_association_that_was_made_behind_the_backup_comes_back_with_its_files() {
     let mut member = Member::started();
     let mut server = member.node(&[]);

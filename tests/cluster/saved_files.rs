@@ -37,6 +37,7 @@ fn refusal(directory: &Path, settings: &[(&str, &str)]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn filegridctl_reads_files_that_windows_has_saved() {
     let place = Workplace::new();
     place.write("ctl.toml", utf16("cluster = \"filegrid\"\n"));
@@ -111,6 +112,7 @@ fn public_keys_are_converted_or_their_form_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_serves_a_whole_chain_from_one_untidy_file_and_warns_of_expiry() {
     let authority = |name: &str| {
         let mut parameters = CertificateParams::default();

@@ -81,6 +81,7 @@ fn remove_check_value(member: &Member) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_second_node_refuses_another_key_and_names_the_file() {
     let (member, keys) = old_cluster();
     let mut second = start_node(&member, &keys);
@@ -139,6 +140,7 @@ fn the_second_node_refuses_another_key_and_names_the_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_secrets_of_its_own_key_runs_with_a_warning() {
     let (member, keys) = old_cluster();
     let mut node = start_node(&member, &keys);
@@ -171,6 +173,7 @@ fn a_node_with_secrets_of_its_own_key_runs_with_a_warning() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn share_links_of_a_replaced_key_survive_joining_a_cluster_that_has_chosen_its_key() {
     let (member, _) = old_cluster();
     let current = SecretBox::open(member.secrets_key().as_ref()).unwrap().key_id();

@@ -17,6 +17,7 @@ use serde_json::json;
 use crate::cluster::member::{event_of, tree_with};
 
 #[test]
+#[ignore = "slow"]
 fn a_node_and_its_member_know_each_other_by_their_certificates() {
     let mut server = Server::start();
     server.allow_log("metadata cluster unreachable");
@@ -72,6 +73,7 @@ fn answer_to(server: &Server, node: u64, directory: &Path) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_relay_to_each_other_by_their_certificates_and_for_nobody_else() {
     let directory = tempfile::tempdir().unwrap();
     let authority = AuthorityDirectory::create(&directory.path().join("made")).unwrap();

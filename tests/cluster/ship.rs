@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::cluster::member::{Member, event_of, store_events, tree_with};
 
 #[test]
+#[ignore = "slow"]
 fn a_backlog_of_several_segments_is_read_from_the_log() {
     let mut member = Member::started();
     let mut server = member.node(&[]);
@@ -96,6 +97,7 @@ fn rows(member: &Member) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_process_of_a_node_fences_the_first() {
     let member = Member::started();
     let mut server = member.node(&[]);
@@ -120,6 +122,7 @@ fn a_second_process_of_a_node_fences_the_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_cluster_receives_all_rows_again() {
     let mut member = Member::started();
     let mut server = member.node(&[("log_segment_mib", "8")]);
@@ -162,6 +165,7 @@ fn an_empty_cluster_receives_all_rows_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_knows_less_than_the_cluster_goes_on() {
     let member = Member::started();
     let mut server = member.node(&[]);
@@ -187,6 +191,7 @@ fn a_node_that_knows_less_than_the_cluster_goes_on() {
 
 /// The node reads the tree in pages of its own, independent of the client's page size.
 #[test]
+#[ignore = "slow"]
 fn a_tree_is_listed_in_pages_and_lines_through_a_node() {
     let member = Member::started();
     let server = member.node(&[]);

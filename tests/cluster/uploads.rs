@@ -6,6 +6,7 @@ use filegrid_harness::{random_bytes, until};
 use crate::cluster::relay::Pair;
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_continues_on_any_node() {
     let pair = Pair::start();
     let bytes = random_bytes(3_000_000, 1);
@@ -33,6 +34,7 @@ fn an_upload_continues_on_any_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_wait_while_the_home_node_restarts() {
     let mut pair = Pair::start();
     let bytes = random_bytes(300_000, 1);

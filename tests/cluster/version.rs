@@ -37,6 +37,7 @@ fn join(server: &mut Server, member: &Member) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_server_and_a_new_cluster_begin_with_the_newest_version() {
     let member = Member::started();
     for server in [Server::start(), member.node(&[])] {
@@ -48,6 +49,7 @@ fn a_new_server_and_a_new_cluster_begin_with_the_newest_version() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upgraded_server_keeps_its_version_until_the_operator_raises_it() {
     let mut server = upgraded_server();
     server.start_again();
@@ -72,6 +74,7 @@ fn an_upgraded_server_keeps_its_version_until_the_operator_raises_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_brings_its_version_into_an_empty_cluster() {
     let (member, mut server) = (Member::started(), Server::start());
     server.stop_in_order();

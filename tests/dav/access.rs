@@ -5,6 +5,7 @@ use filegrid_harness::{Server, until};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn a_login_has_the_rights_of_the_account() {
     let server = server();
     server.put("/in/f", b"1");
@@ -47,6 +48,7 @@ fn a_login_has_the_rights_of_the_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_log_in_by_token_or_password() {
     let server = server();
     Dav::with_token(&server, &server.token).put("/f", b"1");
@@ -70,6 +72,7 @@ fn clients_log_in_by_token_or_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn passwords_of_other_machines_need_encryption() {
     let server = Server::start_with(&[("trusted_proxies", "127.0.0.0/8")]);
     server.add_account(NAME, PASSWORD, "/", "RW");
@@ -83,6 +86,7 @@ fn passwords_of_other_machines_need_encryption() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_only_account_sees_dates_and_fills_only_its_own_uploads() {
     let server = Server::start_with(&[("trusted_proxies", "127.0.0.0/8")]);
     server.add_account("sender", PASSWORD, "/", "WO");

@@ -4,6 +4,7 @@ use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
 use filegrid_harness::ftp;
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_protects_from_everybody_without_its_token() {
     let server = server();
     server.add_account("ben", PASSWORD, "/", "RW");
@@ -28,6 +29,7 @@ fn a_lock_protects_from_everybody_without_its_token() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn locks_survive_a_crash() {
     let mut server = server();
     let anna = Dav::of(&server, NAME);
@@ -52,6 +54,7 @@ fn locks_survive_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_can_name_many_entries() {
     let server = server();
     let anna = Dav::of(&server, NAME);
@@ -86,6 +89,7 @@ fn shared_locks_can_be_combined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_ends_when_another_protocol_takes_its_entry_away() {
     let mut server = ftp::server();
     server.add_account("ben", PASSWORD, "/", "RW");

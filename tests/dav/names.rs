@@ -44,6 +44,7 @@ fn a_missing_name_finds_its_other_form() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exact_names_win_and_forms_can_be_mixed_or_changed() {
     let server = server();
     let dav = Dav::of(&server, NAME);

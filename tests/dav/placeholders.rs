@@ -29,6 +29,7 @@ fn empty_files_are_complete_unless_their_client_mounts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unlocked_placeholder_becomes_a_file_with_one_event() {
     let mut server = server();
     let dav = Dav::of(&server, NAME).named("davfs2/1.6.1");

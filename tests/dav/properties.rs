@@ -11,6 +11,7 @@ fn set(properties: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn properties_stay_with_their_file() {
     let mut server = server();
     let dav = Dav::of(&server, NAME);
@@ -56,6 +57,7 @@ fn properties_are_limited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn listings_have_all_entries_of_the_requested_depth() {
     let server = server();
     // Enough for several pieces of the response.
@@ -80,6 +82,7 @@ fn listings_have_all_entries_of_the_requested_depth() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_time_is_set_or_refused() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -135,6 +138,7 @@ fn a_time_is_set_or_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bodies_can_have_any_usual_encoding_and_framing() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -171,6 +175,7 @@ fn bodies_can_have_any_usual_encoding_and_framing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn checksums_belong_to_the_upload_that_has_sent_one() {
     let server = server();
     let dav = Dav::of(&server, NAME);

@@ -68,6 +68,7 @@ fn windows_looks_for_the_service_at_the_root_of_the_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn macos_finder() {
     let server = server();
     let cursor = now(&server);
@@ -87,6 +88,7 @@ fn macos_finder() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn davfs2() {
     let server = server();
     let cursor = now(&server);

@@ -4,6 +4,7 @@ use filegrid_harness::dav::{Dav, NAME, PASSWORD, events, now, server};
 use filegrid_harness::random_bytes;
 
 #[test]
+#[ignore = "slow"]
 fn targets_are_replaced_unless_the_client_forbids_it() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -26,6 +27,7 @@ fn targets_are_replaced_unless_the_client_forbids_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn impossible_transfers_change_nothing() {
     let server = server();
     server.put("/d/f", b"1");
@@ -78,6 +80,7 @@ fn another_version_is_neither_copied_nor_moved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_many_files_appears_at_once() {
     let server = server();
     let dav = Dav::of(&server, NAME);

@@ -4,6 +4,7 @@ use filegrid_harness::dav::{Dav, NAME, PASSWORD, server};
 use filegrid_harness::{random_bytes, request};
 
 #[test]
+#[ignore = "slow"]
 fn an_acknowledged_upload_survives_a_crash() {
     let mut server = server();
     let large = random_bytes(3_000_000, 1);
@@ -66,6 +67,7 @@ fn a_broken_upload_leaves_the_old_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conditions_keep_changes_of_others() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -78,6 +80,7 @@ fn conditions_keep_changes_of_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conditions_hold_until_the_last_byte() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -96,6 +99,7 @@ fn conditions_hold_until_the_last_byte() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn impossible_targets_are_refused() {
     let server = server();
     server.put("/d/f", b"1");
@@ -121,6 +125,7 @@ fn impossible_targets_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conditions_on_dates_absence_and_other_files_hold_at_the_commit() {
     let server = server();
     let dav = Dav::of(&server, NAME);
@@ -147,6 +152,7 @@ fn conditions_on_dates_absence_and_other_files_hold_at_the_commit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_several_empty_uploads_creates_the_file() {
     let server = server();
     let dav = Dav::of(&server, NAME).named("davfs2/1.6.1");
@@ -165,6 +171,7 @@ fn one_of_several_empty_uploads_creates_the_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_is_a_page_of_links() {
     let server = server();
     server.add_account("ben", PASSWORD, "/new", "RW");

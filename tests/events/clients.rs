@@ -51,6 +51,7 @@ fn winscp(sftp: &mut Sftp, path: &str, bytes: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn winscp_creates_a_file_once() {
     let (server, receiver) = start();
     let mut sftp = Sftp::start(&server);

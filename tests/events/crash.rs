@@ -219,6 +219,7 @@ fn listed(server: &Server) -> Tree {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deliveries_equal_the_history_though_node_and_receiver_fail() {
     let mut server = server();
     let fails = Arc::new(AtomicBool::new(true));

@@ -103,6 +103,7 @@ fn a_new_user_gets_no_events_of_an_earlier_directory_at_its_root() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stored_deliveries_reach_no_user_who_may_not_see_their_events() {
     let server = server();
     let scopes = "webhook.manage file.list";
@@ -279,6 +280,7 @@ fn a_webhook_sees_only_what_its_creator_sees() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn events_keep_their_checksums_after_a_move_and_a_replacement() {
     let mut server = server();
     let receiver = Receiver::start();

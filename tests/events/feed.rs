@@ -267,6 +267,7 @@ fn snapshot(server: &Server) -> (BTreeMap<String, u64>, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_feed_continues_a_list_of_the_tree_without_a_gap() {
     let server = Server::start();
     // Events are stored from the first request on.

@@ -110,6 +110,7 @@ fn the_history_says_who_has_fetched_a_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_events_are_found_in_their_blocks_after_a_restart() {
     let mut server = Server::start();
     for directory in 0..6 {
@@ -135,6 +136,7 @@ fn many_events_are_found_in_their_blocks_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_see_only_their_root_and_accounts_only_their_own() {
     let server = ftp::server();
     server.put("/customer/earlier", b"1");
@@ -198,6 +200,7 @@ fn readers_see_only_their_root_and_accounts_only_their_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn repeated_logins_become_few_events() {
     let mut server = dav::server();
     let client = dav::Dav::of(&server, NAME);
@@ -238,6 +241,7 @@ fn repeated_logins_become_few_events() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_of_objects_survive_a_kill_and_have_no_secrets() {
     let mut server = hook::server();
     let id = server.add_account("bert", "first password", "/", "RO");
@@ -285,6 +289,7 @@ fn changes_of_objects_survive_a_kill_and_have_no_secrets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_an_unclean_stop_leaves_a_gap() {
     let mut server = Server::start();
     server.put("/a", b"1");

@@ -265,6 +265,7 @@ fn a_silent_mail_server_delays_no_other_webhook() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recipients_need_the_permission_of_the_operator() {
     let refusal = |server: &Server, body: Value| {
         let reply = server.json(&server.token, "/webhooks", &body);

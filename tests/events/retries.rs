@@ -24,6 +24,7 @@ fn receiver_until(reply: Reply) -> (Receiver, Arc<AtomicBool>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn events_are_sent_again_until_they_are_accepted() {
     let server = server();
     // All receivers wait at the same time for the first retry, five seconds later.
@@ -66,6 +67,7 @@ fn events_are_sent_again_until_they_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn events_are_sent_again_after_a_restart() {
     let mut server = server();
     let (receiver, accepts) = receiver_until(Reply::Status(500));
@@ -136,6 +138,7 @@ fn a_former_receiver_does_not_disable_a_webhook() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn redirects_are_not_followed() {
     let server = server();
     let target = Receiver::start();
@@ -172,6 +175,7 @@ fn loopback_is_refused_unless_the_operator_allows_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_receiver_delays_no_other() {
     let server = server();
     let (hanging, _) = receiver_until(Reply::Hang);

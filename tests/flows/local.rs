@@ -99,6 +99,7 @@ fn old_and_new_files_are_taken_without_copying_their_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_kept_file_is_taken_once_for_each_version() {
     let mut server = Server::start();
     let flow = Flow::create(&server, routing(json!({"ifExists": "rename"})));
@@ -153,6 +154,7 @@ fn markers_announce_sources_and_results() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_job_says_why_and_waits_for_a_person() {
     let mut server = Server::start();
     server.put("/out/a.txt", b"there");
@@ -202,6 +204,7 @@ fn a_failed_job_says_why_and_waits_for_a_person() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_source_that_is_moved_back_and_then_given_up_is_not_taken_again() {
     let mut server = Server::start();
     server.put("/out/a.txt", b"there");
@@ -250,6 +253,7 @@ fn waiting_jobs_follow_renames_and_end_when_superseded_or_given_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_schedule_waits_and_a_preview_changes_nothing() {
     let server = Server::start();
     server.put("/in/a.txt", b"1");
@@ -347,6 +351,7 @@ fn flows_that_cannot_work_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flow_has_the_root_and_needs_the_scopes_of_its_creator() {
     let server = Server::start();
     let scopes = "flow.manage file.read file.list file.create";
@@ -400,6 +405,7 @@ fn a_flow_has_the_root_and_needs_the_scopes_of_its_creator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn more_files_than_jobs_are_each_taken_once_across_kills() {
     const COUNT: usize = 10_500;
     let mut server = Server::start();

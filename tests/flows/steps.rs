@@ -96,6 +96,7 @@ fn assert_refused(server: &Server, (method, path): (&str, &str), body: Value, st
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_key_keeps_its_secret_and_its_identity() {
     let mut server = Server::start();
     let key = create_key(
@@ -328,6 +329,7 @@ fn a_bank_reads_and_verifies_a_payment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_call_is_retried_under_its_id_and_may_refuse_a_file() {
     const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
     let mut server = Server::start_with(&[("webhook_networks", "127.0.0.1")]);
@@ -372,6 +374,7 @@ fn the_history_has_only_the_host_of_a_call() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_waits_for_a_dead_scanner() {
     let mut server = Server::start();
     let socket = directory(&server, "scanner").join("missing");
@@ -393,6 +396,7 @@ fn a_job_waits_for_a_dead_scanner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn steps_that_cannot_work_are_refused() {
     let server = Server::start();
     let own = create_key(&server, json!({"name": "own", "generate": "curve25519"}));

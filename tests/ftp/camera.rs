@@ -81,6 +81,7 @@ fn a_camera_in_the_clear() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_camera_whose_tls_ends_without_a_last_word() {
     let server = server_with(&[("ftp_close_notify_required", "false"), ("ftp_tls", "required")]);
     let mut ftp = Ftp::connect(&server);

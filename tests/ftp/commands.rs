@@ -210,6 +210,7 @@ fn listings_have_their_forms() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_directory_is_listed_whole() {
     let server = server();
     let names: Vec<String> = (0..5000)

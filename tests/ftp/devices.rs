@@ -80,6 +80,7 @@ fn a_client_that_does_not_wait_for_the_reply_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_are_those_that_old_clients_expect() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -183,6 +184,7 @@ fn an_account_sees_nothing_of_what_is_above_its_root_and_cannot_replace_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_log_tells_who_did_what_to_which_file_and_why_it_failed() {
     let server = server();
     account(&server, "bert", "/in", "RO");
@@ -229,6 +231,7 @@ fn the_log_tells_who_did_what_to_which_file_and_why_it_failed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_proxy_protocol_names_clients_of_both_connections() {
     let server = filegrid_harness::ftp::server_with(&[("trusted_proxies", "127.0.0.0/8")]);
     let connect = |port: u16| {

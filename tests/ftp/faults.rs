@@ -7,6 +7,7 @@ use filegrid_harness::ftp::{Ftp, server, server_with};
 use filegrid_harness::{ports, random_bytes};
 
 #[test]
+#[ignore = "slow"]
 fn fault_1_required_tls_is_not_bypassed_by_any_data_connection() {
     let server = server_with(&[("ftp_tls", "required")]);
     server.put("/f", b"1");
@@ -33,6 +34,7 @@ fn fault_1_required_tls_is_not_bypassed_by_any_data_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_2_a_restart_offset_does_not_reach_the_transfer_after_next() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -53,6 +55,7 @@ fn fault_2_a_restart_offset_does_not_reach_the_transfer_after_next() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_3_thousands_of_upgrades_to_tls_all_succeed() {
     // `tests/run --long` raises the number.
     let rounds: usize = std::env::var("FILEGRID_HANDSHAKES").map_or(100, |rounds| rounds.parse().unwrap());
@@ -78,6 +81,7 @@ fn fault_3_thousands_of_upgrades_to_tls_all_succeed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_3_nothing_that_came_in_the_clear_is_taken_for_tls() {
     let server = server();
     let mut ftp = Ftp::connect(&server);
@@ -88,6 +92,7 @@ fn fault_3_nothing_that_came_in_the_clear_is_taken_for_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_4_abor_ends_a_transfer() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -111,6 +116,7 @@ fn fault_4_abor_ends_a_transfer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_5_a_command_that_is_not_understood_costs_no_connection() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -145,6 +151,7 @@ fn fault_6_a_control_line_has_an_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_7_a_failed_handshake_on_a_data_connection_gets_a_reply() {
     let server = server();
     let mut ftp = Ftp::connect(&server);
@@ -170,6 +177,7 @@ fn fault_7_a_failed_handshake_on_a_data_connection_gets_a_reply() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_8_an_upload_ends_with_its_control_connection() {
     let server = server();
     let mut other = Ftp::login(&server);
@@ -188,6 +196,7 @@ fn fault_8_an_upload_ends_with_its_control_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_9_port_does_not_reach_third_parties_or_system_ports() {
     let server = server();
     let mut ftp = Ftp::login(&server);

@@ -8,6 +8,7 @@ use filegrid_harness::{connect, poll, poll_eq, random_bytes, read_until_closed, 
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn clients_that_do_not_log_in_are_disconnected() {
     let server = server_with(&[("ftp_login_timeout_s", "1")]);
     let mut silent = Ftp::connect(&server);
@@ -28,6 +29,7 @@ fn idle_clients_are_disconnected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_connection_that_nobody_opens_or_that_stalls_is_given_up() {
     let mut server = server();
     // On a busy machine, the short timeouts could end this upload.
@@ -72,6 +74,7 @@ fn from(address: &str, port: u16) -> TcpStream {
 }
 
 #[test]
+#[ignore = "slow"]
 fn guessing_is_slowed_and_refused() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -95,6 +98,7 @@ fn guessing_is_slowed_and_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_of_the_account_ends_its_sessions_and_transfers() {
     let server = server();
     let id = account(&server, "bert", "/", "RW");

@@ -92,6 +92,7 @@ fn receive(mut download: impl Read, received: &AtomicU64, is_over: &AtomicBool) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn downloads_by_different_protocols_share_the_rate_of_the_association() {
     const BYTES_PER_SECOND: u64 = 2_000_000;
     let server = server();

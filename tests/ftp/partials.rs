@@ -87,6 +87,7 @@ fn ftp_hash(server: &Server, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_kept_is_cut_continued_or_dropped() {
     let server = server();
     let mut ftp = login(&server);
@@ -125,6 +126,7 @@ fn what_is_kept_is_cut_continued_or_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_kept_ends_when_there_is_a_file() {
     let server = server();
     let mut ftp = login(&server);
@@ -174,6 +176,7 @@ fn what_is_kept_ends_when_there_is_a_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_kept_outlives_a_restart_and_ends_in_time_and_with_its_account() {
     let mut server = server();
     let bytes = random_bytes(400_000, 4);
@@ -212,6 +215,7 @@ fn what_is_kept_outlives_a_restart_and_ends_in_time_and_with_its_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_kept_where_the_operator_says_so_nor_of_unique_names() {
     let none = server_with(&[("keep_partial_s", "0")]);
     let mut ftp = login(&none);

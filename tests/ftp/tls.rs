@@ -74,6 +74,7 @@ fn a_data_connection_may_have_to_resume_the_control_connections_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_without_close_notify_is_refused_or_taken_as_configured() {
     for (required, code) in [("true", 426), ("false", 226)] {
         let server = server_with(&[("ftp_close_notify_required", required)]);

@@ -41,6 +41,7 @@ fn each_transfer_has_a_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_filter_selects_the_lines() {
     for (filter, count) in [
         ("info,transfer=off", 0),

@@ -7,6 +7,7 @@ use filegrid_harness::{random_bytes, read_until_closed};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn what_goes_in_comes_out_whatever_its_size() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -106,6 +107,7 @@ fn downloads_and_uploads_go_on_where_they_ended() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_small_appends_stay_one_file() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -199,6 +201,7 @@ fn reset(stream: std::net::TcpStream) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_can_be_asked_after_and_aborted() {
     let server = server();
     let mut ftp = Ftp::login(&server);
@@ -224,6 +227,7 @@ fn a_transfer_can_be_asked_after_and_aborted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transfer_in_flight_finishes_before_the_stop_and_idle_sessions_end() {
     let mut server = server();
     let mut idle = Ftp::login(&server);

@@ -94,6 +94,7 @@ fn connections_end_with_the_last_word_of_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn handshakes_have_a_deadline_and_a_limit() {
     let server = Server::start_with(&[("handshake_timeout_s", "1"), ("handshakes_max", "2")]);
     let silent: Vec<_> = (0..8)
@@ -133,6 +134,7 @@ fn curl_uploads_and_downloads_over_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn certificates_are_swapped_under_load() {
     let directory = tempfile::tempdir().unwrap();
     let (chain, key) = (

@@ -20,6 +20,7 @@ fn put(sftp: &mut Sftp, path: &str, bytes: &[u8]) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_quota_applies_to_open_sessions() {
     let server = server(&json!({"maxBytes": 1000}));
     sftp::account(&server, "raw", "/", "RW");

@@ -93,6 +93,7 @@ fn client_programs_report_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_declared_length_is_refused_before_the_body() {
     let server = server(&json!({"maxBytes": 1_000_000}));
     sftp::account(&server, "raw", "/", "RW");

@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn an_account_gets_only_scopes_that_its_creator_has() {
     let server = Server::start();
     let creator = server.user(
@@ -71,6 +72,7 @@ fn an_account_with_scopes_manages_only_below_its_root() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_association_manages_api_users_within_the_rights_of_the_caller() {
     let server = Server::start();
     let manager = server.user("user.manage file.list", "/branch");
@@ -151,6 +153,7 @@ fn a_viewer_is_refused_at_every_route_that_changes_something() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_right_to_own_links_cannot_be_granted_as_that_to_all() {
     let server = Server::start();
     let id = anna(

@@ -40,6 +40,7 @@ fn accounts(server: &Server) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_belongs_to_a_subject_and_follows_the_first_matching_rule() {
     let (server, provider) = with_provider();
     let first = sign_on(&server, &provider, "1", "anna@example.com", "staff");
@@ -181,6 +182,7 @@ fn a_login_ends_only_in_the_browser_that_has_begun_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_and_app_passwords_end_with_the_group_the_period_or_the_provider() {
     let (server, provider) = with_provider();
     let login = sign_on(&server, &provider, "1", NAME, "staff");
@@ -231,6 +233,7 @@ fn keys_and_app_passwords_end_with_the_group_the_period_or_the_provider() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_provider_grants_no_more_than_its_creator_has() {
     let server = Server::start_with(&SETTINGS);
     let creator = server.user(

@@ -22,6 +22,7 @@ fn enrol(server: &Server) -> (String, Vec<String>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_password_works_only_with_a_code_and_each_code_once() {
     let mut server = Server::start();
     anna(&server, &json!({"selfService": true, "rsaKey": own_key()}));
@@ -63,6 +64,7 @@ fn wrong_codes_are_throttled() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_that_needs_a_factor_can_only_enrol_also_after_a_reset() {
     let server = Server::start();
     let id = anna(

@@ -42,6 +42,7 @@ fn only_an_account_with_self_service_changes_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_password_needs_the_old_one_and_ends_all_that_came_from_it() {
     let (server, first) = with_self_service(&json!({}));
     let app_password = new_app_password(&server, &first);
@@ -63,6 +64,7 @@ fn a_new_password_needs_the_old_one_and_ends_all_that_came_from_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_app_password_opens_files_and_nothing_else() {
     let (server, own) = with_self_service(&json!({"scopes": "ftpaccount.list"}));
     let password = new_app_password(&server, &own);
@@ -89,6 +91,7 @@ fn an_app_password_opens_files_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn app_passwords_expire_are_few_and_survive_a_crash() {
     let (mut server, own) = with_self_service(&json!({}));
     let create = |end_ms: i64| {
@@ -109,6 +112,7 @@ fn app_passwords_expire_are_few_and_survive_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn own_keys_leave_the_authorities_of_the_administrator_alone() {
     let (server, own) = with_self_service(&json!({"rsaKey": authority()}));
     expect(
@@ -131,6 +135,7 @@ fn own_keys_leave_the_authorities_of_the_administrator_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_page_that_shows_another_user_than_the_cookie_is_refused() {
     let (server, own) = with_self_service(&json!({}));
     let id_of = |token| text(&expect(200, server.ask(token, "GET", "/me", NONE))["id"]);

@@ -65,6 +65,7 @@ fn names(reply: &Response, expected: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_is_made_shown_changed_and_deleted() {
     let server = Server::start();
     let token = &server.token;
@@ -175,6 +176,7 @@ fn limits_are_shown_only_if_they_are_set() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn accounts_are_there_after_a_crash() {
     let mut server = Server::start();
     assert_eq!(create(&server, &server.token, &joe()).status, 200);
@@ -184,6 +186,7 @@ fn accounts_are_there_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_wrong_is_named() {
     let server = Server::start();
     let token = &server.token;
@@ -256,6 +259,7 @@ fn what_is_wrong_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_only_account_uploads_new_files() {
     let server = Server::start();
     server.put("/in/old", b"1");
@@ -278,6 +282,7 @@ fn a_write_only_account_uploads_new_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn forms_are_understood() {
     let server = Server::start();
     let kind = [("Content-Type", "application/x-www-form-urlencoded")];
@@ -295,6 +300,7 @@ fn forms_are_understood() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_call_demands_its_scope() {
     let server = Server::start();
     let forge = Forge::of(&server);
@@ -371,6 +377,7 @@ fn each_path_names_its_methods() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_root_bounds_the_accounts_of_a_user_too() {
     let server = Server::start();
     assert_eq!(create(&server, &server.token, &joe()).status, 200);

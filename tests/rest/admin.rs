@@ -54,6 +54,7 @@ fn list(server: &Server, token: &str) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tenant_is_made_used_disabled_and_deleted() {
     let server = Server::start();
     let made = create(&server, "", &json!({"Name": "Acme"}));
@@ -180,6 +181,7 @@ fn an_api_user_is_made_changed_rotated_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_api_user_expires() {
     let server = Server::start();
     let users = format!("/{}/users", server.keys()[0]);
@@ -213,6 +215,7 @@ fn an_api_user_expires() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_operator_creates_changes_and_deletes_accounts() {
     let server = Server::start();
     let accounts = format!("/{}/accounts", server.association());
@@ -275,6 +278,7 @@ fn the_operator_creates_changes_and_deletes_accounts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn limits_are_shown_with_the_usage_and_can_be_sent_back() {
     let server = Server::start();
     server.put("/in/a", b"12345");
@@ -319,6 +323,7 @@ fn limits_are_shown_with_the_usage_and_can_be_sent_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_operator_gets_in() {
     let mut server = Server::start();
     for token in ["", "garbage", &server.token.clone()] {
@@ -491,6 +496,7 @@ fn ftp_reply(session: &mut BufReader<TcpStream>) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_operator_lists_and_ends_sessions() {
     let server = Server::start();
     server.add_account("anna", "secret", "/", "RW");

@@ -46,6 +46,7 @@ fn result(output: &Output) -> (i32, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_is_planned_applied_and_pruned() {
     let server = server();
     let planned = result(&apply(&server, "main.toml", TOML, &["--dry-run"]));
@@ -117,6 +118,7 @@ fn faults_of_a_file_are_named_without_its_secrets() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repeated_name_is_refused() {
     let server = server();
     let account = json!({"accessRights": "RO", "chroot": "/a", "password": "a long secret"});

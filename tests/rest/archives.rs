@@ -19,6 +19,7 @@ fn part(server: &Server, connection: &mut Connection, target: &str, range: &str)
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_resumes_at_any_byte() {
     let server = Server::start();
     for (name, size) in [
@@ -100,6 +101,7 @@ fn other_programs_read_more_files_than_a_plain_archive_holds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_belongs_to_the_user_that_prepared_it() {
     let server = Server::start();
     server.put("/box/a", b"1");

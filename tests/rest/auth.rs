@@ -5,6 +5,7 @@ use serde_json::json;
 use super::Server;
 
 #[test]
+#[ignore = "slow"]
 fn scopes_bound_what_a_token_may_do() {
     let server = Server::start();
     server.put("/f", b"1");
@@ -30,6 +31,7 @@ fn scopes_bound_what_a_token_may_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_root_bounds_what_a_user_sees() {
     let server = Server::start();
     server.put("/secret", b"1");

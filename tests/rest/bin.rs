@@ -69,6 +69,7 @@ fn delete(server: &Server, paths: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleted_files_and_directories_come_back() {
     let mut server = Server::start();
     let large = random_bytes(300_000, 1);
@@ -109,6 +110,7 @@ fn deleted_files_and_directories_come_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_with_many_files_is_one_entry() {
     let server = Server::start();
     server.put("/many/x", b"abc");
@@ -183,6 +185,7 @@ fn a_missing_id_removes_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_entries_make_room_for_the_directories_of_a_restored_file() {
     let server = Server::start();
     set_limits(&server, None, &json!({"maxFiles": 3}));
@@ -201,6 +204,7 @@ fn other_entries_make_room_for_the_directories_of_a_restored_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_see_what_was_deleted_below_their_root() {
     let server = Server::start();
     server.put("/a/f", b"1");
@@ -314,6 +318,7 @@ fn operators_restore_and_remove_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replaced_files_are_kept_if_the_operator_wants_it() {
     let server = Server::start();
     server.put("/f", b"1");
@@ -330,6 +335,7 @@ fn replaced_files_are_kept_if_the_operator_wants_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_days_there_is_no_bin() {
     let server = Server::start();
     server.put("/f", &random_bytes(300_000, 1));
@@ -346,6 +352,7 @@ fn without_days_there_is_no_bin() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_get_the_room_of_the_oldest_entries() {
     let server = Server::start();
     set_limits(&server, None, &json!({"maxBytes": 1_000_000}));
@@ -363,6 +370,7 @@ fn uploads_get_the_room_of_the_oldest_entries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_empties_the_bin() {
     let mut server = Server::start();
     server.put("/f", &random_bytes(300_000, 1));

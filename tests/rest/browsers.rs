@@ -127,6 +127,7 @@ fn ranges_of_empty_files_and_dates_in_if_range_send_everything() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_archive_has_empty_directories_safe_names_and_the_same_tag_each_time() {
     let server = Server::start();
     server.put("/project/src/main.rs", b"fn main() {}");

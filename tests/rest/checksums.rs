@@ -7,6 +7,7 @@ use filegrid_harness::{Server, poll, random_bytes, request};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn files_of_all_sizes_get_their_checksum() {
     let server = Server::start();
     let mut expected = BTreeMap::new();

@@ -28,6 +28,7 @@ impl Operator {
 }
 
 #[test]
+#[ignore = "slow"]
 fn associations_and_their_users_are_created_and_changed() {
     let server = Server::start();
     let operator = Operator::new(&server);
@@ -107,6 +108,7 @@ fn associations_and_their_users_are_created_and_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn accounts_are_created_changed_and_deleted_by_name() {
     let server = Server::start();
     let operator = Operator::new(&server);

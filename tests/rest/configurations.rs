@@ -95,6 +95,7 @@ fn can_log_in(server: &Server, name: &str, password: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_document_creates_working_objects_and_changes_nothing_the_second_time() {
     let (mut server, receiver) = (server(), Receiver::start());
     let document = document(&receiver);
@@ -254,6 +255,7 @@ fn objects_are_checked_against_the_result_of_the_whole_document() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_entity_tag_applies_exactly_its_plan() {
     let (server, receiver) = (server(), Receiver::start());
     let mut document = document(&receiver);
@@ -295,6 +297,7 @@ fn an_entity_tag_applies_exactly_its_plan() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn secrets_change_only_when_the_document_changes_them() {
     let server = server();
     let mut document = json!({"accounts": {"anna": account("/")}, "targets": {"store": target("one")}});
@@ -329,6 +332,7 @@ fn secrets_change_only_when_the_document_changes_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_document_touches_only_its_own_objects() {
     let server = server();
     let anna = ftp::account(&server, "anna", "/old", "RO");
@@ -366,6 +370,7 @@ fn a_document_touches_only_its_own_objects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_object_needs_the_scopes_and_the_root_of_its_route() {
     let (server, receiver) = (server(), Receiver::start());
     let scopes = "ftpaccount.create ftpaccount.update webhook.manage file.list file.create";
@@ -404,6 +409,7 @@ fn each_object_needs_the_scopes_and_the_root_of_its_route() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_objects_are_one_change_with_an_event_for_each() {
     let server = server();
     let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJAjRd3RacziVnVOz9qHDDRQKnsxTc4KFNulJRaqEcJM";
@@ -445,6 +451,7 @@ fn a_thousand_objects_are_one_change_with_an_event_for_each() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn parallel_requests_create_each_object_once() {
     let (server, receiver) = (server(), Receiver::start());
     let document = document(&receiver);

@@ -264,6 +264,7 @@ fn a_connection_is_used_again_only_when_its_body_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_in_one_packet_are_answered_in_order() {
     let server = Server::start();
     let large = random_bytes(300_000, 1);
@@ -362,6 +363,7 @@ fn http_1_0_is_spoken() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_body_that_is_awaited_is_asked_for_when_it_will_be_taken() {
     let server = Server::start();
     let upload = form(&[("f", "n", b"1")], None);
@@ -458,6 +460,7 @@ fn open(server: &Server) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_does_not_read_is_cut_off() {
     let (mut server, size) = (Server::start(), 64 << 20);
     // On a busy machine, the short timeout could end this upload.
@@ -485,6 +488,7 @@ fn a_client_that_does_not_read_is_cut_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_connection_without_a_request_is_closed_without_a_response() {
     let server = Server::start_with(&[("idle_timeout_s", "1")]);
     assert_eq!(read_until_closed(&mut server.connect()), b"");

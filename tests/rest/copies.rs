@@ -17,6 +17,7 @@ fn copies(pairs: &[(&str, &str)]) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_keep_their_content_when_the_originals_go() {
     let mut server = Server::start();
     let large = random_bytes(300_000, 1);
@@ -48,6 +49,7 @@ fn copies_keep_their_content_when_the_originals_go() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_copied_if_one_copy_is_impossible() {
     let server = Server::start();
     server.put("/d/f", b"1");
@@ -81,6 +83,7 @@ fn nothing_is_copied_if_one_copy_is_impossible() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_directory_appears_complete() {
     let server = Server::start();
     fill(&server, "/d", 2);

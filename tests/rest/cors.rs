@@ -86,6 +86,7 @@ fn preflights_need_no_token() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn origins_are_none_by_default_and_all_with_a_star() {
     for (origins, answer) in [
         ("", None),

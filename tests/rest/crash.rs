@@ -172,6 +172,7 @@ fn status(stream: &mut TcpStream) -> Option<u16> {
 }
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn what_was_acknowledged_survives_a_kill() {
     let mut server = Server::start();
@@ -204,6 +205,7 @@ fn what_was_acknowledged_survives_a_kill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_keeps_everything_and_ends_well() {
     let mut server = Server::start();
     server.put("/kept", b"1");

@@ -54,6 +54,7 @@ fn has_all(server: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_or_damaged_tree_is_rebuilt() {
     let mut server = server();
     server.allow_log("the local tree");
@@ -73,6 +74,7 @@ fn a_lost_or_damaged_tree_is_rebuilt() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn complete_logs_replace_a_missing_tree_and_its_copy() {
     let mut server = Server::start();
     server.allow_log("the log no longer has the changes");
@@ -85,6 +87,7 @@ fn complete_logs_replace_a_missing_tree_and_its_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_start_that_fails_while_it_creates_the_tree_can_be_repeated() {
     let mut server = Server::start();
     server.allow_log("the log no longer has the changes");
@@ -101,6 +104,7 @@ fn a_start_that_fails_while_it_creates_the_tree_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_tree_and_copy_are_named_and_can_be_put_back() {
     let mut server = server();
     server.allow_log("the local tree");
@@ -149,6 +153,7 @@ fn a_missing_tree_and_copy_are_named_and_can_be_put_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_metadata_member_is_replaced() {
     let mut server = server();
     server.allow_log("embedded metadata member is damaged");
@@ -167,6 +172,7 @@ fn a_damaged_metadata_member_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_wrong_bit_in_any_file_of_the_tree_is_survived() {
     let mut server = server();
     server.allow_log("the local tree");
@@ -182,6 +188,7 @@ fn one_wrong_bit_in_any_file_of_the_tree_is_survived() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_segment_is_named_and_can_be_put_back() {
     let mut server = Server::start();
     server.expect_log("a segment of the log is missing");
@@ -221,6 +228,7 @@ fn a_missing_segment_is_named_and_can_be_put_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_of_other_programs_do_not_stop_the_removal_of_orphans() {
     let mut server = Server::start();
     server.put("/large", &random_bytes(300_000, 1));

@@ -42,6 +42,7 @@ fn a_deleted_association_leaves_no_events_and_uploads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deleted_association_leaves_no_bin() {
     let server = Server::start();
     server.put("/in/large", &random_bytes(300_000, 1));

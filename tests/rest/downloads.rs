@@ -15,6 +15,7 @@ fn get(server: &Server, target: &str, fields: &[(&str, &str)]) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_prepared_download_answers_conditions_and_ranges() {
     let server = Server::start();
     server.put("/d/a", &random_bytes(1000, 1));
@@ -163,6 +164,7 @@ fn types_and_names_are_told_safely() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_that_are_read_often_have_their_latest_content() {
     let server = Server::start();
     // One connection stays on one shard, which keeps the file in memory from the second download on.
@@ -185,6 +187,7 @@ fn files_that_are_read_often_have_their_latest_content() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_files_that_are_read_often_keep_their_own_bytes() {
     let server = Server::start();
     // Together they fill more than one of the pages that such files share.

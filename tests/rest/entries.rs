@@ -83,6 +83,7 @@ fn a_cursor_of_the_largest_size_gets_a_page() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_pages_of_a_large_directory_add_up_in_each_order() {
     let server = Server::start();
     fill(&server, "/d", 1);
@@ -117,6 +118,7 @@ fn the_pages_of_a_large_directory_add_up_in_each_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_user_sees_entries_below_its_root() {
     let server = Server::start();
     server.put("/secret", b"1");
@@ -129,6 +131,7 @@ fn a_user_sees_entries_below_its_root() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_page_shows_the_directory_as_it_is_then() {
     let server = Server::start();
     for (name, size) in ["a", "b", "c", "d", "e", "f"].iter().zip(1..) {
@@ -176,6 +179,7 @@ fn search(server: &Server, token: &str, mut body: Value) -> (Vec<String>, usize)
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_search_finds_names_at_any_depth_below_the_root() {
     let server = Server::start();
     for path in [

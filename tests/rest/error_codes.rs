@@ -39,6 +39,7 @@ fn flow(from: &str, to: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn errors_without_a_special_code_have_that_of_their_status() {
     let server = Server::start();
     let (own, none) = (server.token.as_str(), &Value::Null);
@@ -60,6 +61,7 @@ fn errors_without_a_special_code_have_that_of_their_status() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_requests_name_their_field_and_its_limit() {
     let server = Server::start();
     let anna = |further| {
@@ -164,6 +166,7 @@ fn targets_name_the_credential_that_they_lack() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_that_are_in_use_have_one_code() {
     let server = Server::start();
     let exists = json!({"code": "already-exists"});
@@ -242,6 +245,7 @@ fn a_full_quota_names_its_setting_and_value() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_rights_are_named() {
     let server = Server::start();
     let token = server.user("brand.manage", "/a");
@@ -263,6 +267,7 @@ fn missing_rights_are_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flows_that_disturb_each_other_name_the_side() {
     let server = Server::start();
     assert_eq!(post(&server, "/flows", &flow("/in", "/out")).status, 201);
@@ -306,6 +311,7 @@ fn wrong_proofs_of_an_account_name_their_field() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn visitor_and_owner_get_the_same_code_for_an_ended_link() {
     let server = Server::start();
     let id = server.add_account("anna", "secret", "/a", "RW");

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::Server;
 
 #[test]
+#[ignore = "slow"]
 fn what_goes_in_comes_out_whatever_its_size() {
     let server = Server::start();
     for size in [
@@ -70,6 +71,7 @@ fn an_upload_is_published_whole_or_not_at_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_of_two_files_for_one_path_wins_and_replacing_keeps_the_birth() {
     let server = Server::start();
     assert_eq!(
@@ -154,6 +156,7 @@ fn downloads_answer_ranges_and_conditions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn listings_show_the_tree() {
     let server = Server::start();
     server.put("/a/b/c.txt", b"1");

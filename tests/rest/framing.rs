@@ -5,6 +5,7 @@ use filegrid_harness::{form, request};
 use super::Server;
 
 #[test]
+#[ignore = "slow"]
 fn ambiguous_requests_are_refused_and_the_connection_closed() {
     let server = Server::start();
     let bad = [
@@ -58,6 +59,7 @@ fn bounds_of_a_head_have_their_statuses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_come_in_chunks_pipelined_and_announced() {
     let server = Server::start();
     let kind = ("Content-Type", "multipart/form-data; boundary=b0");

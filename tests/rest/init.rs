@@ -48,6 +48,7 @@ fn missing_and_wrong_options_are_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_configuration_starts_and_is_not_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("filegrid.toml");

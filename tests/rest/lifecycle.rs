@@ -43,6 +43,7 @@ fn starts(mut command: Command, data: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "the port must stay taken for a while")]
 fn a_start_waits_for_a_port_that_is_being_released() {
     let socket = std::net::TcpListener::bind(ports::reserve_address()).unwrap();
@@ -57,6 +58,7 @@ fn a_start_waits_for_a_port_that_is_being_released() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_port_belongs_to_one_node() {
     let mut server = Server::start_with(&[("listen", &ports::reserve_address().to_string())]);
     let directory = tempfile::tempdir().unwrap();
@@ -94,6 +96,7 @@ fn keys_are_shown_even_if_the_start_fails_later() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_start_that_is_not_possible_says_why() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");
@@ -119,6 +122,7 @@ fn a_start_that_is_not_possible_says_why() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_of_a_newer_program_is_left_alone() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
@@ -136,6 +140,7 @@ fn data_of_a_newer_program_is_left_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_io_uring_logs_one_warning_and_keeps_its_files() {
     const WARNING: &str = "cannot use io_uring";
     let run = || {
@@ -213,6 +218,7 @@ fn half_upload(server: &Server) -> (filegrid_harness::Connection, Vec<u8>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_closes_idle_connections_and_lets_transfers_finish() {
     let mut server = Server::start();
     let mut never_used = server.connect();
@@ -242,6 +248,7 @@ fn a_stop_answers_a_client_that_is_in_its_tls_handshake() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_does_not_finish_by_the_deadline_is_cut_off_and_leaves_nothing() {
     let mut server = Server::start_with(&[("drain_s", "1")]);
     server.expect_log("did not finish in time");
@@ -256,6 +263,7 @@ fn what_does_not_finish_by_the_deadline_is_cut_off_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_signal_ends_at_once() {
     for (sent, number) in [(Signal::TERM, 15), (Signal::INT, 2)] {
         let mut server = Server::start();

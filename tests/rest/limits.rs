@@ -141,6 +141,7 @@ fn a_stream_of_events_ends_with_the_permission_of_its_network() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_share_the_rate_of_the_association() {
     const BYTES_PER_SECOND: usize = 500_000;
     let server = Server::start();

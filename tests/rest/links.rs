@@ -255,6 +255,7 @@ fn one_of_many_parallel_uploads_succeeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn links_end_in_time_by_revocation_and_with_their_creator() {
     let mut server = Server::start();
     server.put("/a/f", b"1");

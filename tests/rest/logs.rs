@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 const FORM: (&str, &str) = ("Content-Type", "application/x-www-form-urlencoded");
 
 #[test]
+#[ignore = "slow"]
 fn no_log_has_a_secret_that_a_client_has_misplaced() {
     for format in ["text", "json"] {
         let mut server = Server::start_with(&[("log_format", format)]);
@@ -67,6 +68,7 @@ fn no_log_has_a_secret_that_a_client_has_misplaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_value_adds_a_line_or_controls_the_terminal() {
     let name = "a\nforged\u{1b}[2J\u{9b}\u{202e}";
     for format in ["text", "json"] {

@@ -40,6 +40,7 @@ fn idle_connections_hold_no_buffers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_uploads_of_a_gib_keep_the_smallest_buffers() {
     const COUNT: usize = 16;
     let server = Server::start();

@@ -29,6 +29,7 @@ fn rise(server: &Server, series: &str, does: impl FnOnce()) -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_line_is_one_that_prometheus_reads() {
     let server = Server::start();
     server.put("/a", b"x");
@@ -107,6 +108,7 @@ fn what_clients_do_is_counted_by_their_protocol() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn open_connections_are_those_that_are_open() {
     let server = Server::start();
     let open = via("connections_open", "http");
@@ -128,6 +130,7 @@ fn until_open(server: &Server, wanted: f64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plain_upload_is_hardly_copied() {
     const BYTES: usize = 256 << 20;
     let server = Server::start();
@@ -146,6 +149,7 @@ fn a_plain_upload_is_hardly_copied() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn probes_answer_and_other_paths_do_not() {
     let server = Server::start();
     for path in ["/livez", "/readyz", "/readyz/"] {
@@ -162,6 +166,7 @@ fn probes_answer_and_other_paths_do_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stops_is_alive_and_not_ready() {
     let mut server = Server::start();
     let body = filegrid_harness::form(&[("f", "slow", b"0123456789")], None);

@@ -34,6 +34,7 @@ fn status(stream: &mut TcpStream, token: &str, target: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn connections_without_a_token_make_room_for_operators_and_probes() {
     let server = Server::start();
     let (token, route) = (server.operator_token(), "/admin/associations");

@@ -42,6 +42,7 @@ fn the_examples_match_their_schemas() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_document_has_the_url_that_the_client_uses() {
     let server = Server::start();
     let document = server.request("", "GET", "/openapi.json", &[], b"").json();

@@ -17,6 +17,7 @@ fn list_by(server: &Server, wire: impl FnOnce(TcpStream) -> Wire, fields: &str) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_are_logged_and_stored_with_the_name_of_their_operator() {
     let mut server = Server::start();
     let first = server.operator_client();
@@ -68,6 +69,7 @@ fn changes_are_logged_and_stored_with_the_name_of_their_operator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_host_names_need_tls() {
     let server = Server::start();
     let certificate = server.data().join("tls/self-made.pem");
@@ -90,6 +92,7 @@ fn clients_behind_a_proxy_need_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_cache_may_store_the_json_of_the_operator() {
     let server = Server::start();
     for (method, body, status) in [

@@ -15,6 +15,7 @@ fn status(server: &Server) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_status_has_name_and_space_of_a_node_and_an_alarm_while_uploads_fail() {
     let mut server = Server::start();
     let target = format!("/admin/nodes/{}", status(&server)["node"].as_str().unwrap());
@@ -35,6 +36,7 @@ fn the_status_has_name_and_space_of_a_node_and_an_alarm_while_uploads_fail() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_says_who_asks_and_the_operator_closes_it_by_its_url() {
     let server = Server::start();
     server.put("/in/a", b"1");

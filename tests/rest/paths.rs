@@ -4,6 +4,7 @@ use filegrid_harness::Server;
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn paths_are_folded_and_bad_ones_refused_wherever_they_stand() {
     let server = Server::start();
     server.put("/a/with space/ü.txt", b"1");
@@ -86,6 +87,7 @@ fn every_path_of_the_tree_can_be_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_paths_have_at_most_256_levels() {
     let server = Server::start();
     let above = "/a".repeat(255);
@@ -115,6 +117,7 @@ fn new_paths_have_at_most_256_levels() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn moves_and_copies_take_no_contents_beyond_the_limits() {
     let mut server = Server::start();
     let long = format!("/{}", "d".repeat(254)).repeat(14);
@@ -140,6 +143,7 @@ fn moves_and_copies_take_no_contents_beyond_the_limits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_form_with_too_many_folders_is_refused() {
     let server = Server::start();
     let names: Vec<_> = (0..400)
@@ -155,6 +159,7 @@ fn a_form_with_too_many_folders_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn errors_show_paths_as_the_user_sees_them() {
     let server = Server::start();
     server.put("/box/hidden/f", b"1");

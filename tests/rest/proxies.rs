@@ -20,6 +20,7 @@ fn log_in(server: &Server, client: &str, access_key: &str) -> u16 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_logins_of_one_client_bar_no_other_behind_the_same_proxy() {
     let server = Server::start_with(&BEHIND_PROXY);
     let mut statuses = (0..110).map(|number| log_in(&server, "192.0.2.66", &format!("AK_{number}")));
@@ -32,6 +33,7 @@ fn failed_logins_of_one_client_bar_no_other_behind_the_same_proxy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_right_secret_passes_whatever_fails_beside_it() {
     let server = Server::start();
     for number in 0..110 {

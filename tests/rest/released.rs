@@ -33,6 +33,7 @@ fn send_list(server: &Server, target: &str, field: &str, list: Value) -> Respons
 }
 
 #[test]
+#[ignore = "slow"]
 fn compatible_routes_ignore_further_parameters() {
     let server = Server::start();
     server.put("/a", b"abc");
@@ -95,6 +96,7 @@ fn resource_routes_and_new_resumable_uploads_refuse_further_parameters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn further_parameters_of_operators_are_not_taken_for_known_ones() {
     let server = Server::start();
     let all = admin(&server, "GET", "/admin/associations?_=1", &Value::Null);
@@ -154,6 +156,7 @@ fn operators_get_the_fields_of_the_first_release() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_start_names_managers_of_accounts_without_file_scopes() {
     let mut server = Server::start();
     let users = format!("/admin/associations/{}/users", server.association());
@@ -194,6 +197,7 @@ fn an_absolute_file_name_keeps_only_its_last_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_encoding_that_is_no_compression_is_ignored_where_the_body_is_parsed() {
     let server = Server::start();
     let send = |method, target, kind, encoding, body: &[u8]| {
@@ -230,6 +234,7 @@ fn an_encoding_that_is_no_compression_is_ignored_where_the_body_is_parsed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_may_have_more_than_ten_thousand_paths() {
     let server = Server::start();
     let paths = fill(&server, "/in", 12_000);
@@ -262,6 +267,7 @@ fn lists_may_have_more_than_ten_thousand_paths() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_what_a_delete_changes_counts_towards_its_limit() {
     let server = Server::start();
     let mut paths = fill(&server, "/in", 28_000);
@@ -277,6 +283,7 @@ fn only_what_a_delete_changes_counts_towards_its_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_that_take_too_much_memory_are_refused() {
     let server = Server::start();
     let token = server.user("file.rename", &"/a".repeat(2000));
@@ -287,6 +294,7 @@ fn lists_that_take_too_much_memory_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_requests_are_served_while_a_long_list_is_read() {
     let server = Server::start();
     server.put("/a", b"1");

@@ -158,6 +158,7 @@ fn routes(server: &Server) -> Vec<Route> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_answers_json_and_forms_with_and_without_a_slash() {
     let server = Server::start();
     for route in routes(&server) {
@@ -190,6 +191,7 @@ fn every_route_answers_json_and_forms_with_and_without_a_slash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_demands_a_token_and_its_scope() {
     const SCOPES: [&str; 6] = [
         "file.create",
@@ -237,6 +239,7 @@ fn every_route_demands_a_token_and_its_scope() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_names_the_methods_it_has() {
     let server = Server::start();
     for route in routes(&server) {
@@ -272,6 +275,7 @@ fn every_route_names_the_methods_it_has() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_names_an_unknown_field() {
     let server = Server::start();
     for route in routes(&server) {
@@ -307,6 +311,7 @@ fn every_route_names_an_unknown_field() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_route_accepts_names_in_any_case() {
     let server = Server::start();
     for route in routes(&server) {

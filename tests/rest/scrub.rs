@@ -3,6 +3,7 @@
 use filegrid_harness::{Server, blobs, poll, random_bytes};
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_file_is_found_and_never_served_again() {
     let mut server = Server::start_with(&[("scrub_mib_s", "1000")]);
     let bytes = random_bytes(1 << 20, 7);

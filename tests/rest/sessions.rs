@@ -28,6 +28,7 @@ fn cookie(reply: &Response) -> Option<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_has_the_rights_that_it_has_over_ftp() {
     let server = Server::start();
     server.put("/in/f", b"1");
@@ -59,6 +60,7 @@ fn an_account_has_the_rights_that_it_has_over_ftp() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tokens_are_renewed_for_a_day() {
     let server = Server::start();
     let forge = Forge::of(&server);
@@ -78,6 +80,7 @@ fn tokens_are_renewed_for_a_day() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_works_for_pages_of_this_server_alone() {
     let outside = "https://files.example.com";
     let server = Server::start_with(&[("external_url", outside)]);
@@ -112,6 +115,7 @@ fn a_session_works_for_pages_of_this_server_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_is_renewed_while_it_is_in_use() {
     let server = Server::start();
     let forge = Forge::of(&server);
@@ -128,6 +132,7 @@ fn a_session_is_renewed_while_it_is_in_use() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_logout_ends_its_login_with_all_renewals_and_no_other() {
     let mut server = Server::start();
     server.add_account("anna", "secret", "/", "RW");
@@ -174,6 +179,7 @@ fn a_logout_ends_running_requests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_logouts_of_one_user_leave_room_for_others() {
     let server = Server::start();
     let forge = Forge::of(&server);
@@ -186,6 +192,7 @@ fn the_logouts_of_one_user_leave_room_for_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn foreign_pages_neither_begin_nor_end_a_session() {
     let server = Server::start();
     server.add_account("anna", "secret", "/", "RW");

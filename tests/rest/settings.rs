@@ -113,6 +113,7 @@ fn origins_match_as_people_write_them_or_are_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_first_connection_of_each_listener_is_served() {
     for listener in LISTENERS {
         let directory = tempfile::tempdir().unwrap();

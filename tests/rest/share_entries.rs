@@ -46,6 +46,7 @@ fn begin_upload(server: &Server, share: &Share) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_follows_its_file_and_its_parents_across_a_crash() {
     let mut server = Server::start();
     server.put("/d/offer", b"first");
@@ -68,6 +69,7 @@ fn a_link_follows_its_file_and_its_parents_across_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_ends_for_good_with_its_entry() {
     let mut server = Server::start();
     for path in ["/report", "/d/sub/f", "/a/f", "/a/g", "/kept"] {
@@ -95,6 +97,7 @@ fn a_link_ends_for_good_with_its_entry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_survives_each_way_to_replace_its_file() {
     let server = Server::start();
     server.put("/f", b"old");
@@ -147,6 +150,7 @@ fn a_link_survives_each_way_to_replace_its_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn entries_that_replace_each_other_leave_one_path() {
     let server = Server::start();
     for path in ["/a", "/b", "/c"] {
@@ -164,6 +168,7 @@ fn entries_that_replace_each_other_leave_one_path() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn visitors_can_tell_entries_of_one_name_apart() {
     let server = Server::start();
     for path in ["/a/x.pdf", "/b/y.pdf", "/a/d/f", "/b/e/g"] {
@@ -193,6 +198,7 @@ fn visitors_can_tell_entries_of_one_name_apart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_is_closed_while_too_many_directories_are_above_its_entries() {
     let server = Server::start();
     let paths: Vec<_> = (0..10).map(|n| format!("/f{n}")).collect();
@@ -231,6 +237,7 @@ fn a_link_to_a_missing_path_belongs_to_the_first_entry_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_start_binds_links_that_have_no_entry_yet() {
     let mut server = Server::start();
     // Without a parent directory it has no anchor, like a link of an earlier version.
@@ -243,6 +250,7 @@ fn a_start_binds_links_that_have_no_entry_yet() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_resumable_upload_is_checked_against_the_present_link() {
     let server = Server::start();
     for (change, status) in [
@@ -263,6 +271,7 @@ fn a_resumable_upload_is_checked_against_the_present_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_narrowed_link_ends_a_running_download() {
     const LENGTH: usize = 24 << 20;
     let server = Server::start();

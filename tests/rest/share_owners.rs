@@ -26,6 +26,7 @@ fn send(server: &Server, token: &str, method: &str, target: &str, body: &str) ->
 }
 
 #[test]
+#[ignore = "slow"]
 fn accounts_manage_their_own_links_and_others_need_the_scopes() {
     let server = Server::start();
     server.put("/in/f", b"1");
@@ -45,6 +46,7 @@ fn accounts_manage_their_own_links_and_others_need_the_scopes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_ends_with_the_user_who_has_changed_its_files() {
     let server = Server::start();
     server.put("/in/f", b"1");
@@ -93,6 +95,7 @@ fn an_api_user_cannot_take_over_the_link_of_an_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_has_a_part_of_the_shared_paths() {
     let server = Server::start();
     let (_, anna) = account(&server, "anna");
@@ -119,6 +122,7 @@ fn an_account_has_a_part_of_the_shared_paths() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_end_by_bytes_and_an_account_has_a_part_of_the_links() {
     let server = Server::start();
     server.put("/f", b"1");

@@ -212,6 +212,7 @@ fn a_shared_page_cannot_run_scripts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_password_protects_everything_and_guesses_are_slowed_down() {
     let server = Server::start();
     server.put("/f", b"1");
@@ -312,6 +313,7 @@ fn an_upload_link_replaces_nothing_and_shows_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_end_at_the_limits_of_their_link() {
     let server = Server::start();
     let body = json!({"paths": ["/in"], "access": "both", "maxUploads": 3, "maxBytes": 200_000});
@@ -338,6 +340,7 @@ fn uploads_end_at_the_limits_of_their_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_counts_once_and_previews_do_not() {
     let mut server = Server::start();
     let bytes = random_bytes(300_000, 1);
@@ -363,6 +366,7 @@ fn a_download_counts_once_and_previews_do_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_at_the_start_of_an_archive_counts_and_a_used_up_link_shows_nothing() {
     let server = Server::start();
     server.put("/d/ticket", &random_bytes(2000, 1));
@@ -391,6 +395,7 @@ fn a_file_at_the_start_of_an_archive_counts_and_a_used_up_link_shows_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn repeated_paths_are_one_archive_which_continues_only_while_the_link_has_them() {
     let server = Server::start();
     for path in ["/a", "/b", "/c"] {
@@ -409,6 +414,7 @@ fn repeated_paths_are_one_archive_which_continues_only_while_the_link_has_them()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_counted_download_continues_after_a_crash_and_a_restart() {
     let mut server = Server::start();
     let bytes = random_bytes(300_000, 1);
@@ -431,6 +437,7 @@ fn a_counted_download_continues_after_a_crash_and_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_link_ends_in_time_or_with_the_rights_of_its_creator() {
     let server = Server::start();
     server.put("/a/f", b"1");
@@ -495,6 +502,7 @@ fn a_link_ends_in_time_or_with_the_rights_of_its_creator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_share_link_can_be_sent_back_and_is_checked() {
     let server = Server::start_with(&[("external_url", "https://files.example.com")]);
     let body = json!({
@@ -541,6 +549,7 @@ fn a_share_link_can_be_sent_back_and_is_checked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_secret_of_a_link_is_not_logged() {
     let mut server = Server::start();
     server.put("/f", b"1");

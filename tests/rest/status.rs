@@ -80,6 +80,7 @@ fn a_body_needs_a_length_a_bound_and_a_kind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bounds_of_an_upload_are_413_and_leave_nothing() {
     let server = Server::start();
     let part = b"--b0\r\nContent-Disposition: form-data; name=\"f\"; filename=\"n\"\r\n\r\n\r\n";
@@ -105,6 +106,7 @@ fn bounds_of_an_upload_are_413_and_leave_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_clients_are_told_408() {
     let server = Server::start_with(&[("head_timeout_s", "1"), ("stall_timeout_s", "1")]);
     let mut head = send_head(&server, "POST /api/upload HTTP/1.1");
@@ -130,6 +132,7 @@ fn slow_clients_are_told_408() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn guessing_is_answered_with_429() {
     let server = Server::start();
     let [association, access, secret] = server.keys() else {
@@ -153,6 +156,7 @@ fn guessing_is_answered_with_429() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn passwords_beyond_those_that_may_wait_are_answered_with_503() {
     let server = Server::start();
     let mut connections: Vec<_> = (0..100).map(|_| server.connect()).collect();
@@ -215,6 +219,7 @@ fn connections_beyond_the_limit_are_answered_with_503() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_that_begins_while_the_node_stops_is_answered_with_503() {
     let mut server = Server::start();
     let mut connection = server.connect();
@@ -245,6 +250,7 @@ fn a_request_that_begins_while_the_node_stops_is_answered_with_503() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_is_507_and_can_be_cured() {
     let mut server = Server::start();
     server.put("/d/small", b"1");

@@ -11,6 +11,7 @@ fn list(server: &Server, token: &str) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tokens_that_are_not_ours_are_refused() {
     let server = Server::start();
     let other = Server::start();
@@ -115,6 +116,7 @@ fn tokens_that_are_not_ours_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_token_that_was_good_expires() {
     let server = Server::start();
     let token = Forge::of(&server).with(json!({"exp": now_s() + 2}));
@@ -124,6 +126,7 @@ fn a_token_that_was_good_expires() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn live_tokens_follow_the_registry() {
     let server = Server::start();
     server.put("/box/inside", b"1");

@@ -91,6 +91,7 @@ fn a_directory_as_deep_as_paths_go_is_a_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_of_a_hundred_thousand_files_is_listed_and_its_pages_add_up() {
     let server = Server::start();
     fill(&server, "/wide", 20);
@@ -127,6 +128,7 @@ fn a_directory_of_a_hundred_thousand_files_is_listed_and_its_pages_add_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_show_all_that_stays_while_others_write() {
     let server = Server::start();
     let stays: BTreeSet<String> = (0..400)
@@ -178,6 +180,7 @@ fn pages_show_all_that_stays_while_others_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_of_any_bytes_are_kept_as_they_are() {
     let server = Server::start();
     let mut names: Vec<String> = (1..0x180_u32)

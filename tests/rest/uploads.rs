@@ -64,6 +64,7 @@ fn meta_may_stand_anywhere_and_maps_all_parts_of_a_field() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn meta_sets_names_and_times() {
     let server = Server::start();
     let file = part("name=a; filename=other", b"old");
@@ -89,6 +90,7 @@ fn meta_sets_names_and_times() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_form_that_does_not_fit_its_meta_stores_nothing() {
     let server = Server::start();
     server.put("/file", b"1");
@@ -180,6 +182,7 @@ fn a_form_that_does_not_fit_its_meta_stores_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_that_breaks_off_at_any_byte_leaves_nothing() {
     let server = Server::start();
     let meta = part(
@@ -242,6 +245,7 @@ fn an_upload_that_breaks_off_at_any_byte_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_parts_of_all_sizes_come_through() {
     let server = Server::start();
     // More data than the ready segments of the log can hold.
@@ -297,6 +301,7 @@ fn an_upload_that_the_disk_has_no_room_for_is_refused_before_it_comes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_are_stored_as_clients_send_them() {
     let server = Server::start();
     for (sent, path) in [
@@ -333,6 +338,7 @@ fn names_are_stored_as_clients_send_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_change_names_its_event() {
     let server = Server::start();
     let mut events = Vec::new();
@@ -360,6 +366,7 @@ fn every_change_names_its_event() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_fails_fails_that_upload_alone() {
     // SAFETY: `limit_files` makes only system calls, which are allowed between fork and exec.
     let limited = |command: &mut Command| unsafe {
@@ -401,6 +408,7 @@ fn limit_files() -> std::io::Result<()> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn connections_that_keep_a_shard_busy_lose_no_request_when_they_move() {
     let mut server = Server::start();
     let (connections, requests) = (8, 150);

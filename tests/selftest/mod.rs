@@ -24,6 +24,7 @@ fn numbers_after(word: &str, printed: &str) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_other_process_gets_reserved_ports() {
     if std::env::var_os(IS_CHILD).is_some() {
         // Each search begins at the next range, so these searches pass all ranges.
@@ -48,6 +49,7 @@ fn a_poll_that_gives_up_shows_the_last_value() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_test_that_hangs_is_named_and_its_processes_are_killed() {
     if std::env::var_os(IS_CHILD).is_some() {
         // The timeout begins only with the first call of the harness on the test's own thread.

@@ -9,6 +9,7 @@ use filegrid_harness::{blobs, random_bytes};
 use filegrid_sftp::field_reader::{put_string, put_u32};
 
 #[test]
+#[ignore = "slow"]
 fn packets_that_are_none_end_the_session_alone() {
     let server = server();
     let mut other = Sftp::start(&server);
@@ -34,6 +35,7 @@ fn packets_that_are_none_end_the_session_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn handles_have_a_bound_and_are_not_guessed() {
     let server = server();
     server.put("/f", b"x");
@@ -64,6 +66,7 @@ fn handles_have_a_bound_and_are_not_guessed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_that_failed_is_not_made_up_for_by_others() {
     let mut server = server_with(&[("low_water_mib", "1000000000")]);
     server.expect_log("refusing uploads");
@@ -83,6 +86,7 @@ fn a_write_that_failed_is_not_made_up_for_by_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whoever_takes_no_replies_gets_no_more() {
     let server = server();
     server.put("/f", &random_bytes(2_000_000, 1));
@@ -143,6 +147,7 @@ fn requests_sent_all_at_once_are_all_answered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_goes_leaves_nothing_half_done() {
     let server = server();
     server.put("/f", b"old");

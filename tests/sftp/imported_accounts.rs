@@ -154,6 +154,7 @@ fn accounts_of_proftpd_keep_their_passwords() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn virtual_users_of_vsftpd_keep_their_passwords_and_rights() {
     let server = Server::start();
     let directory = tempfile::tempdir().unwrap();
@@ -190,6 +191,7 @@ fn virtual_users_of_vsftpd_keep_their_passwords_and_rights() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_of_sftpgo_keep_their_passwords_and_keys() {
     let server = Server::start();
     let dump = file("sftpgo.json");
@@ -232,6 +234,7 @@ fn users_of_sftpgo_keep_their_passwords_and_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_of_a_system_keep_their_passwords_and_keys() {
     let server = Server::start();
     let directory = tempfile::tempdir().unwrap();

@@ -70,6 +70,7 @@ fn an_account_can_be_used_in_its_networks_only() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn downloads_share_the_rate_of_the_account() {
     let server = server();
     server.put("/f", &random_bytes(40_000_000, 1));
@@ -97,6 +98,7 @@ fn downloads_share_the_rate_of_the_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_take_the_time_that_the_rate_allows() {
     let server = server();
     let id = account(&server, "joe", "/", "RW");

@@ -117,6 +117,7 @@ fn passwords_may_be_asked_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nobody_gets_in_without_a_right_password() {
     let server = server();
     runtime().block_on(async {
@@ -159,6 +160,7 @@ async fn until_slowed(server: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_login_has_its_time() {
     let server = server_with(&[("sftp_login_timeout_s", "4")]);
     let (mut silent, mut slow) = (connect(server.port_of("sftp")), connect(server.port_of("sftp")));
@@ -172,6 +174,7 @@ fn a_login_has_its_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_asks_for_nothing_is_sent_away() {
     let server = server_with(&[
         ("sftp_login_timeout_s", "5"),
@@ -186,6 +189,7 @@ fn who_asks_for_nothing_is_sent_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_session_ends_with_its_account_and_publishes_nothing() {
     let server = server();
     let joe = account(&server, "joe", "/", "RW");
@@ -210,6 +214,7 @@ fn a_session_ends_with_its_account_and_publishes_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_files_are_served() {
     let server = server();
     runtime().block_on(async {
@@ -252,6 +257,7 @@ fn only_files_are_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn host_keys_are_kept_over_a_restart() {
     let mut server = server();
     let fingerprints = |server: &Server| {

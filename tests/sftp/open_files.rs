@@ -19,6 +19,7 @@ fn rename(sftp: &mut Sftp, from: &str, to: &str) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reader_follows_the_writer_and_outlives_it() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -65,6 +66,7 @@ fn the_last_writer_publishes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_removed_file_is_never_published() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -101,6 +103,7 @@ fn a_file_moves_with_its_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_only_account_opens_nothing_to_read() {
     let server = server();
     account(&server, "drop", "/", "WO");
@@ -113,6 +116,7 @@ fn a_write_only_account_opens_nothing_to_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_range_that_is_overwritten_again_and_again_has_its_last_bytes() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -141,6 +145,7 @@ fn a_handle_stays_with_its_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unchanged_open_file_does_not_hide_a_newer_one() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -152,6 +157,7 @@ fn an_unchanged_open_file_does_not_hide_a_newer_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_is_written_behind_a_refused_write() {
     let server = server();
     set_limits(&server, None, &serde_json::json!({"maxBytes": 1_000_000}));

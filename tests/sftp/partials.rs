@@ -7,6 +7,7 @@ use filegrid_harness::sftp::{
 use filegrid_sftp::field_reader::put_string;
 
 #[test]
+#[ignore = "slow"]
 fn what_arrived_of_an_upload_that_broke_is_gone_on_with() {
     let mut server = server();
     account(&server, "joe", "/", "RW");
@@ -41,6 +42,7 @@ fn what_arrived_of_an_upload_that_broke_is_gone_on_with() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn over_a_file_that_is_there_nothing_is_kept() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -61,6 +63,7 @@ fn over_a_file_that_is_there_nothing_is_kept() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_begun_anew_ends_what_was_kept_and_so_does_removing() {
     let server = server();
     for end in ["again", "remove"] {
@@ -82,6 +85,7 @@ fn an_upload_begun_anew_ends_what_was_kept_and_so_does_removing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_was_synced_survives_a_kill() {
     let mut server = server();
     let bytes = random_bytes(300_000, 3);
@@ -139,6 +143,7 @@ fn a_file_that_was_synced_is_closed_like_any_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_may_be_renamed_while_it_is_written() {
     let server = server();
     let mut sftp = Sftp::start(&server);

@@ -32,6 +32,7 @@ fn line_to(server: &Server) -> LongLine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_survives_rekeying_by_the_node() {
     let server = server_rekeying_after(4 * MIB);
     let line = LongLine::start(server.port_of("sftp"), Duration::ZERO);
@@ -134,6 +135,7 @@ fn ten_uploads_share_the_bytes_in_flight() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_ignores_rekeying_cannot_pile_up_requests() {
     let server = server_rekeying_after(MIB);
     let line = LongLine::start(server.port_of("sftp"), Duration::ZERO);

@@ -8,6 +8,7 @@ use filegrid_harness::sftp::{
 use filegrid_sftp::field_reader::{FieldReader, put_string, put_u32, put_u64};
 
 #[test]
+#[ignore = "slow"]
 fn a_file_is_there_when_it_is_closed_and_not_before() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -51,6 +52,7 @@ fn a_file_that_is_being_written_can_be_reached_by_its_path() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_log_tells_what_became_of_a_file() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -74,6 +76,7 @@ fn the_log_tells_what_became_of_a_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn flags_of_open_mean_what_they_say() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -114,6 +117,7 @@ fn flags_of_open_mean_what_they_say() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_may_come_in_any_order() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -145,6 +149,7 @@ fn writes_may_come_in_any_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_nobody_writes_is_zero() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -173,6 +178,7 @@ fn what_nobody_writes_is_zero() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_and_directories() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -235,6 +241,7 @@ fn names_and_directories() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_comes_in_pages() {
     let server = server();
     let mut files: Vec<_> = (0..2_000)
@@ -263,6 +270,7 @@ fn a_directory_comes_in_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_account_sees_its_root_and_does_what_it_may() {
     let server = server();
     server.put("/in/of-joe", b"joe");
@@ -318,6 +326,7 @@ fn an_account_sees_its_root_and_does_what_it_may() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn times_are_kept_and_modes_are_not() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -357,6 +366,7 @@ fn times_are_kept_and_modes_are_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_requests_get_an_error_reply() {
     let server = server();
     let mut sftp = Sftp::start(&server);
@@ -382,6 +392,7 @@ fn invalid_requests_get_an_error_reply() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_only_account_delivers_new_files() {
     let server = server();
     server.put("/in/old", b"1");

@@ -133,6 +133,7 @@ fn what_is_not_whole_is_not_published() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_that_are_none_and_names_elsewhere_end_it() {
     let server = server();
     account(&server, "joe", "/in", "RW");

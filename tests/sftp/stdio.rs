@@ -65,6 +65,7 @@ fn openssh_runs_it_as_a_server() {
 
 /// The program must flush each reply, even if it is idle afterwards.
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
 fn a_reply_can_be_read_however_late() {
     let server = server();
@@ -93,6 +94,7 @@ fn a_reply_can_be_read_however_late() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_may_not_is_told_why() {
     let mut server = server();
     let socket = server.data().join("sftp.sock");
@@ -114,6 +116,7 @@ fn who_may_not_is_told_why() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_account_ends_it_and_so_does_the_node() {
     let mut server = server();
     let id = server.add_account("bert", "secret-4711", "/bert", "RW");

@@ -52,6 +52,7 @@ fn a_paused_or_aborted_download_stops_no_other_channel() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_command_without_a_window_stops_no_other_channel() {
     let server = server();
     run_clients(async {

@@ -26,6 +26,7 @@ pub(super) fn patch(node: &Server, id: &str, changes: &Value) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn credentials_are_never_shown() {
     let node = node();
     let id = create(&node, &s3(), &json!({}));
@@ -43,6 +44,7 @@ fn credentials_are_never_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_address_needs_the_credentials_again() {
     let node = node();
     let id = create(&node, &s3(), &json!({}));

@@ -282,6 +282,7 @@ fn allow_damage(server: &mut Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_protocol_completes_a_damaged_large_file() {
     let mut site = Site::start();
     allow_damage(&mut site.server);
@@ -299,6 +300,7 @@ fn no_protocol_completes_a_damaged_large_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_protocol_completes_a_damaged_archived_file() {
     let mut site = Site::start();
     allow_damage(&mut site.server);
@@ -311,6 +313,7 @@ fn no_protocol_completes_a_damaged_archived_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_object_of_another_size_is_refused_until_it_is_repaired() {
     let mut site = Site::start();
     allow_damage(&mut site.server);

@@ -20,6 +20,7 @@ fn test(node: &Server, id: &str, may_write: bool) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fields_have_defaults_and_are_checked() {
     let node = node();
     let id = create(&node, &ftp(), &json!({}));

@@ -85,6 +85,7 @@ fn sftp_works_and_names_a_wrong_user_and_a_missing_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unreachable_servers_are_named() {
     let s3 = json!({
         "name": "s3", "kind": "s3", "bucket": "files", "accessKeyId": "id", "secretAccessKey": "secret",

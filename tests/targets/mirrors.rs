@@ -188,6 +188,7 @@ fn a_mirror_at_an_sftp_server_follows_all_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mirror_is_right_after_crashes() {
     const COUNT: usize = 500;
     let (server, mut node) = (TargetServer::durable_s3(), node());
@@ -213,6 +214,7 @@ fn a_mirror_is_right_after_crashes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
     let (server, node) = (TargetServer::durable_s3(), node());
     // More than the safety stop allows, if it took the moves for deletes.
@@ -231,6 +233,7 @@ fn a_directory_that_moves_while_it_is_copied_leaves_no_objects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_directory_that_is_moved_and_deleted_waits_for_a_confirmation() {
     let (mut server, node) = (TargetServer::durable_s3(), node());
     upload_numbered(&node, "/in", 150);

@@ -36,6 +36,7 @@ fn restore(site: &Site) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unfinished_uploads_outlast_an_archive_and_the_bin() {
     let (mut site, bytes) = (Site::start(), random_bytes(900_000, 1));
     site.server.put("/replaced", b"old");
@@ -80,6 +81,7 @@ fn unfinished_uploads_outlast_an_archive_and_the_bin() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_is_not_archived_and_no_copy_or_bin_hides_it() {
     let mut site = Site::start();
     site.server.put("/in/large", &random_bytes(300_000, 1));

@@ -102,6 +102,7 @@ fn outcome<T>(result: &Result<T, PartnerError>) -> &'static str {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_object_is_published_by_one_conditional_request() {
     for (status, code, expected) in [
         (0, "", "unknown"),

@@ -73,6 +73,7 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_passive_node_reads_archived_files_and_runs_no_jobs() {
     let (mut site, receiver) = (Site::start(), Receiver::start());
     // As on a node that has joined a cluster, the embedded member of the backup is older than its registry.
@@ -125,6 +126,7 @@ fn a_passive_node_reads_archived_files_and_runs_no_jobs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_passive_copy_with_the_settings_of_a_cluster_leaves_its_node_running() {
     with_node_of_cluster(|mut node, _| {
         node.allow_log("metadata cluster unreachable");

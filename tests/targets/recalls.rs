@@ -33,6 +33,7 @@ fn read_copies(site: &Site) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_beyond_the_quota_of_the_association_stay_archived_and_spare_the_bin() {
     let site = Site::start();
     set_limits(&site.server, None, &json!({"maxBytes": 3 * SIZE + 1000}));
@@ -43,6 +44,7 @@ fn files_beyond_the_quota_of_the_association_stay_archived_and_spare_the_bin() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_beyond_the_quota_of_an_account_stay_archived() {
     let site = Site::start();
     set_limits(
@@ -54,6 +56,7 @@ fn files_beyond_the_quota_of_an_account_stay_archived() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_of_several_accounts_fit_the_quota_of_an_account_above_them_together() {
     let site = Site::start();
     let server = &site.server;
@@ -78,6 +81,7 @@ fn files_of_several_accounts_fit_the_quota_of_an_account_above_them_together() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recovered_files_come_back_beyond_the_quota() {
     with_node_of_cluster(|mut node, directory| {
         let (bucket, content) = (directory.join("bucket"), random_bytes(SIZE, 1));

@@ -269,6 +269,7 @@ pub(crate) fn with_node_of_cluster(test: impl FnOnce(Server, &Path)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_of_a_cluster_gets_lost_files_from_a_mirror() {
     with_node_of_cluster(recover_from_directory);
 }

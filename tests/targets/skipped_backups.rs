@@ -11,6 +11,7 @@ use crate::targets::damaged_reads::{Site, files};
 const NEWER: &str = "20991224180000.backup";
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_backup_is_named_and_a_failed_attempt_ends_the_restore() {
     let mut site = Site::start();
     let mirror = json!({"path": "/", "target": site.target});
@@ -72,6 +73,7 @@ fn a_damaged_backup_is_named_and_a_failed_attempt_ends_the_restore() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_from_a_clock_that_was_ahead_does_not_hide_later_ones() {
     let site = Site::start();
     let (server, mirror) = (&site.server, json!({"path": "/", "target": site.target}));

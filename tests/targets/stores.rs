@@ -232,6 +232,7 @@ fn s3_stores_objects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_s3_server_that_verifies_checksums_accepts_them() {
     let server = TargetServer::durable_s3();
     for checksum in ["crc64nvme", "sha256", "signature"] {

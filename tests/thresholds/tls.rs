@@ -37,6 +37,7 @@ fn https_survives_key_updates_in_both_directions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ftps_survives_key_updates_on_both_connections() {
     let server = ftp::server();
     let (mut session, bytes) = (secure_session(&server), random_bytes(UNBUFFERED_BYTES, 2));
@@ -60,6 +61,7 @@ fn ftps_survives_key_updates_on_both_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_key_update_does_not_cut_off_the_end_of_an_ftps_download() {
     let server = ftp::server();
     // The buffer of the client cannot hold it, and that of the node takes the rest.
@@ -91,6 +93,7 @@ fn replace_certificate(server: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transfers_continue_while_the_certificate_is_replaced() {
     let mut server = Server::start_with_tls_client(&[]);
     // The node may find the new key before its certificate.

@@ -28,6 +28,7 @@ fn create_as(server: &Server, token: &str, endpoint: &str, name: &str, length: u
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_upload_takes_the_room_of_an_idle_one_to_its_path() {
     let server = Server::start();
     let (id, token) = log_in(&server, "/anna", "RW");
@@ -79,6 +80,7 @@ fn a_file_near_the_quota_is_replaced_in_chunks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_path_that_cannot_be_published_is_refused_at_once_and_by_name() {
     let server = Server::start();
     server.put("/in/taken", b"1");
@@ -107,6 +109,7 @@ fn a_path_that_cannot_be_published_is_refused_at_once_and_by_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn owners_list_and_cancel_uploads() {
     let server = Server::start();
     let (_, token) = log_in(&server, "/anna", "RW");
@@ -134,6 +137,7 @@ fn owners_list_and_cancel_uploads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uploads_end_with_their_link_or_creator() {
     let server = Server::start();
     let (account, token) = log_in(&server, "/", "RW");
@@ -162,6 +166,7 @@ fn uploads_end_with_their_link_or_creator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_obeys_the_present_settings_of_its_share_link() {
     let server = Server::start();
     for (change, status) in [

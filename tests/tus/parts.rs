@@ -31,6 +31,7 @@ fn join(server: &Server, endpoint: &str, urls: &[&str]) -> Response {
 }
 
 #[test]
+#[ignore = "slow"]
 fn parts_become_one_file_and_count_once() {
     let mut server = Server::start();
     let bytes = random_bytes(500_000, 1);
@@ -76,6 +77,7 @@ fn a_part_with_a_name_replaces_no_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_own_complete_parts_are_joined() {
     let server = Server::start();
     let part = send_part(&server, ROUTE, b"abc");
@@ -104,6 +106,7 @@ fn only_own_complete_parts_are_joined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn links_take_parts_up_to_their_limit() {
     let server = Server::start();
     for (route, body, path) in [

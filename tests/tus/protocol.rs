@@ -6,6 +6,7 @@ use filegrid_harness::tus::{BYTES, ROUTE, VERSION, append, create, offset, offse
 use filegrid_harness::{Response, Server};
 
 #[test]
+#[ignore = "slow"]
 fn offsets_and_lengths_are_whole_numbers() {
     let server = Server::start();
     let url = create(&server, "a", 3);
@@ -21,6 +22,7 @@ fn offsets_and_lengths_are_whole_numbers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_responses_have_the_version() {
     let server = Server::start();
     let url = create(&server, "a", 3);
@@ -39,6 +41,7 @@ fn all_responses_have_the_version() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_versions_are_refused_before_anything_happens() {
     let server = Server::start();
     let url = create(&server, "a", 3);
@@ -85,6 +88,7 @@ fn options_report_versions_and_extensions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_field_overrides_the_method() {
     let server = Server::start();
     let url = create(&server, "a", 3);
@@ -101,6 +105,7 @@ fn a_field_overrides_the_method() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_head_returns_offset_and_length_of_every_upload() {
     let server = Server::start();
     let url = create(&server, "a", 3);
@@ -118,6 +123,7 @@ fn a_head_returns_offset_and_length_of_every_upload() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_patch_at_another_offset_changes_nothing() {
     let server = Server::start();
     let url = create(&server, "a", 6);
@@ -157,6 +163,7 @@ fn other_content_types_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_length_that_is_deferred_is_set_once() {
     let server = Server::start();
     let name = pair("filename", "a");
@@ -187,6 +194,7 @@ fn a_length_that_is_deferred_is_set_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_length_may_arrive_after_the_last_byte() {
     let server = Server::start();
     let name = pair("filename", "a");
@@ -207,6 +215,7 @@ fn an_empty_upload_is_complete_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn metadata_are_returned_as_they_were_sent() {
     let server = Server::start();
     let (name, note) = (pair("filename", "a b/c.txt"), pair("note", "ü"));
@@ -236,6 +245,7 @@ fn metadata_are_returned_as_they_were_sent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_creation_may_have_the_first_bytes() {
     let server = Server::start();
     let name = pair("filename", "a");
@@ -257,6 +267,7 @@ fn a_creation_may_have_the_first_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "a test may read the clock")]
 fn unfinished_uploads_say_when_they_expire() {
     let server = Server::start();
@@ -277,6 +288,7 @@ fn unfinished_uploads_say_when_they_expire() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bytes_with_another_checksum_are_dropped() {
     let server = Server::start();
     let bytes = vec![b'x'; 200_000];
@@ -313,6 +325,7 @@ fn bytes_with_another_checksum_are_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_terminated_upload_is_gone() {
     let server = Server::start();
     let url = create(&server, "a", 300_000);

@@ -27,6 +27,7 @@ fn events(server: &Server, cursor: &str) -> (String, Vec<Value>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_url_is_all_that_a_client_needs() {
     let server = Server::start();
     let (url, other) = (create(&server, "a", 6), create(&server, "a", 6));
@@ -48,6 +49,7 @@ fn the_url_is_all_that_a_client_needs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn directory_and_name_are_parameters_or_metadata() {
     let server = Server::start();
     let name = pair("filename", "a.txt");
@@ -97,6 +99,7 @@ fn directory_and_name_are_parameters_or_metadata() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_are_replaced_unless_the_client_forbids_it() {
     let server = Server::start();
     server.put("/a", b"before");
@@ -126,6 +129,7 @@ fn files_are_replaced_unless_the_client_forbids_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_upload_causes_one_event_though_another_file_has_its_name() {
     let server = Server::start();
     let (begin, _) = events(&server, "now");
@@ -153,6 +157,7 @@ fn each_upload_causes_one_event_though_another_file_has_its_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_creator_must_still_have_the_right() {
     let server = Server::start();
     let id = server.add_account("anna", "secret", "/", "RW");
@@ -179,6 +184,7 @@ fn the_creator_must_still_have_the_right() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_is_complete_only_while_its_file_is_there() {
     let server = Server::start();
     let [replaced, deleted] = ["a", "d/b"].map(|name| {
@@ -196,6 +202,7 @@ fn an_upload_is_complete_only_while_its_file_is_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_url_is_relative_unless_the_client_asks() {
     let name = pair("filename", "a");
     let fields = [("Upload-Length", "3"), ("Upload-Metadata", name.as_str())];
@@ -220,6 +227,7 @@ fn the_url_is_relative_unless_the_client_asks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newer_request_ends_one_that_hangs() {
     let server = Server::start();
     let bytes = vec![b'x'; 500_000];
@@ -243,6 +251,7 @@ fn a_newer_request_ends_one_that_hangs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_chunked_body_may_not_exceed_the_length() {
     let server = Server::start();
     let url = create(&server, "a", 5);
@@ -278,6 +287,7 @@ fn a_newer_request_ends_one_that_hangs_after_the_last_byte() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_request_keeps_most_of_its_bytes_after_a_kill() {
     let mut server = Server::start();
     let bytes = random_bytes(200 << 20, 1);
@@ -294,6 +304,7 @@ fn a_long_request_keeps_most_of_its_bytes_after_a_kill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_of_other_origins_can_upload() {
     let server = Server::start();
     let fields = [

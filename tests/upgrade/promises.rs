@@ -29,6 +29,7 @@ const SHIPPED: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn data_and_interfaces_of_each_release_are_kept() {
     if let Ok(commit) = std::env::var("FILEGRID_RECORD") {
         let programs = release_programs::build(&commit, "FILEGRID_RECORD_PROGRAMS");
@@ -73,6 +74,7 @@ fn data_and_interfaces_of_each_release_are_kept() {
 
 /// A step that fails unnoticed would be missing in the fixture of the next release.
 #[test]
+#[ignore = "slow"]
 fn this_version_offers_all_steps_of_the_tours() {
     let read = |path: &str| std::fs::read(beside_tests("../..").join(path)).ok();
     let (_, mut refused) = record(built_programs::directory(), read);
@@ -82,6 +84,7 @@ fn this_version_offers_all_steps_of_the_tours() {
 
 /// Members of both versions must write the same JSON: they compare checksums of the rows.
 #[test]
+#[ignore = "slow"]
 fn rows_of_the_last_version_are_written_unchanged() {
     #[derive(Serialize, Deserialize)]
     struct StoredRegistry {

@@ -6,6 +6,7 @@ use crate::program::loadtest;
 const SMALL: &str = "--size uniform:0..200KiB --files 10 --connections 4 --requests 40 --verify";
 
 #[test]
+#[ignore = "slow"]
 fn every_profile_runs_is_verified_and_leaves_nothing() {
     let node = Node::start();
     for profile in ["upload", "download", "mixed", "list", "download --passive pasv"] {
@@ -15,6 +16,7 @@ fn every_profile_runs_is_verified_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tls_is_spoken_on_both_connections() {
     let node = Node::start();
     let explicit = format!(

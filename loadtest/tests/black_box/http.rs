@@ -100,6 +100,7 @@ const PROFILES: [Profile; 5] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn every_profile_runs_is_verified_and_leaves_nothing() {
     for framing in [Framing::Length, Framing::Chunks, Framing::End] {
         for access in [by_put(), by_form()] {

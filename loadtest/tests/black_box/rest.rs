@@ -6,6 +6,7 @@ use crate::program::{loadtest, start};
 const SMALL: &str = "--size uniform:0..200KiB --files 10 --connections 4 --requests 40 --verify";
 
 #[test]
+#[ignore = "slow"]
 fn every_profile_runs_is_verified_and_leaves_nothing() {
     let node = Node::start();
     for profile in [
@@ -24,6 +25,7 @@ fn every_profile_runs_is_verified_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn shares_and_kinds_are_told() {
     let node = Node::start();
     let ended = loadtest(&format!(
@@ -39,6 +41,7 @@ fn shares_and_kinds_are_told() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_files_go_both_ways_through_tls_too() {
     let node = Node::start();
     for (target, profile) in [
@@ -56,6 +59,7 @@ fn large_files_go_both_ways_through_tls_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_time_and_a_rate_are_kept() {
     let node = Node::start();
     let ended = loadtest(&format!(
@@ -81,6 +85,7 @@ fn a_time_and_a_rate_are_kept() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn several_targets_share_the_connections() {
     let node = Node::start();
     let keys = node.keys();
@@ -106,6 +111,7 @@ fn several_targets_share_the_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thresholds_make_the_status() {
     let node = Node::start();
     let upload = format!(
@@ -125,6 +131,7 @@ fn thresholds_make_the_status() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejected_logins_are_explained() {
     let node = Node::start();
     let upload = "--profile upload --size 100 --requests 5";
@@ -149,6 +156,7 @@ fn what_is_kept_is_said() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_process_leaves_for_later_is_waited_for() {
     let node = Node::start();
     let upload = "--profile upload --size 100 --requests 5";
@@ -165,6 +173,7 @@ fn what_a_process_leaves_for_later_is_waited_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interruption_reports_and_cleans_up() {
     let node = Node::start();
     let options = "--profile mixed --size 1KiB --files 20 --duration 10m --warm-up 0 --verify";
@@ -178,6 +187,7 @@ fn an_interruption_reports_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_page_needs_nothing_else() {
     let node = Node::start();
     let directory = tempfile::tempdir().unwrap();

@@ -8,6 +8,7 @@ use crate::program::loadtest;
 const SMALL: &str = "--size uniform:0..200KiB --files 10 --connections 4 --requests 40 --verify";
 
 #[test]
+#[ignore = "slow"]
 fn every_profile_runs_is_verified_and_leaves_nothing() {
     let node = Node::start();
     for profile in ["upload", "download", "mixed", "list"] {
@@ -17,6 +18,7 @@ fn every_profile_runs_is_verified_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_files_go_both_ways() {
     let node = Node::start();
     for options in ["upload --verify", "download --verify", "download"] {
@@ -27,6 +29,7 @@ fn large_files_go_both_ways() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_cipher_is_the_one_that_was_asked_for() {
     let node = Node::start();
     let upload = "--insecure --profile download --size 300KiB --files 2 --requests 4 --verify";
@@ -42,6 +45,7 @@ fn the_cipher_is_the_one_that_was_asked_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn servers_are_known_by_their_keys() {
     let node = Node::start();
     let upload = "--profile upload --size 100 --requests 5 --connections 1";

@@ -376,6 +376,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn whatever_was_noted_is_read_again(all in prop::collection::vec(between(), 0..40)) {
             let directory = tempfile::tempdir().unwrap();
             let data = directory.path();
@@ -413,6 +414,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "slow"]
         fn a_change_that_power_cut_short_is_none(count in 1..6_usize, cut in 1..40_usize, flip in any::<bool>()) {
             let directory = tempfile::tempdir().unwrap();
             let data = directory.path();

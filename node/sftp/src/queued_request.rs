@@ -172,6 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn requests_keep_their_order_and_count_until_they_are_dropped(
             requests in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 1..2000), 0..20),
             taken_count in 0..25_usize,

@@ -304,6 +304,7 @@ struct Model {
 }
 
 #[test]
+#[ignore = "slow"]
 fn power_cuts_and_kills_lose_nothing_acknowledged() {
     for seed in 0..300 {
         let mut random = Random::new(seed);

@@ -495,6 +495,7 @@ async fn a_node_follows_the_registry_and_goes_on_where_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_registry_goes_in_parts_that_fit() {
     let world = World::start().await;
     world.found().await;

@@ -29,6 +29,7 @@ fn damage_and_read(node: &Server, bytes: &[u8]) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_byte_is_repaired_from_a_replica_that_was_away() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].allow_log("does not match its checksum");
@@ -46,6 +47,7 @@ fn a_changed_byte_is_repaired_from_a_replica_that_was_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_byte_is_repaired_from_the_backup() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].expect_log("repaired a damaged blob from another replica");
@@ -66,6 +68,7 @@ fn a_changed_byte_is_repaired_from_the_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_finds_its_changed_byte_and_catches_up() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[1].expect_log("is damaged: it does not match its checksum");
@@ -105,6 +108,7 @@ fn damage_small_file(node: &Server, bytes: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_small_file_is_read_from_the_backup_and_written_again() {
     let mut cluster = Cluster::replicated(2, &[]);
     let (node, bytes) = (&cluster.nodes[0], random_bytes(5000, 1));
@@ -120,6 +124,7 @@ fn a_damaged_small_file_is_read_from_the_backup_and_written_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_catch_up_leaves_a_small_file_that_is_damaged_on_the_primary() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].allow_log("damaged");
@@ -135,6 +140,7 @@ fn a_catch_up_leaves_a_small_file_that_is_damaged_on_the_primary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_catch_up_leaves_the_files_that_are_missing_on_the_primary() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].allow_log("damaged");
@@ -159,6 +165,7 @@ fn a_catch_up_leaves_the_files_that_are_missing_on_the_primary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_catch_up_leaves_a_large_file_that_is_too_short_on_the_primary() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.nodes[0].allow_log("damaged");

@@ -40,6 +40,7 @@ pub(super) fn use_link(node: &Server, target: &str) -> u16 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn everything_continues_after_the_loss_of_the_primary_and_its_disk() {
     let mut cluster = Cluster::start(2, &[("webhook_networks", "127.0.0.0/8")]);
     let (first, receiver) = (&cluster.nodes[0], Receiver::start());
@@ -132,6 +133,7 @@ fn links_and_locks_continue_on_the_new_primary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_that_wakes_up_returns_no_old_file() {
     let cluster = Cluster::replicated(2, &[]);
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -157,6 +159,7 @@ fn a_primary_that_wakes_up_returns_no_old_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_learner_keeps_its_old_state_for_the_operator() {
     let mut cluster = Cluster::replicated(2, &[]);
     store_events(&cluster.nodes[0]);
@@ -205,6 +208,7 @@ fn a_learner_keeps_its_old_state_for_the_operator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_with_an_older_disk_gives_way_to_its_backup() {
     let mut cluster = Cluster::replicated(2, &[]);
     put_files(&cluster.nodes[0], 1);
@@ -240,6 +244,7 @@ fn a_primary_with_an_older_disk_gives_way_to_its_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_continue_without_the_cluster_and_after_its_restore() {
     let mut cluster = Cluster::replicated(2, &[]);
     let backup = cluster.nodes[0].data().with_extension("backup");

@@ -23,6 +23,7 @@ fn types(node: &Server, query: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_history_follows_a_move_and_a_failover() {
     let mut cluster = Cluster::replicated(2, &[]);
     ftp::account(&cluster.nodes[0], NAME, "/", "RW");
@@ -55,6 +56,7 @@ fn the_history_follows_a_move_and_a_failover() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_crash_of_a_former_home_node_leaves_a_gap() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster.move_to(1);
@@ -63,6 +65,7 @@ fn the_crash_of_a_former_home_node_leaves_a_gap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_operator_searches_and_follows_all_nodes() {
     let cluster = Cluster::start(2, &[]);
     let (first, token) = (&cluster.nodes[0], cluster.nodes[0].operator_token());

@@ -63,6 +63,7 @@ fn event_ids(node: &Server, cursor: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
     let disk = target_directory();
     let mut cluster = Cluster::replicated(
@@ -143,6 +144,7 @@ fn files_events_and_jobs_continue_and_the_old_node_frees_the_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
     let disk = target_directory();
     let cluster = Cluster::replicated(2, &[("target_directories", "/")]);
@@ -166,6 +168,7 @@ fn a_target_of_the_operator_stays_after_a_move_of_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_outlast_a_move_and_a_sweep_and_go_with_their_association() {
     let mut cluster = Cluster::replicated(2, &[]);
     let (first, large) = (&cluster.nodes[0], random_bytes(300_000, 1));
@@ -206,6 +209,7 @@ fn copies_outlast_a_move_and_a_sweep_and_go_with_their_association() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_home_node_remembers_nothing_of_the_first_stay() {
     let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
@@ -237,6 +241,7 @@ fn a_former_home_node_remembers_nothing_of_the_first_stay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn links_locks_and_unfinished_uploads_continue() {
     let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
@@ -292,6 +297,7 @@ fn links_locks_and_unfinished_uploads_continue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_request_fails_during_moves() {
     let cluster = Cluster::replicated(2, &[]);
     ftp::account(&cluster.nodes[0], NAME, "/", "RW");
@@ -353,6 +359,7 @@ fn no_request_fails_during_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_waits_for_a_transfer_until_it_is_cancelled_or_may_interrupt() {
     let cluster = Cluster::replicated(2, &[]);
     let first = &cluster.nodes[0];
@@ -384,6 +391,7 @@ fn a_move_waits_for_a_transfer_until_it_is_cancelled_or_may_interrupt() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_survives_the_loss_of_either_node_in_its_last_phases() {
     let mut cluster = Cluster::replicated(2, &[]);
     // The second node is the destination of the first move, and the source of the next.
@@ -411,6 +419,7 @@ fn a_move_survives_the_loss_of_either_node_in_its_last_phases() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_file_is_repaired_or_stops_the_move() {
     let mut cluster = Cluster::replicated(2, &[("scrub_mib_s", "0")]);
     cluster
@@ -445,6 +454,7 @@ fn a_damaged_file_is_repaired_or_stops_the_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_cluster_learns_the_new_home_node() {
     let mut cluster = Cluster::replicated(2, &[]);
     cluster

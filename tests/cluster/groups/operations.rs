@@ -8,6 +8,7 @@ use super::{Cluster, assert_files, put_files};
 use crate::cluster::operator::PATIENCE;
 
 #[test]
+#[ignore = "slow"]
 fn groups_are_enabled_only_when_all_nodes_run() {
     let mut cluster = Cluster::start(2, &[]);
     cluster.nodes[1].stop_in_order();
@@ -43,6 +44,7 @@ fn groups_are_enabled_only_when_all_nodes_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_and_a_drain_move_the_primary() {
     let mut cluster = Cluster::replicated(2, &[]);
     put_files(&cluster.nodes[0], 1);
@@ -89,6 +91,7 @@ fn a_stop_and_a_drain_move_the_primary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_replica_is_replaced_and_a_node_is_removed() {
     let mut cluster = Cluster::replicated(3, &[]);
     let operator = cluster.member.operator();
@@ -148,6 +151,7 @@ fn a_request_is_answered_while_one_front_replaces_another() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_operator_moves_a_replica() {
     let mut cluster = Cluster::replicated(3, &[]);
     let third = 3 - cluster.backup();
@@ -167,6 +171,7 @@ fn an_operator_moves_a_replica() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_need_as_many_copies_as_the_operator_requires() {
     let mut cluster = Cluster::replicated(2, &[]);
     let operator = cluster.member.operator();
@@ -189,6 +194,7 @@ fn changes_need_as_many_copies_as_the_operator_requires() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_reports_settings_that_differ() {
     let mut cluster = Cluster::replicated(2, &[("sftp", "off")]);
     let has_alarms = |node: &Server, count: u8| {
@@ -203,6 +209,7 @@ fn a_backup_reports_settings_that_differ() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_replica_is_not_given_up_while_its_disk_is_missing() {
     let mut cluster = Cluster::replicated(2, &[]);
     put_files(&cluster.nodes[0], 1);

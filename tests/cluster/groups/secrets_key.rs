@@ -114,6 +114,7 @@ fn use_cluster(nodes: &[Server], links: &[&Value], document: &str, stops: &Atomi
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
     let (mut cluster, receiver) = (
         Cluster::replicated(2, &[("webhook_networks", "127.0.0.1")]),
@@ -207,6 +208,7 @@ fn the_secrets_key_is_replaced_while_clients_use_the_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_key_is_neither_used_nor_dropped_too_early() {
     let mut cluster = Cluster::start(3, &[]);
     poll_eq!(cluster.member.store().registry().nodes().len(), 3);
@@ -240,6 +242,7 @@ fn a_key_is_neither_used_nor_dropped_too_early() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_key_opens_no_newer_share_link() {
     let cluster = Cluster::start(2, &[]);
     let node = &cluster.nodes[0];

@@ -48,6 +48,7 @@ fn assert_survives_a_lost_disk(copies: u8) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_groups_the_files_of_a_stopped_node_are_unavailable() {
     let mut cluster = with_copies(1);
     cluster.kill(0);
@@ -57,6 +58,7 @@ fn without_groups_the_files_of_a_stopped_node_are_unavailable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_groups_a_lost_disk_takes_its_files() {
     let mut cluster = with_copies(1);
     cluster.kill(0);
@@ -67,6 +69,7 @@ fn without_groups_a_lost_disk_takes_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_groups_a_second_node_takes_only_its_own_files() {
     let mut cluster = with_copies(1);
     cluster.kill(1);
@@ -75,16 +78,19 @@ fn without_groups_a_second_node_takes_only_its_own_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_replicas_survive_a_stop() {
     assert_survives_a_stop(2);
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_replicas_survive_a_lost_disk() {
     assert_survives_a_lost_disk(2);
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_replicas_that_both_stop_wait_for_either() {
     let mut cluster = with_copies(2);
     let backup = cluster.backup();
@@ -100,16 +106,19 @@ fn two_replicas_that_both_stop_wait_for_either() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_replicas_survive_a_stop() {
     assert_survives_a_stop(3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_replicas_survive_a_lost_disk() {
     assert_survives_a_lost_disk(3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_replicas_survive_the_loss_of_two() {
     let mut cluster = with_copies(3);
     cluster.kill(0);

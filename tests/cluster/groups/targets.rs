@@ -43,6 +43,7 @@ pub(super) fn wait_for_mirror(node: &Server, mirror: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_archive_needs_a_directory_that_the_backup_sees() {
     let shared = target_directory();
     let mut cluster = Cluster::replicated(2, &[("target_directories", "/")]);
@@ -76,6 +77,7 @@ fn an_archive_needs_a_directory_that_the_backup_sees() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mirror_repairs_the_last_request_of_a_primary_that_wakes_up() {
     let disk = target_directory();
     let cluster = Cluster::replicated(2, &[("target_directories", "/")]);

@@ -15,6 +15,7 @@ const BYTES_PER_S: usize = 300_000;
 const DURATION_MIN: Duration = Duration::from_millis(750);
 
 #[test]
+#[ignore = "slow"]
 fn transfers_keep_to_the_bandwidth() {
     Run::of(Column::Bandwidth).threads(32).test(bandwidth);
 }

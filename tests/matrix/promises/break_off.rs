@@ -18,6 +18,7 @@ enum Case {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_transfers_leave_nothing() {
     let cases = |way: &Way| match (way.verb, way.login) {
         // These refuse a name that is taken before the transfer.

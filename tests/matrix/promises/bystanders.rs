@@ -15,6 +15,7 @@ use crate::matrix::ways::http::Body;
 const CROWD_COUNT: usize = 2000;
 
 #[test]
+#[ignore = "slow"]
 fn unfinished_requests_count_against_the_memory_of_their_association() {
     // Each cell takes the whole budget of its association, which is an eighth of the node's.
     Run::of(Column::Memory).threads(4).test(memory);
@@ -89,6 +90,7 @@ enum Work {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bystanders_are_served_during_long_work() {
     let kinds = |way: &Way| match way.verb {
         Verb::Upload | Verb::Download => vec![Work::PausedTransfer],

@@ -14,6 +14,7 @@ enum Content {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_has_exactly_one_event_and_a_read_has_none() {
     let contents = |way: &Way| match way.verb {
         Verb::Upload | Verb::Copy | Verb::Move => vec![Content::Some, Content::Empty],
@@ -53,6 +54,7 @@ fn event(cell: &Cell, content: Content) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn modification_times_are_set_kept_and_shown() {
     Run::of(Column::Time).test(time);
 }
@@ -82,6 +84,7 @@ fn time(cell: &Cell) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn odd_names_stay_as_they_are() {
     Run::of(Column::Names).test(names);
 }

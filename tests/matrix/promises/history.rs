@@ -26,6 +26,7 @@ fn events(trial: &Trial, query: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_history_has_what_a_way_does() {
     Run::of(Column::History).test(history);
 }

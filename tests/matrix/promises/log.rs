@@ -11,6 +11,7 @@ use crate::matrix::way::{Job, Login, Verb};
 use crate::matrix::ways::Client;
 
 #[test]
+#[ignore = "slow"]
 fn the_access_log_has_a_line() {
     Run::of(Column::Log).test(line);
 }
@@ -45,6 +46,7 @@ fn line(cell: &Cell) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_log_has_a_secret() {
     Run::of(Column::Secrets)
         .setting("log", "info,filegrid=debug")

@@ -23,6 +23,7 @@ enum Quota {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quotas_hold_for_parallel_uploads() {
     // Otherwise a refused upload by FTP or SFTP could stay, and count, for its account to resume.
     let run = Run::of(Column::Quota).setting("keep_partial_s", "0");

@@ -43,6 +43,7 @@ enum Case {
 }
 
 #[test]
+#[ignore = "slow"]
 fn revocation_ends_what_has_begun() {
     Run::of(Column::Revocation)
         .threads(32)

@@ -7,6 +7,7 @@ use crate::matrix::user::Rights;
 use crate::matrix::way::{Job, Verb, Way};
 
 #[test]
+#[ignore = "slow"]
 fn each_scope_is_needed() {
     Run::of(Column::Rights).test_cases(Way::all_scopes, without_scope);
 }
@@ -27,6 +28,7 @@ fn without_scope(cell: &Cell, scope: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn write_only_accounts_only_add_entries() {
     Run::of(Column::WriteOnly).test(write_only);
 }

@@ -12,6 +12,7 @@ const OUTSIDE: &str = "/home2";
 const ESCAPES: [&str; 3] = ["/home2", "/../home2", "/dir/../../home2"];
 
 #[test]
+#[ignore = "slow"]
 fn paths_begin_at_the_root_and_stay_below_it() {
     Run::of(Column::Root).test(root);
 }

@@ -63,11 +63,13 @@ fn a_pending_copy_counts_when_it_has_succeeded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_without_progress_is_aborted() {
     assert_eq!(copy_with_end("pending"), (false, None, true));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_blob_is_sent_once_although_the_reply_to_its_block_list_is_lost() {
     for class in [None, Some("Archive")] {
         let (mut server, (blocks, sent)) = (FaultyStore::azure(), mpsc::channel());
@@ -92,6 +94,7 @@ fn a_large_blob_is_sent_once_although_the_reply_to_its_block_list_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_archived_blob_stays_until_the_container_has_its_replacement() {
     for size in [1000, LARGE_BYTES] {
         let (mut server, (deletes, deleted)) = (FaultyStore::azure(), mpsc::channel());

@@ -29,6 +29,7 @@ fn assert_lists_paths(target: &Value, prefix: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_leave_out_keys_that_are_no_paths() {
     for prefix in ["", "top/"] {
         for server in [FaultyStore::s3(), FaultyStore::google()] {

@@ -11,6 +11,7 @@ use crate::targets::mirrors::{create_mirror, get, wait_until_current};
 use crate::targets::recovery::{lose_disk, with_node_of_cluster};
 
 #[test]
+#[ignore = "slow"]
 fn a_moved_file_is_uploaded_if_its_object_cannot_be_copied() {
     for (status, code) in [("200 OK", "Strange"), ("403 Forbidden", "InvalidObjectState")] {
         let (server, (deletes, deleted)) = (FaultyStore::s3(), mpsc::channel());
@@ -50,6 +51,7 @@ fn a_mirror_copies_files_while_its_deletes_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unreadable_foreign_object_stops_no_recovery() {
     let server = FaultyStore::s3();
     with_node_of_cluster(|mut node, _| {

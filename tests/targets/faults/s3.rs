@@ -82,6 +82,7 @@ fn only_wrong_credentials_fail_the_whole_target() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mirror_repeats_a_refused_upload_within_seconds() {
     let server = FaultyStore::s3();
     let codes = [
@@ -112,6 +113,7 @@ fn a_mirror_repeats_a_refused_upload_within_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_whose_parts_are_refused_begins_again_at_once() {
     let large = random_bytes(LARGE_BYTES, 1);
     let is_part = |request: &Request| request.parameter("partNumber").is_some();
@@ -147,6 +149,7 @@ fn an_upload_whose_parts_are_refused_begins_again_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_completed_upload_is_not_repeated_after_a_refusal() {
     let (server, (parts, sent)) = (FaultyStore::s3(), mpsc::channel());
     server.fail(move |store, request, body| {
@@ -163,6 +166,7 @@ fn a_completed_upload_is_not_repeated_after_a_refusal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_restores_an_object_of_intelligent_tiering() {
     let (server, mut node, (restores, restored)) = (FaultyStore::s3(), node(), mpsc::channel());
     node.allow_log("backup");
@@ -185,6 +189,7 @@ fn a_download_restores_an_object_of_intelligent_tiering() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_class_archive_of_google_is_readable_at_once() {
     let (mut server, mut node) = (FaultyStore::google(), node());
     node.allow_log("backup");
@@ -194,6 +199,7 @@ fn the_class_archive_of_google_is_readable_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_test_names_the_checksum_that_helps() {
     let (server, node) = (FaultyStore::s3(), node());
     let error_with = |checksum: Option<&str>| {

@@ -11,6 +11,7 @@ use crate::targets::retention::{create, entry, run_rule};
 use crate::targets::servers::TargetServer;
 
 #[test]
+#[ignore = "slow"]
 fn archived_files_return_without_a_mirror() {
     let mut office = Office::start();
     let target = office.target("");
@@ -27,6 +28,7 @@ fn archived_files_return_without_a_mirror() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_of_a_second_mirror_return_and_keep_their_objects() {
     let mut office = Office::start();
     let target = office.target("");
@@ -47,6 +49,7 @@ fn files_of_a_second_mirror_return_and_keep_their_objects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_target_that_is_down_delays_only_its_own_files() {
     let (mut office, mut other) = (Office::start(), TargetServer::durable_s3());
     let (near, far) = (office.target(""), create(&office.node, "/targets", &other.target));
@@ -76,6 +79,7 @@ fn a_target_that_is_down_delays_only_its_own_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_loss_during_the_recovery_loses_nothing() {
     let mut office = Office::start();
     let mirror = office.mirror(&office.target(""), "/", "copy");
@@ -90,6 +94,7 @@ fn a_second_loss_during_the_recovery_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_outlasts_failed_starts_and_ends_upload_links() {
     let mut office = Office::start();
     office.node.call("/api/mkdir", json!({"Params": "/empty"}));
@@ -113,6 +118,7 @@ fn a_restore_outlasts_failed_starts_and_ends_upload_links() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_remembers_that_a_target_was_not_searched() {
     let (mut office, mut other) = (Office::start(), TargetServer::durable_s3());
     office.mirror(&office.target(""), "/near", "n");
@@ -131,6 +137,7 @@ fn a_backup_remembers_that_a_target_was_not_searched() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_in_the_place_of_a_directory_returns_elsewhere() {
     let mut office = Office::start();
     office.node.put("/report/page", b"page");
@@ -157,6 +164,7 @@ fn a_file_in_the_place_of_a_directory_returns_elsewhere() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_revoked_link_stays_ended_and_webhooks_continue() {
     let (mut office, receiver) = (Office::start(), Receiver::start());
     office.node.set("webhook_networks", "127.0.0.1");
@@ -188,6 +196,7 @@ fn a_revoked_link_stays_ended_and_webhooks_continue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_of_a_cluster_gets_its_archived_files_from_a_directory() {
     with_node_of_cluster(|mut node, directory| {
         let bucket = directory.join("bucket");

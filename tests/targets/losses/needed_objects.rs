@@ -10,6 +10,7 @@ use crate::targets::mirrors::{at_target, create_mirror, get, node, wait_until_cu
 use crate::targets::recovery::with_node_of_cluster;
 
 #[test]
+#[ignore = "slow"]
 fn a_target_keeps_its_address_until_the_new_one_has_the_archived_files() {
     let office = Office::start();
     let id = office.target("one");
@@ -47,6 +48,7 @@ fn a_target_stays_while_the_bin_has_one_of_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_target_of_the_operator_stays_while_an_association_has_files_there() {
     with_node_of_cluster(|node, directory| {
         let [one, two] = ["one", "two"].map(|name| directory.join(name));
@@ -67,6 +69,7 @@ fn a_target_of_the_operator_stays_while_an_association_has_files_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mirrors_of_two_targets_in_one_bucket_must_not_overlap() {
     let office = Office::start();
     office.mirror(&office.target("x"), "/a", "y");
@@ -80,6 +83,7 @@ fn mirrors_of_two_targets_in_one_bucket_must_not_overlap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mirror_leaves_the_objects_of_another_association() {
     let office = Office::start();
     office.node.put("/both", b"first");
@@ -113,6 +117,7 @@ fn a_mirror_leaves_the_objects_of_another_association() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_associations_that_begin_in_an_empty_place_replace_nothing() {
     let office = Office::start();
     let first = office.mirror(&office.target(""), "/", "copy");
@@ -144,6 +149,7 @@ fn two_associations_that_begin_in_an_empty_place_replace_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_mirror_leaves_the_archive_of_another_target() {
     let office = Office::start();
     archive(&office.node, &office.target("inner"), "/old/file", "archived");

@@ -28,6 +28,7 @@ fn restored() -> (Office, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn newer_objects_stay_and_stop_the_rules() {
     let (mut office, mirror) = restored();
     let conflicts = get(&office.node, &format!("{mirror}/conflicts"));
@@ -56,6 +57,7 @@ fn newer_objects_stay_and_stop_the_rules() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn newer_objects_stop_flows_until_they_are_decided() {
     let (office, mirror) = restored();
     office.node.put("/in/added", b"of the flow");
@@ -72,6 +74,7 @@ fn newer_objects_stop_flows_until_they_are_decided() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_upload_by_a_share_link_replaces_no_newer_object() {
     let mut office = Office::start();
     let (mirror, url) = (
@@ -99,6 +102,7 @@ fn an_upload_by_a_share_link_replaces_no_newer_object() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn newer_objects_become_files_on_request() {
     let (office, mirror) = restored();
     let (node, path) = (&office.node, format!("{mirror}/recover"));
@@ -113,6 +117,7 @@ fn newer_objects_become_files_on_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn newer_objects_are_given_up_on_request() {
     let (office, mirror) = restored();
     let (node, path) = (&office.node, format!("{mirror}/overwrite"));

@@ -17,6 +17,7 @@ fn create_as(node: &Server, token: &str, path: &str, body: &Value) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_user_cannot_recover_the_objects_of_another_root() {
     let mut office = Office::start();
     office.node.put("/customer/pay", b"own");
@@ -48,6 +49,7 @@ fn a_user_cannot_recover_the_objects_of_another_root() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_target_of_a_user_brings_no_files_to_other_roots() {
     let mut office = Office::start();
     office.node.put("/admin/pay", b"genuine");

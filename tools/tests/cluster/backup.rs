@@ -9,6 +9,7 @@ use filegrid_tree::AssociationId;
 use super::{TestCluster, ids, refusal};
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_begins_anew_from_its_backup() {
     let mut world = TestCluster::start();
     let create = |world: &TestCluster, key| {

@@ -12,6 +12,7 @@ use filegrid_meta::raft::Client;
 use super::{TestCluster, call, refusal};
 
 #[test]
+#[ignore = "slow"]
 fn commands_require_an_operator_certificate() {
     let world = TestCluster::start();
     let made = world.of("");

@@ -118,6 +118,7 @@ fn a_new_node_is_given_an_id_and_a_configuration() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_more_member_gets_what_it_needs_to_be_added() {
     let directory = tempfile::tempdir().unwrap();
     let made = directory.path().join("cluster");

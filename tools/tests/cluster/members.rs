@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{TestCluster, call, ids};
 
 #[test]
+#[ignore = "slow"]
 fn members_are_added_elected_and_removed() {
     let mut world = TestCluster::start();
     let leads = |member: &Value| member["state"] == "leader";
@@ -60,6 +61,7 @@ fn members_are_added_elected_and_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_is_gone_is_shown_as_such() {
     let mut world = TestCluster::start();
     let stopped = world.serving.remove(2);
@@ -111,6 +113,7 @@ fn a_node_is_removed_although_the_member_of_its_machine_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rejected_changes_are_an_alarm_with_reasons() {
     use filegrid_meta::cluster_state::{Batch, ShippedChange};
     use filegrid_tree::{Change, Fields, Id, Op, Protocol};

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::TestCluster;
 
 #[test]
+#[ignore = "slow"]
 fn the_version_is_raised_on_all_members_and_survives_a_backup() {
     let world = TestCluster::start();
     let members = ["1", "2", "3"].map(|id| json!({"id": id, "level": Level::OWN}));

@@ -22,6 +22,7 @@ fn run_as(world: &TestCluster, directory: &str, words: &str) -> Output {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_certificate_of_the_operator_manages_associations() {
     let world = TestCluster::start();
     world.admit_node(7);

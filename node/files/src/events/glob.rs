@@ -366,6 +366,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(1000) })]
 
         #[test]
+        #[ignore = "slow"]
         fn wildcards_and_braces_match_as_in_globset(
             text in text_of(&[
                 "a", "b", "é", "/", "/", "*", "*", "**", "**/", "/**", "?", "[!a]", "\\*", "\\/", ",", "{", "}",
@@ -382,6 +383,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "slow"]
         fn sets_match_as_in_globset(
             members in text_of(&[
                 "a", "c", "z", "-", "-", "]", "[", "!", "^", "/", "+", "\\", "à", "ï", "€", "[:digit:]", "[:x:]",

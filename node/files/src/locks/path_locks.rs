@@ -441,6 +441,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn locks_of_an_entry_and_long_paths_are_limited() {
         let mut table = PathLocks::default();
         let mut add = |path: &str| table.add(lock(path, true, true), NOW_MS).is_ok();

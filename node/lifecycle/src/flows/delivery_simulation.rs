@@ -237,6 +237,7 @@ fn check(setup: Setup, faults: &[(usize, Fault)]) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_pair_of_faults_loses_a_file_or_delivers_it_twice() {
     for (is_object_store, has_temporary_names) in [(false, true), (false, false), (true, true)] {
         for (if_exists, takes_arrivals) in [

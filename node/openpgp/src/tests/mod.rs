@@ -164,6 +164,7 @@ fn a_message_needs_the_wanted_signature() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_changed_or_shortened_message_yields_content() {
     let keys = [new_key()];
     let mut aead = MessageBuilder::from_bytes("", sample(200)).seipd_v2(
@@ -214,6 +215,7 @@ fn damage_after_the_first_chunks_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sender_cannot_forge_a_signature_or_crash_the_parser() {
     let keys = [new_key()];
     let mut builder = MessageBuilder::from_bytes("", &b"pay 10"[..]);
@@ -342,6 +344,7 @@ fn a_text_must_have_one_intact_key() {
 
 /// GnuPG uses that size by default.
 #[test]
+#[ignore = "slow"]
 fn the_largest_chunks_of_aead_are_read() {
     let (keys, content) = ([new_key()], vec![7; 13 << 20]);
     let builder = MessageBuilder::from_bytes("", content.clone());

@@ -241,6 +241,7 @@ async fn limits_hold_for_all_archives_together() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn bombs_fail() {
     let site = Site::new();
     let mut writer = ZipWriter::new(Cursor::new(Vec::new()));

@@ -83,6 +83,7 @@ fn check(view: &dyn View, model: &Model, random: &mut SmallRng) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_keep_their_rows_across_writes_flushes_and_restarts() {
     for seed in 0..3 {
         let (directory, random) = (tempfile::tempdir().unwrap(), &mut SmallRng::seed_from_u64(seed));

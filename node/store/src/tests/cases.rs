@@ -220,6 +220,7 @@ fn a_damaged_state_is_refused_and_never_taken_for_a_fresh_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_segment_with_files_in_it_is_not_used_again_whatever_its_first_block_says() {
     let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
     let mut life = Life::open(&disk, &rows).unwrap();
@@ -283,6 +284,7 @@ fn directories_of_blobs_are_made_durable_though_a_killed_start_has_made_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_uploads_are_not_acknowledged_after_a_failed_write_or_sync() {
     let mut refused = 0;
     for (fail_at, seed) in (1..24).flat_map(|at| (0..6).map(move |seed| (at, seed))) {

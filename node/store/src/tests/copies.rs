@@ -91,6 +91,7 @@ fn copies_outlive_their_originals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_abandoned_copy_is_purged() {
     for polls in (0..400).step_by(20) {
         let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());

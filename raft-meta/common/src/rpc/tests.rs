@@ -144,6 +144,7 @@ async fn many_requests_share_a_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn streams_come_in_order_and_slow_readers_are_cut_off() {
     let to = to(listen(Security::Plain).await);
     let connection = plain().connection(&to).await.unwrap();

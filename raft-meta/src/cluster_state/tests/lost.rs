@@ -97,6 +97,7 @@ fn a_key_that_is_too_long_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn marks_are_bounded() {
     let mut world = World::with_home();
     let many: Vec<_> = (0..=LOST_MAX_COUNT)

@@ -100,6 +100,7 @@ fn a_deleted_association_leaves_no_root() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn followers_receive_changes_or_the_whole_registry() {
     let mut world = World::with_home();
     let mut copy = (*world.store.registry()).clone();

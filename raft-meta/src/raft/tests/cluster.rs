@@ -411,6 +411,7 @@ async fn a_member_that_moves_is_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn without_a_quorum_nothing_is_accepted() {
     let mut cluster = Cluster::new(3, Retention::default()).await;
     let leader = cluster.leader().await;

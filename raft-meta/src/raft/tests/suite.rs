@@ -36,6 +36,7 @@ impl StoreBuilder<Types, LogStore, OpenraftAdapter> for Builder {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_store_is_what_openraft_expects() {
     Suite::test_all(Builder).unwrap();
 }

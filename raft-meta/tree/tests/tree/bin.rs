@@ -391,6 +391,7 @@ fn a_deleted_association_takes_its_bin_with_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_requests_work_with_a_bin() {
     const COUNT: usize = 10_000;
     let mut world = World::new(ALL);

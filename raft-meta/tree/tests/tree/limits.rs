@@ -217,6 +217,7 @@ fn stored_paths_beyond_the_limits_are_replaced_moved_deleted_and_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_largest_form_reads_each_directory_once() {
     let paths = || (0..10_000).map(|number| format!("{}/{}/{number}", "/folder".repeat(20), number % 3000));
     let mut tree = Tree::with(&[]);

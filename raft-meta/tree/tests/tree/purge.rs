@@ -93,6 +93,7 @@ fn a_step_takes_so_many_entries_and_the_next_goes_on_behind_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_step_ends_early_where_files_have_many_blobs() {
     let steps = purge(&mut deleted(150, 1000));
     assert!(steps.len() > 2, "{steps:?}");

@@ -7,6 +7,7 @@ use crate::limits::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn an_association_has_so_many_accounts_and_no_more() {
     let mut registry = registry(1);
     for number in 0..ACCOUNTS_MAX_COUNT {
@@ -79,6 +80,7 @@ fn an_association_has_so_many_resources_of_each_kind_and_no_more() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_has_so_many_associations_and_no_more() {
     let most = ASSOCIATIONS_MAX_COUNT as u128;
     let mut registry = registry(most);

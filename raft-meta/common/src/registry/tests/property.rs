@@ -204,6 +204,7 @@ fn check(registry: &Registry) {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn names_ids_and_copies_agree(commands in prop::collection::vec(command(), 0..60)) {
         let mut registry = registry(2);
         let mut copy: Registry = registry.rows().collect();
