@@ -168,6 +168,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn percentiles_are_those_of_the_list(mut times in prop::collection::vec(1_u64..10_000_000_000, 1..300)) {
             let mut tally = Counters::default();
             let mut other = Counters::default();

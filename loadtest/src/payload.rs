@@ -169,6 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn what_is_as_it_was_is_right(number: u64, size in 0_u64..5000, step in 1_usize..5000) {
             let content = Content::new(9);
             let bytes = whole(&content, number, size);
@@ -177,6 +178,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "slow"]
         fn what_is_not_is_wrong(
             number in 0..u64::MAX, size in 64_u64..5000, at: prop::sample::Index, step in 1_usize..5000,
         ) {

@@ -496,7 +496,6 @@ fn ftp_reply(session: &mut BufReader<TcpStream>) -> String {
 }
 
 #[test]
-#[ignore = "slow"]
 fn the_operator_lists_and_ends_sessions() {
     let server = Server::start();
     server.add_account("anna", "secret", "/", "RW");

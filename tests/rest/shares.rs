@@ -313,7 +313,6 @@ fn an_upload_link_replaces_nothing_and_shows_nothing() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn uploads_end_at_the_limits_of_their_link() {
     let server = Server::start();
     let body = json!({"paths": ["/in"], "access": "both", "maxUploads": 3, "maxBytes": 200_000});

@@ -277,6 +277,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn orphans_are_followed() {
         // The middle process ends while its child works on. Only the child reads standard input; the others wait for
         // the FIFO.

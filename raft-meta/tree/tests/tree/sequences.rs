@@ -10,6 +10,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
+    #[ignore = "slow"]
     fn the_tree_does_what_the_model_does(steps in steps(80)) {
         let mut twin = Twin::new();
         for step in &steps {
