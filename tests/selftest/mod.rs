@@ -12,7 +12,8 @@ const IS_CHILD: &str = "SELFTEST_IS_CHILD";
 /// Runs the current test in another process.
 fn run_again(variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]);
+    command.args(["--exact", std::thread::current().name().unwrap()]);
+    command.args(["--include-ignored", "--nocapture"]);
     run(command.env(IS_CHILD, "1").envs(variables.iter().copied()))
 }
 

@@ -82,16 +82,19 @@ pub fn run_on(server: &Server, all: &[Example], replaced: &[(&str, String)]) {
     let mut script = "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n".to_owned();
     for (number, example) in all.iter().enumerate() {
         let (out, err) = (output(number, "out"), output(number, "err"));
+        // Checked before the real ports are inserted, which may contain these digits.
+        let rest = replaced.iter().map(|(old, _)| *old).chain([ADDRESS]);
+        let rest = rest.fold(example.script.clone(), |script, old| script.replace(old, ""));
+        assert!(
+            !rest.contains("8080"),
+            "{}: unexpected address; use {ADDRESS}",
+            example.place
+        );
         let block = example.script.replace(ADDRESS, &address);
         let mut block = block.replace(ADMIN_ADDRESS, &admin_address);
         for (old, new) in replaced {
             block = block.replace(old, new);
         }
-        assert!(
-            !block.contains("8080"),
-            "{}: unexpected address; use {ADDRESS}",
-            example.place
-        );
         script += &format!("{{\n{block}\n}} >{} 2>{}\n", out.display(), err.display());
     }
     // The output of this last command exists only if no block has failed.
@@ -122,6 +125,8 @@ fn bash(script: &str, directory: &Path, server: &Server) {
     let mut command = Command::new("bash");
     command.args(["-c", script]);
     command.env("NO_PROXY", "127.0.0.1");
+    // The scripts do not remove what `mktemp` has created.
+    command.env("TMPDIR", directory);
     command.current_dir(directory).stdin(Stdio::piped());
     let mut child = crate::process::spawn(&mut command);
     let mut input = child.stdin.take().unwrap();
