@@ -34,7 +34,7 @@ const NAMES: [&str; 11] = [
 ];
 
 /// Opens a target with changed fields.
-pub(super) fn open(target: &Value, changes: &Value) -> Arc<dyn Partner> {
+pub(crate) fn open(target: &Value, changes: &Value) -> Arc<dyn Partner> {
     let allowed = target["path"].as_str().map(PathBuf::from);
     stores::open(allowed.as_slice(), target, changes)
         .unwrap()
@@ -42,7 +42,7 @@ pub(super) fn open(target: &Value, changes: &Value) -> Arc<dyn Partner> {
         .unwrap()
 }
 
-pub(super) async fn write(
+pub(crate) async fn write(
     partner: &dyn Partner,
     path: &str,
     bytes: &[u8],
@@ -62,7 +62,7 @@ pub(super) async fn write(
     partner.write(write).await
 }
 
-pub(super) async fn read(partner: &dyn Partner, path: &str) -> Result<Vec<u8>, PartnerError> {
+pub(crate) async fn read(partner: &dyn Partner, path: &str) -> Result<Vec<u8>, PartnerError> {
     let chunks: Vec<Bytes> = partner.read(path).await?.try_collect().await?;
     Ok(chunks.concat())
 }

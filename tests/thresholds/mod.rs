@@ -1,6 +1,7 @@
 //! Tests that cross the thresholds of `docs/reasons/thresholds.md` during a connection.
 
 mod large_files;
+mod partners;
 mod time;
 mod tls;
 
