@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use filegrid_base::limits::RELAY_SILENCE_MAX;
 use filegrid_harness::long_line::LongLine;
 use filegrid_harness::process::{assert_success, run, spawn, ssh_with_password};
 use filegrid_harness::signal::SuspendedProcess;
@@ -11,6 +12,7 @@ use filegrid_harness::ssh_channels::{SshChannels, run_clients, sftp_request};
 use filegrid_harness::{Server, directory, poll, random_bytes};
 use filegrid_sftp::field_reader::put_string;
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::relay::{Pair, relay_header};
 
@@ -219,6 +221,32 @@ fn a_node_that_says_nothing_ends_the_session() {
     assert_eq!(pair.home.get("/up").text(), "1");
 }
 
+/// The kernel of a suspended node answers, but has no room for more bytes, as behind a low rate limit.
+#[test]
+#[ignore = "slow"]
+fn an_upload_outlasts_a_home_node_that_does_not_read() {
+    let (mut pair, _) = pair("RW");
+    pair.home.allow_log("metadata cluster unreachable");
+    // It must not fit into the buffers of the connection between the nodes.
+    let bytes = random_bytes(32 << 20, 1);
+    run_clients(async {
+        let client = SshChannels::connect(pair.other.port_of("sftp"), russh::client::Config::default()).await;
+        let mut upload = client.exec("scp -t /").await.into_stream();
+        let head = format!("C0644 {} f\n", bytes.len());
+        upload.write_all(head.as_bytes()).await.unwrap();
+        assert_eq!(upload.read_u16().await.unwrap(), 0);
+        let suspended = SuspendedProcess::begin(&pair.home);
+        let pause = async {
+            tokio::time::sleep(RELAY_SILENCE_MAX + Duration::from_secs(10)).await;
+            drop(suspended);
+        };
+        tokio::join!(pause, async { upload.write_all(&bytes).await.unwrap() });
+        upload.write_u8(0).await.unwrap();
+        assert_eq!(upload.read_u8().await.unwrap(), 0);
+    });
+    assert!(pair.home.get("/f").body == bytes);
+}
+
 /// libssh2 does not notice a closed channel, and waits for a reply as long as the connection is open.
 #[test]
 #[ignore = "needs curl"]
@@ -242,7 +270,7 @@ fn curl_ends_when_the_home_node_crashes_during_an_upload() {
 fn relayed_channels_survive_rekeying() {
     let (pair, _) = pair_with("RW", &[("test_ssh_rekey_bytes", "8000000")]);
     let line = LongLine::start(pair.other.port_of("sftp"), Duration::from_millis(100));
-    let (large, small) = (random_bytes(60 << 20, 1), random_bytes(10 << 20, 2));
+    let (large, small) = (random_bytes(30 << 20, 1), random_bytes(10 << 20, 2));
     run_clients(async {
         let client = SshChannels::connect(line.port, russh::client::Config::default()).await;
         tokio::join!(

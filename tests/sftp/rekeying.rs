@@ -52,11 +52,9 @@ fn transfer_across_rekeying(server: &Server, limits: Limits) {
     let line = line_to(server);
     let bytes = random_bytes(6 * MIB, 1);
     server.put("/down", &bytes);
-    let config = Config {
-        limits,
-        window_size: 8 << 20,
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.limits = limits;
+    config.window_size = 8 << 20;
     run_clients(async {
         let client = SshChannels::connect(line.port, config).await;
         let upload = async || {
@@ -116,15 +114,13 @@ fn channels_survive_rekeying_by_the_client_after_time() {
     );
 }
 
-/// The keys change after the ten first windows of 32 MiB.
-///
-/// Whole wide windows would then exceed the limit of russh.
+/// The keys change while the channels have wide windows.
 #[test]
 #[ignore = "slow"]
-fn ten_uploads_share_the_bytes_in_flight() {
-    let server = server_rekeying_after(340 * MIB);
+fn ten_uploads_survive_rekeying() {
+    let server = server_rekeying_after(100 * MIB);
     let line = line_to(&server);
-    let bytes = random_bytes(48 * MIB, 1);
+    let bytes = random_bytes(18 * MIB, 1);
     let paths: Vec<_> = (0..10).map(|number| format!("/f{number}")).collect();
     run_clients(async {
         let client = SshChannels::connect(line.port, Config::default()).await;

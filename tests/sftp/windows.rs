@@ -62,17 +62,17 @@ fn a_refused_command_without_a_window_stops_no_other_channel() {
     });
 }
 
-/// Paramiko sends that many requests for a file of 20 GB.
+/// Paramiko sends that many requests for a file of 4 GB.
 #[test]
 #[ignore = "slow"]
 fn a_window_full_of_small_requests_stops_no_other_channel() {
     let server = server();
-    let bytes = random_bytes(60 << 20, 1);
+    let bytes = random_bytes(20 << 20, 1);
     run_clients(async {
         let client = SshChannels::connect_without_window(server.port_of("sftp")).await;
         let paused = client.start_sftp().await;
         let request = sftp_request(5, 1, |out| out.extend([0; 24]));
-        paused.data_bytes(request.repeat(600_000)).await.unwrap();
+        paused.data_bytes(request.repeat(120_000)).await.unwrap();
         let upload = client.exec("scp -t /").await;
         let head = format!("C0644 {} f\n", bytes.len());
         upload

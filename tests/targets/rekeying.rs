@@ -1,4 +1,4 @@
-//! Tests of our SFTP client with rekeying over a long line, and with a file beyond 4 GiB.
+//! Tests of our SFTP client with key exchanges, also over a long line, and with a file beyond 4 GiB.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use crate::targets::partners::{open, read, write};
 
 const MIB: usize = 1 << 20;
 
-/// Starts OpenSSH with a value for `RekeyLimit`.
-fn openssh(limit: &str) -> PartnerServer {
+/// Starts OpenSSH with a further line in its configuration.
+fn openssh(setting: &str) -> PartnerServer {
     let mut server = PartnerServer::start(PartnerKind::OpenSsh);
     server.kill();
     let path = server.root().with_file_name("config");
     let config = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(path, format!("{config}RekeyLimit {limit}\nLogLevel DEBUG1\n")).unwrap();
+    std::fs::write(path, format!("{config}{setting}\nLogLevel DEBUG1\n")).unwrap();
     server.start_again();
     server
 }
@@ -34,7 +34,7 @@ fn exchange_count(server: &PartnerServer) -> usize {
 
 /// Uploads, then downloads, then does both. Each step repeats until the keys have changed.
 fn transfer_across_rekeying(limit: &str) {
-    let server = openssh(limit);
+    let server = openssh(&format!("RekeyLimit {limit}"));
     let port = u16::try_from(server.target["port"].as_u64().unwrap()).unwrap();
     let line = LongLine::start(port, Duration::from_millis(100));
     let bytes = random_bytes(20 * MIB, 1);
@@ -70,6 +70,17 @@ fn transfers_survive_rekeying_by_the_server_after_time() {
     transfer_across_rekeying("default 1");
 }
 
+#[test]
+#[ignore = "needs sshd, ssh-keygen"]
+fn a_server_with_only_a_large_fixed_group_is_reached() {
+    let server = openssh("KexAlgorithms diffie-hellman-group16-sha512");
+    run_clients(async {
+        let partner = open(&server.target, &json!({}));
+        write(&*partner, "f", b"1", false).await.unwrap();
+    });
+    assert_eq!(std::fs::read(server.root().join("f")).unwrap(), b"1");
+}
+
 /// Both ends use russh, which does not read while it writes.
 #[test]
 #[ignore = "slow"]
@@ -100,7 +111,7 @@ fn transfers_in_both_directions_survive_rekeying_by_a_node() {
 #[ignore = "takes minutes; needs sshd, ssh-keygen"]
 fn a_file_beyond_4_gib_survives_rekeying_by_the_client() {
     const CHUNKS_COUNT: usize = 4100;
-    let server = openssh("default");
+    let server = openssh("RekeyLimit default");
     let port = u16::try_from(server.target["port"].as_u64().unwrap()).unwrap();
     let line = LongLine::start(port, Duration::from_millis(100));
     // The content repeats after a number of bytes that does not divide 4 GiB.

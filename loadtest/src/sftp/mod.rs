@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use russh::keys::{PrivateKey, decode_secret_key};
-use russh::{Preferred, cipher, client};
+use russh::{cipher, client};
 
 use self::connection::{Connection, expect_ok, refusal};
 use self::packet::{EOF, Entry, Reply, Request};
@@ -50,17 +50,13 @@ impl Login {
             key.map(Arc::new)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))
         });
-        let mut preferred = Preferred::default();
+        let mut config = client::Config::default();
         if let Some(one) = access.cipher {
-            preferred.cipher = vec![name(one)].into();
+            config.preferred.cipher = vec![name(one)].into();
         }
-        let config = client::Config {
-            preferred,
-            window_size: WINDOW_BYTES * u32::from(access.depth),
-            maximum_packet_size: MESSAGE_BYTES,
-            channel_buffer_size: MESSAGES_COUNT * usize::from(access.depth),
-            ..client::Config::default()
-        };
+        config.window_size = WINDOW_BYTES * u32::from(access.depth);
+        config.maximum_packet_size = MESSAGE_BYTES;
+        config.channel_buffer_size = MESSAGES_COUNT * usize::from(access.depth);
         Ok(Self {
             user: access.user.clone(),
             password: access.password.clone(),

@@ -29,7 +29,7 @@ use super::scp::command::Scp;
 use super::server::Shared;
 use super::service::{Client, SessionProtocol};
 use super::session_input::SessionInput;
-use crate::limits::{SFTP_CHANNELS_MAX_COUNT, SFTP_UPLOADING_MIN_BYTES};
+use crate::limits::SFTP_CHANNELS_MAX_COUNT;
 
 /// Text for clients that request a shell or an unsupported command.
 const NO_SHELL: &str = "Only sftp and scp are served here.\r\n";
@@ -59,8 +59,6 @@ pub(super) struct Connection {
 /// Session on a channel.
 struct Serving {
     intake: SessionInput,
-    /// Bytes that the client has sent.
-    received: u64,
     /// Set when the client closes the channel.
     is_closed: watch::Sender<bool>,
     /// Set when all replies are sent and the channel is closed.
@@ -194,7 +192,6 @@ impl Connection {
         let over = Arc::new(AtomicBool::new(false));
         let serving = Serving {
             intake,
-            received: 0,
             is_closed,
             over: Arc::clone(&over),
             sftp_wanted,
@@ -390,7 +387,6 @@ impl Handler for Connection {
         _: &mut Session,
     ) -> Result<(), ConnectionError> {
         if let Some(serving) = self.channels.get_mut(&channel) {
-            serving.received += data.len() as u64;
             serving.intake.take(data);
         }
         self.flow.note_answered();
@@ -414,9 +410,7 @@ impl Handler for Connection {
     ///
     /// russh calls this after it has extended a window, and uses the result for the next one, of any channel.
     fn adjust_window(&mut self, channel: ChannelId, current: u32) -> u32 {
-        let is_uploading = |serving: &&Serving| serving.received >= SFTP_UPLOADING_MIN_BYTES;
-        let uploading_count = self.channels.values().filter(is_uploading).count();
-        let window = |serving: &Serving| self.flow.window(serving.intake.backlog(), uploading_count);
+        let window = |serving: &Serving| self.flow.window(serving.intake.backlog());
         self.channels.get(&channel).map_or(current, window)
     }
 

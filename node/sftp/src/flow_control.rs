@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use crate::limits::{
     SFTP_REPLIES_JOINED_BYTES, SFTP_REPLIES_MAX_BYTES, SFTP_REQUESTS_CUT_OFF_BYTES, SFTP_REQUESTS_FREE_BYTES,
     SFTP_REQUESTS_MAX_BYTES, SFTP_STREAM_STALLED_MAX_BYTES, SFTP_TIGHT_WINDOW_BYTES, SFTP_WIDE_WINDOW_BYTES,
-    SFTP_WIDE_WINDOW_ROOM_BYTES, SFTP_WIDE_WINDOWS_MAX_BYTES, SFTP_WINDOW_BYTES, SSH_UNANSWERED_MAX_COUNT,
+    SFTP_WIDE_WINDOW_ROOM_BYTES, SFTP_WINDOW_BYTES, SSH_UNANSWERED_MAX_COUNT,
 };
 
 /// Buffers that russh fills for each message: one for its length, and one for the rest.
@@ -185,15 +185,14 @@ impl Flow {
         self.queued.load(Ordering::Acquire)
     }
 
-    /// Returns the window to grant for a session, if `uploading_count` channels share the wide windows.
-    pub(super) fn window(&self, session: &Backlog, uploading_count: usize) -> u32 {
+    /// Returns the window to grant for a session.
+    pub(super) fn window(&self, session: &Backlog) -> u32 {
         let is_session = |blocked: &Arc<Backlog>| std::ptr::eq(Arc::as_ptr(blocked), session);
         let is_blocked = self.blocked.lock().iter().any(is_session);
         if session.bytes() >= SFTP_REQUESTS_MAX_BYTES {
             SFTP_TIGHT_WINDOW_BYTES
         } else if !is_blocked && self.has_room_for_wide_window() {
-            let parts = u32::try_from(uploading_count.max(1)).unwrap_or(u32::MAX);
-            SFTP_WIDE_WINDOW_BYTES.min(SFTP_WIDE_WINDOWS_MAX_BYTES / parts)
+            SFTP_WIDE_WINDOW_BYTES
         } else {
             SFTP_WINDOW_BYTES
         }
@@ -461,6 +460,8 @@ impl Drop for Replies {
 mod tests {
     use std::task::Waker;
 
+    use filegrid_base::limits::SFTP_PACKET_MAX_BYTES;
+
     use super::*;
 
     fn is_open(flow: &Flow) -> bool {
@@ -488,10 +489,10 @@ mod tests {
         let flow = Arc::new(Flow::of_ssh());
         let (outlet, replies) = outlet(Arc::clone(&flow));
         let session = outlet.backlog();
-        assert_eq!(flow.window(session, 1), SFTP_WINDOW_BYTES);
+        assert_eq!(flow.window(session), SFTP_WINDOW_BYTES);
         session.add(SFTP_REQUESTS_MAX_BYTES);
         assert!(!is_open(&flow));
-        assert_eq!(flow.window(session, 1), SFTP_TIGHT_WINDOW_BYTES);
+        assert_eq!(flow.window(session), SFTP_TIGHT_WINDOW_BYTES);
         outlet.send(vec![0; SFTP_REPLIES_MAX_BYTES]);
         let mut room = Box::pin(outlet.room());
         let mut cx = Context::from_waker(Waker::noop());
@@ -516,7 +517,7 @@ mod tests {
         let (paused, upload) = (session_of(&flow), session_of(&flow));
         let _blocked = Blocked::new(&paused);
         paused.add(SFTP_REQUESTS_MAX_BYTES);
-        assert_eq!(flow.window(&upload, 1), SFTP_WIDE_WINDOW_BYTES);
+        assert_eq!(flow.window(&upload), SFTP_WIDE_WINDOW_BYTES);
         upload.add(SFTP_REQUESTS_MAX_BYTES - 1);
         assert!(is_open(&flow));
         upload.add(1);
@@ -524,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_a_plain_stream_stops_before_the_cut_off() {
+    fn reading_a_plain_stream_stops_before_it_needs_a_budget() {
         let flow = Arc::new(Flow::of_stream());
         let session = session_of(&flow);
         let _blocked = Blocked::new(&session);
@@ -532,7 +533,8 @@ mod tests {
         assert!(is_open(&flow));
         session.add(SFTP_REQUESTS_MAX_BYTES);
         assert!(!is_open(&flow));
-        assert!(flow.queued() + SFTP_REQUESTS_MAX_BYTES < SFTP_REQUESTS_CUT_OFF_BYTES);
+        session.add(SFTP_PACKET_MAX_BYTES);
+        assert!(flow.admit_queue());
     }
 
     /// Returns a flow with a budget of `max_bytes`, and the bytes that it has reserved.
@@ -551,13 +553,12 @@ mod tests {
     fn the_window_is_wide_while_the_budget_has_room_and_replies_are_read() {
         let (flow, reserved) = with_budget(usize::MAX);
         let session = session_of(&flow);
-        assert_eq!(flow.window(&session, 3), SFTP_WIDE_WINDOW_BYTES);
-        assert_eq!(flow.window(&session, 10), SFTP_WIDE_WINDOWS_MAX_BYTES / 10);
+        assert_eq!(flow.window(&session), SFTP_WIDE_WINDOW_BYTES);
         assert_eq!(reserved.load(Ordering::Relaxed), 0);
         let _blocked = Blocked::new(&session);
-        assert_eq!(flow.window(&session, 1), SFTP_WINDOW_BYTES);
+        assert_eq!(flow.window(&session), SFTP_WINDOW_BYTES);
         let (short, _) = with_budget(1 << 20);
-        assert_eq!(short.window(&session_of(&short), 1), SFTP_WINDOW_BYTES);
+        assert_eq!(short.window(&session_of(&short)), SFTP_WINDOW_BYTES);
     }
 
     #[test]

@@ -24,28 +24,16 @@ pub(crate) const SFTP_CHANNELS_MAX_COUNT: usize = 10;
 pub(crate) const SSH_REKEY_BYTES: usize = 1 << 30;
 /// Time after which the node renews the keys of a connection (RFC 4253 §9).
 pub(crate) const SSH_REKEY_INTERVAL: Duration = Duration::from_secs(3600);
-/// Bytes that all channels together may have in flight when the node begins to renew the keys.
-///
-/// russh closes the connection if more arrive before the client's `KEXINIT`.
-const SSH_REKEY_IN_FLIGHT_MAX_BYTES: u32 = 64 << 20;
 /// Messages other than data and window adjustments that a client may send while the node sends nothing.
 ///
 /// russh keeps their replies until a key exchange ends: some KiB for each request to open a channel.
 pub(crate) const SSH_UNANSWERED_MAX_COUNT: usize = 4096;
-/// Window of a new SSH channel. russh has one setting for it and for the bytes in flight.
-pub(crate) const SFTP_FIRST_WINDOW_BYTES: u32 = SSH_REKEY_IN_FLIGHT_MAX_BYTES / 2;
-/// Window of a channel whenever the node cannot grant the wide one.
+/// Window of a new SSH channel, and of any channel while the node cannot grant the wide one.
 pub(crate) const SFTP_WINDOW_BYTES: u32 = 2 << 20;
 /// Window of a channel whose requests the node keeps up with.
 ///
 /// russh extends a window when half of it is used. That half fills 1 Gbit/s at a round trip of 67 ms.
 pub(crate) const SFTP_WIDE_WINDOW_BYTES: u32 = 16 << 20;
-/// Sum of the wide windows of a connection. The rest of the bytes in flight is for other channels.
-pub(crate) const SFTP_WIDE_WINDOWS_MAX_BYTES: u32 = SSH_REKEY_IN_FLIGHT_MAX_BYTES - SFTP_WIDE_WINDOW_BYTES;
-/// Received bytes from which a channel shares the wide windows.
-///
-/// A channel that only lists files must slow no upload.
-pub(crate) const SFTP_UPLOADING_MIN_BYTES: u64 = 1 << 20;
 /// Window of a channel whose client does not read its replies: nearly none, as SSH cannot grant 0.
 pub(crate) const SFTP_TIGHT_WINDOW_BYTES: u32 = 16;
 /// Longest packet of an SSH channel.
@@ -65,14 +53,13 @@ pub(crate) const SFTP_REQUESTS_MAX_BYTES: usize = SFTP_WINDOW_BYTES as usize;
 pub(crate) const SFTP_REQUESTS_FREE_BYTES: usize =
     SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
 /// Queued requests at which a connection is closed: more than one channel can send within its window.
-///
-/// russh renews the first window once, when half of it is used, before the node can choose another size.
 pub(crate) const SFTP_REQUESTS_CUT_OFF_BYTES: usize =
-    SFTP_REQUESTS_MAX_BYTES + SFTP_FIRST_WINDOW_BYTES as usize * 3 / 2 + SFTP_PACKET_MAX_BYTES;
-/// Requests behind unread replies that the node reads from a plain stream without a window.
+    SFTP_REQUESTS_MAX_BYTES + 2 * SFTP_WIDE_WINDOW_BYTES as usize + SFTP_PACKET_MAX_BYTES;
+/// Requests behind unread replies that the node reads from a plain stream: those that need no budget.
 ///
-/// Stopping at once would end long downloads: a relay link closes if it is not read for 25 seconds.
-pub(crate) const SFTP_STREAM_STALLED_MAX_BYTES: usize = 32 << 20;
+/// Stopping at once would end long downloads through a node of 0.3, which waits only 25 seconds for a reader.
+pub(crate) const SFTP_STREAM_STALLED_MAX_BYTES: usize =
+    SFTP_REQUESTS_FREE_BYTES - SFTP_REQUESTS_MAX_BYTES - 2 * SFTP_PACKET_MAX_BYTES;
 /// Room that the budget must have for a wide window: the queued requests that this window can add.
 pub(crate) const SFTP_WIDE_WINDOW_ROOM_BYTES: usize =
     2 * (SFTP_WIDE_WINDOW_BYTES - SFTP_WINDOW_BYTES) as usize;
@@ -111,5 +98,3 @@ pub(crate) const SCP_DEPTH_MAX_COUNT: usize = PATH_MAX_BYTES / 2;
 pub(crate) const SCP_ALTERNATIVES_MAX_COUNT: usize = 1000;
 
 const _: () = assert!(SFTP_DATA_MAX_BYTES + 64 < SFTP_PACKET_MAX_BYTES);
-const _: () =
-    assert!(SFTP_CHANNELS_MAX_COUNT * SFTP_WINDOW_BYTES as usize <= SFTP_WIDE_WINDOWS_MAX_BYTES as usize);

@@ -16,7 +16,7 @@ use filegrid_auth::client_limits::{TOO_MANY_SESSIONS, has_rate};
 use filegrid_auth::session_log::SessionLog;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{self, ClientProtocol};
-use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
+use filegrid_cluster::relay::{NodeDialer, NodeLink, RelayedSshSession};
 use filegrid_files::limits::RELAY_FRAME_MAX_BYTES;
 use filegrid_net::{AccountRef, RelayHeader, RelayPayload};
 use futures::StreamExt as _;
@@ -98,21 +98,22 @@ pub(super) async fn relay_session(
 ///
 /// `timeout` is the timeout for a reply to a packet; `None` for SCP. It does not apply if `is_slow` returns true.
 async fn both_ways(
-    (from, to): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+    link: NodeLink,
     (timeout, is_slow): (Option<Duration>, &(impl Fn() -> bool + Sync)),
     requests: RequestReceiver,
     (outlet, flow): (&Outlet, &Flow),
 ) -> Result<(), String> {
     let asked = ReplyTimer::new();
     let sending = async {
-        if send(to, (timeout.is_some(), &asked), requests, flow).await {
+        if send(link.writer, (timeout.is_some(), &asked), requests, flow).await {
             // The client has closed its side, but replies may still arrive.
             std::future::pending::<()>().await;
         }
     };
     tokio::select! {
-        received = receive(from, outlet, &asked) => received.map_err(|error| error.to_string()),
+        received = receive(link.reader, outlet, &asked) => received.map_err(|error| error.to_string()),
         () = sending => Err("the connection to the node or the client is closed".to_owned()),
+        () = link.watch.lost() => Err("the machine of the node is gone".to_owned()),
         () = silence(&asked, timeout, is_slow) => Err("the node did not reply in time".to_owned()),
     }
 }

@@ -34,8 +34,8 @@ use super::service::SessionStart;
 use super::throttled_stream::ThrottledStream;
 use super::{relay, unix_socket};
 use crate::limits::{
-    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_FIRST_WINDOW_BYTES, SFTP_KEEPALIVES_MAX_COUNT,
-    SFTP_STARTS_MAX_COUNT, SFTP_STARTS_PER_NETWORK_MAX_COUNT, SSH_IDENTIFICATION_MAX_BYTES,
+    SFTP_AUTH_TRIES_MAX_COUNT, SFTP_CHANNEL_PACKET_BYTES, SFTP_KEEPALIVES_MAX_COUNT, SFTP_STARTS_MAX_COUNT,
+    SFTP_STARTS_PER_NETWORK_MAX_COUNT, SFTP_WINDOW_BYTES, SSH_IDENTIFICATION_MAX_BYTES,
     SSH_KEY_EXCHANGE_TIMEOUT, SSH_OUTPUT_MESSAGES_MAX_COUNT, SSH_REKEY_BYTES, SSH_REKEY_INTERVAL,
 };
 
@@ -395,26 +395,25 @@ async fn serve(
 }
 
 fn config(settings: &SftpSettings, keys: Vec<PrivateKey>) -> russh::server::Config {
-    russh::server::Config {
-        server_id: SshId::Standard(Cow::Borrowed("SSH-2.0-filegrid")),
-        methods: MethodSet::from(METHODS.as_slice()),
-        auth_rejection_time: Duration::from_millis(LOGIN_FAILURE_DELAY_MS),
-        // Clients request the list of authentication methods with `none` first.
-        auth_rejection_time_initial: Some(Duration::ZERO),
-        keys,
-        limits: rekey_limits(),
-        window_size: SFTP_FIRST_WINDOW_BYTES,
-        maximum_packet_size: SFTP_CHANNEL_PACKET_BYTES,
-        channel_buffer_size: 1,
-        event_buffer_size: SSH_OUTPUT_MESSAGES_MAX_COUNT,
-        preferred: preferred(settings.old_clients),
-        max_auth_attempts: SFTP_AUTH_TRIES_MAX_COUNT,
-        inactivity_timeout: Some(settings.idle_timeout),
-        keepalive_interval: Some(settings.keepalive),
-        keepalive_max: SFTP_KEEPALIVES_MAX_COUNT,
-        nodelay: true,
-        ..russh::server::Config::default()
-    }
+    let mut config = russh::server::Config::default();
+    config.server_id = SshId::Standard(Cow::Borrowed("SSH-2.0-filegrid"));
+    config.methods = MethodSet::from(METHODS.as_slice());
+    config.auth_rejection_time = Duration::from_millis(LOGIN_FAILURE_DELAY_MS);
+    // Clients request the list of authentication methods with `none` first.
+    config.auth_rejection_time_initial = Some(Duration::ZERO);
+    config.keys = keys;
+    config.limits = rekey_limits();
+    config.window_size = SFTP_WINDOW_BYTES;
+    config.maximum_packet_size = SFTP_CHANNEL_PACKET_BYTES;
+    config.channel_buffer_size = 1;
+    config.event_buffer_size = SSH_OUTPUT_MESSAGES_MAX_COUNT;
+    config.preferred = preferred(settings.old_clients);
+    config.max_auth_attempts = SFTP_AUTH_TRIES_MAX_COUNT;
+    config.inactivity_timeout = Some(settings.idle_timeout);
+    config.keepalive_interval = Some(settings.keepalive);
+    config.keepalive_max = SFTP_KEEPALIVES_MAX_COUNT;
+    config.nodelay = true;
+    config
 }
 
 /// Returns the thresholds for renewing the keys.

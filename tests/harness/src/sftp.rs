@@ -147,6 +147,7 @@ pub async fn login_by(server: &Server, name: &str, secret: Secret<'_>) -> Result
             let mut builder = Builder::new([0; 16], key.public_key().clone(), 0, u32::MAX.into()).unwrap();
             builder.valid_principal(name).unwrap();
             let certificate = builder.sign(&private_key(2)).unwrap();
+            let key = PrivateKeyWithHashAlg::new(key, None);
             session.authenticate_openssh_cert(name, key, certificate).await
         }
     };

@@ -67,10 +67,8 @@ impl SshChannels {
     ///
     /// Each channel has a window of one byte, which never grows.
     pub async fn connect_without_window(port: u16) -> Self {
-        let config = client::Config {
-            window_size: 1,
-            ..client::Config::default()
-        };
+        let mut config = client::Config::default();
+        config.window_size = 1;
         Self::connect(port, config).await
     }
 

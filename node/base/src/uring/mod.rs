@@ -36,8 +36,8 @@ pub use page_cache::is_cached;
 pub use runtime::{cores, run, sleep, spawn, yield_now};
 #[cfg(feature = "simulation")]
 pub use simulated::{run_simulated, spawn_blocking};
-pub use socket::{Socket, notice_loss};
-pub use sockopt::{LastPacket, tick};
+pub use socket::{Socket, allow_pauses, notice_loss};
+pub use sockopt::{LastPacket, has_lost_peer, tick};
 pub use task_scope::task_scope;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::task::spawn_blocking;

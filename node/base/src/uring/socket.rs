@@ -102,12 +102,9 @@ impl Socket {
         notice_loss(self.poll.as_fd());
     }
 
-    /// Keeps the connection while the peer reads nothing. The caller checks [`Socket::has_lost_peer`].
-    ///
-    /// The timeout of [`notice_loss`] also ends a connection whose peer answers, but has no room for more bytes.
+    /// Keeps the connection while the peer reads nothing, see [`allow_pauses`].
     pub fn allow_pauses(&self) {
-        // An error means that the connection is closed, or is not TCP.
-        let _ = sockopt::set_tcp_user_timeout(self.poll.as_fd(), 0);
+        allow_pauses(self.poll.as_fd());
     }
 
     /// Returns true if the other machine owes an acknowledgement, and has sent none for `silence`.
@@ -295,6 +292,14 @@ pub fn notice_loss(fd: BorrowedFd<'_>) {
     let _ = sockopt::set_tcp_keepcnt(fd, RELAY_KEEPALIVES_MAX_COUNT);
     let timeout_ms = u32::try_from(RELAY_SILENCE_MAX.as_millis()).unwrap_or(u32::MAX);
     let _ = sockopt::set_tcp_user_timeout(fd, timeout_ms);
+}
+
+/// Keeps a connection while the peer reads nothing. The caller checks [`super::has_lost_peer`].
+///
+/// The timeout of [`notice_loss`] also ends a connection whose peer answers, but has no room for more bytes.
+pub fn allow_pauses(fd: BorrowedFd<'_>) {
+    // An error means that the connection is closed, or is not TCP.
+    let _ = sockopt::set_tcp_user_timeout(fd, 0);
 }
 
 fn flags(more: bool) -> SendFlags {

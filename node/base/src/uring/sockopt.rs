@@ -54,7 +54,8 @@ pub(super) fn last_packet(fd: BorrowedFd<'_>) -> Option<LastPacket> {
 }
 
 /// Returns true if sent data or probes have no acknowledgement, and none has arrived for `silence`.
-pub(super) fn has_lost_peer(fd: BorrowedFd<'_>, silence: Duration) -> bool {
+#[must_use]
+pub fn has_lost_peer(fd: BorrowedFd<'_>, silence: Duration) -> bool {
     /// Time for the acknowledgement of the last packet. The kernel may have paused for long before it.
     const ANSWER_MS: u32 = 1000;
     tcp_info(fd).is_some_and(|info| {

@@ -21,7 +21,7 @@ use futures::future::{Either, select};
 use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT};
 
 pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
-pub use self::node_dialer::{NodeDialer, connect_to_node};
+pub use self::node_dialer::{NodeDialer, NodeLink, PeerWatch, connect_to_node};
 pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
 /// Destination of a connection to another node. The ID of a home node converts to it.

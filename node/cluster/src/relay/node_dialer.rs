@@ -2,18 +2,41 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::RegistryCache;
-use filegrid_base::uring::notice_loss;
+use filegrid_base::limits::RELAY_SILENCE_MAX;
+use filegrid_base::uring::{allow_pauses, has_lost_peer, notice_loss};
 use filegrid_common::rpc::{Identity, Reader, Security, Writer};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 use super::{Route, dial_primary};
 use crate::limits::RELAY_CONNECT_MS;
+
+/// Connection to another node, which may read at any pace.
+pub struct NodeLink {
+    /// Receiving half.
+    pub reader: Reader,
+    /// Sending half.
+    pub writer: Writer,
+    /// The user of the halves must give up when [`PeerWatch::lost`] resolves.
+    pub watch: PeerWatch,
+}
+
+/// Watch on the machine at the other end of a connection. It keeps the socket open.
+pub struct PeerWatch(OwnedFd);
+
+impl PeerWatch {
+    /// Resolves when the other machine is gone.
+    pub async fn lost(self) {
+        while !has_lost_peer(self.0.as_fd(), RELAY_SILENCE_MAX) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
 
 /// Dialer for connections to other nodes.
 pub struct NodeDialer {
@@ -33,24 +56,31 @@ impl NodeDialer {
     /// # Errors
     ///
     /// Returns a message with the cause.
-    pub async fn dial(&self, node: u64, first: &[u8]) -> Result<(Reader, Writer), String> {
+    pub async fn dial(&self, node: u64, first: &[u8]) -> Result<NodeLink, String> {
         dial_primary(&self.registry, node, tokio::time::sleep, || {
             self.dial_once(node, first)
         })
         .await
     }
 
-    async fn dial_once(&self, home: u64, first: &[u8]) -> Result<(Reader, Writer), String> {
+    async fn dial_once(&self, home: u64, first: &[u8]) -> Result<NodeLink, String> {
         let Route {
             node,
             address,
             preface,
         } = Route::to(&self.registry, home.into())?;
         let open = async {
-            let (reader, mut writer) = connect_to_node(&self.security, node, &address, &preface).await?;
+            let stream = open_socket(&self.security, &address, &preface).await?;
+            allow_pauses(stream.as_fd());
+            let watch = PeerWatch(stream.as_fd().try_clone_to_owned()?);
+            let (reader, mut writer) = self.security.connect_to(&identity_of(node), stream).await?;
             writer.write_all(first).await?;
             writer.flush().await?;
-            Ok::<_, io::Error>((reader, writer))
+            Ok::<_, io::Error>(NodeLink {
+                reader,
+                writer,
+                watch,
+            })
         };
         match tokio::time::timeout(Duration::from_millis(RELAY_CONNECT_MS), open).await {
             Ok(dialed) => dialed.map_err(|error| format!("{address}: {error}")),
@@ -70,6 +100,15 @@ pub async fn connect_to_node(
     address: &str,
     preface: &[u8],
 ) -> io::Result<(Reader, Writer)> {
+    let stream = open_socket(security, address, preface).await?;
+    security.connect_to(&identity_of(node), stream).await
+}
+
+fn identity_of(node: u64) -> Identity {
+    Identity::node(&format!("{node:016x}"))
+}
+
+async fn open_socket(security: &Security, address: &str, preface: &[u8]) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
     let allowed = addresses.iter().try_for_each(|address| security.allows(address));
     allowed.map_err(io::Error::other)?;
@@ -77,7 +116,5 @@ pub async fn connect_to_node(
     stream.set_nodelay(true)?;
     notice_loss(stream.as_fd());
     stream.write_all(preface).await?;
-    security
-        .connect_to(&Identity::node(&format!("{node:016x}")), stream)
-        .await
+    Ok(stream)
 }

@@ -10,7 +10,7 @@ use filegrid_outbound::limits::OUTBOUND_TIMEOUT;
 use parking_lot::Mutex;
 use russh::client::{self, AuthResult, Handle, KeyboardInteractiveAuthResponse};
 use russh::keys::{Algorithm, HashAlg, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
-use russh::{Preferred, cipher};
+use russh::{Preferred, cipher, kex};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
@@ -21,8 +21,6 @@ use crate::error::TargetError;
 use crate::settings::{SftpTarget, TargetCredentials};
 
 /// Window of the SSH channel: bytes that the server may send before we extend it.
-///
-/// While it renews the keys, russh accepts twice as many on the whole connection. So open no second channel.
 const WINDOW_BYTES: u32 = 8 << 20;
 /// Longest SSH message, which fits the 35,000 bytes that every server accepts.
 const MESSAGE_BYTES: u32 = 32 << 10;
@@ -202,9 +200,25 @@ impl SftpConnection {
     }
 }
 
+/// Key exchanges in the order of preference. The default of russh lacks the groups 15 to 18.
+const KEX: [kex::Name; 11] = [
+    kex::MLKEM768X25519_SHA256,
+    kex::CURVE25519,
+    kex::CURVE25519_PRE_RFC_8731,
+    kex::DH_GEX_SHA256,
+    kex::DH_G18_SHA512,
+    kex::DH_G17_SHA512,
+    kex::DH_G16_SHA512,
+    kex::DH_G15_SHA512,
+    kex::DH_G14_SHA256,
+    kex::EXTENSION_SUPPORT_AS_CLIENT,
+    kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT,
+];
+
 /// Returns the SSH settings. A known host key limits the algorithms: the server may have others.
 fn config(host_key: Option<&Algorithm>) -> client::Config {
     let mut preferred = Preferred {
+        kex: Cow::Borrowed(&KEX),
         // The fastest one on current processors.
         cipher: Cow::Borrowed(&[
             cipher::AES_128_GCM,
@@ -226,14 +240,13 @@ fn config(host_key: Option<&Algorithm>) -> client::Config {
         }
         Some(algorithm) => preferred.key = vec![algorithm.clone()].into(),
     }
-    client::Config {
-        preferred,
-        window_size: WINDOW_BYTES,
-        maximum_packet_size: MESSAGE_BYTES,
-        channel_buffer_size: MESSAGES_MAX_COUNT,
-        keepalive_interval: Some(KEEPALIVE),
-        ..client::Config::default()
-    }
+    let mut config = client::Config::default();
+    config.preferred = preferred;
+    config.window_size = WINDOW_BYTES;
+    config.maximum_packet_size = MESSAGE_BYTES;
+    config.channel_buffer_size = MESSAGES_MAX_COUNT;
+    config.keepalive_interval = Some(KEEPALIVE);
+    config
 }
 
 async fn log_in_with_key(
