@@ -1,4 +1,4 @@
-//! Timeouts of connections to partners. The clock of the client leaps, while that of the server runs normally.
+//! Timeouts of connections to partners. Only the clock of the client leaps.
 
 use std::sync::Arc;
 use std::time::Duration;
