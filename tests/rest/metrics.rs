@@ -1,6 +1,6 @@
 //! Tests of the metrics and the health endpoints.
 
-use filegrid_harness::{Server, poll, random_bytes, request, until};
+use filegrid_harness::{Server, poll, poll_eq, random_bytes, request, until};
 use serde_json::json;
 
 /// Returns the value of a series, given by its name with labels.
@@ -72,18 +72,12 @@ fn what_clients_do_is_counted_by_their_protocol() {
         server.put("/b", &payload);
     });
     assert_eq!(received, 300_000.0);
-    let sent = rise(&server, &bytes(&via("payload_sent", "http")), || {
-        assert_eq!(server.get("/b").status, 200);
-    });
-    assert_eq!(sent, 300_000.0);
-    let missing = rise(
-        &server,
-        "filegrid_answers_total{protocol=\"http\",class=\"4xx\"}",
-        || {
-            server.get("/nope").is_problem(404);
-        },
-    );
-    assert_eq!(missing, 1.0);
+    // A reply is counted after it is sent, and another shard may serve the metrics first.
+    assert_eq!(server.get("/b").status, 200);
+    poll_eq!(value(&server, &bytes(&via("payload_sent", "http"))), 300_000.0);
+    server.get("/nope").is_problem(404);
+    let missing = "filegrid_answers_total{protocol=\"http\",class=\"4xx\"}";
+    poll_eq!(value(&server, missing), 1.0);
     let wrong = json!({"AssociationKey": server.association(), "AccessKey": "AK_x", "SecretKey": "sk_x"});
     let failed = rise(
         &server,
