@@ -86,28 +86,39 @@ async fn read_tree<T: Send + 'static>(
 async fn check_blob(session: &Arc<Session>, logs: &[PathBuf], blob: BlobId, pace: &Pace) -> io::Result<()> {
     let extents = || read_tree(session, move |view| extents_of(view, blob).unwrap_or_default());
     for extent in extents().await? {
-        let mut checked = Err(io::ErrorKind::NotFound.into());
-        for log in logs {
-            checked = is_intact(&large_blob_path(log, blob), &extent, pace).await;
-            if !checked
-                .as_ref()
-                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-            {
-                break;
-            }
+        if find_damage(logs, blob, &extent, pace).await.is_none() {
+            continue;
         }
-        let cause = match checked {
-            Ok(true) => continue,
-            Ok(false) => "it does not match its checksum".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        // The removal of a deleted file may have overtaken its rows.
+        // The removal of a deleted file may have overtaken its rows. And an association that has moved away may return
+        // with the same blob meanwhile, so only a second reading proves the damage.
         sleep(SCRUB_DELAY).await;
-        if extents().await?.contains(&extent) {
+        if extents().await?.contains(&extent)
+            && let Some(cause) = find_damage(logs, blob, &extent, pace).await
+            && extents().await?.contains(&extent)
+        {
             report(session, blob, (blob.to_string(), 0), &cause)?;
         }
     }
     Ok(())
+}
+
+/// Reads an extent of a blob, and returns what is wrong with it.
+async fn find_damage(logs: &[PathBuf], blob: BlobId, extent: &Extent, pace: &Pace) -> Option<String> {
+    let mut checked = Err(io::ErrorKind::NotFound.into());
+    for log in logs {
+        checked = is_intact(&large_blob_path(log, blob), extent, pace).await;
+        if !checked
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        {
+            break;
+        }
+    }
+    match checked {
+        Ok(true) => None,
+        Ok(false) => Some("it does not match its checksum".to_owned()),
+        Err(error) => Some(error.to_string()),
+    }
 }
 
 /// Verifies an inline blob, which is in one of the logs. The next search begins with that one.
