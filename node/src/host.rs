@@ -13,6 +13,7 @@ use std::time::Duration;
 use filegrid_auth::BootstrapCredentials;
 use filegrid_base::mailbox::Sender;
 use filegrid_base::runtime_thread::RuntimeThread;
+use filegrid_base::trusted_clock::ClockWatch;
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::threads;
 use filegrid_http::relay::GroupRouter;
@@ -25,6 +26,7 @@ use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 
 use crate::config::{Addresses, Config};
+use crate::disk_census::CensusTaker;
 use crate::invitation;
 use crate::node::{Listeners, Node, Role, Seat, data_dir, ports};
 
@@ -38,6 +40,8 @@ pub struct Host {
     /// Credentials that the first start has created.
     pub first: Option<BootstrapCredentials>,
     _invitation: Option<RuntimeThread>,
+    _clock: Arc<ClockWatch>,
+    _census: Arc<CensusTaker>,
     _locks: Vec<File>,
 }
 
@@ -103,6 +107,9 @@ impl Host {
         ports::check(config.addresses)?;
         let lock = data_dir::open(&config.data)?;
         let disk = data_dir::reserve_space(&config)?;
+        let failed = |error| format!("cannot start a thread: {error}");
+        let clock = ClockWatch::start(&config.data).map_err(failed)?;
+        let census = CensusTaker::start(&config.data).map_err(failed)?;
         let id = replicated_id(&mut config)?;
         let ((changed, changes), (replication, connections)) =
             (mpsc::channel(), tokio::sync::mpsc::unbounded_channel());
@@ -153,6 +160,8 @@ impl Host {
                     addresses,
                     first,
                     _invitation: invitations,
+                    _clock: clock,
+                    _census: census,
                     _locks: locks,
                 });
             }
@@ -257,6 +266,7 @@ impl Nodes {
             low_water_bytes: config.low_water_bytes,
             catch_up_bytes_per_s: u64::from(config.raw.catch_up_mib_s) << 20,
             scrub_bytes_per_s: u64::from(config.raw.scrub_mib_s) << 20,
+            scrub_pause: config.scrub_pause(),
             trusts_lease: config.raw.read_lease,
             is_relaxed: config.log.durability == Durability::Relaxed,
             drain: Duration::from_secs(config.raw.drain_s),

@@ -7,6 +7,7 @@ mod background;
 pub mod cli;
 pub mod config;
 mod context;
+mod disk_census;
 pub mod host;
 mod invitation;
 mod limits;

@@ -30,7 +30,7 @@ pub(crate) const PORT_RELEASE_POLL_MS: u64 = 10;
 
 /// Interval at which expired orphans are deleted from quarantine.
 pub(crate) const QUARANTINE_LOOK_S: u64 = 3600;
-/// Pause of the scrub between two rounds and after a read error.
+/// Pause of the scrub after a read error, and its shortest one between two rounds.
 pub(crate) const SCRUB_PAUSE_MS: u64 = 60_000;
 /// Pause of the scrub between two steps of its search for the next large blob.
 pub(crate) const SCRUB_LOOK_PAUSE_MS: u64 = 10;

@@ -4,6 +4,7 @@ pub(crate) mod data_dir;
 mod parts;
 pub(crate) mod ports;
 
+use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,9 +23,9 @@ use filegrid_net::Handoff;
 use filegrid_outbound::acme::CertificateRenewal;
 use filegrid_replication::Term;
 use filegrid_sftp::{self as sftp, HostKeys};
-use filegrid_store::NodeState;
 use filegrid_store::disk::RealDisk;
 use filegrid_store::log::Position;
+use filegrid_store::{NodeState, ServedStart};
 use futures::channel::oneshot;
 
 use self::parts::{Assembled, create_context, open_registry, start_renewal};
@@ -141,17 +142,21 @@ impl Node {
             relay_shards,
         } = create_context(Arc::clone(&config), &seat, (&store, state), registry, secrets)?;
         data_dir::agree_on_secrets_key(&context)?;
+        if matches!(seat.role, Role::Standby) {
+            context.health.note_standby();
+        }
         let context = Arc::new(context);
         let mut shards = match Shards::start(&context, parts) {
             Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&store, &cause)),
             started => started?,
         };
-        if let Some(term) = seat.role.term() {
-            open_term(term, &context, &shards.sequences)?;
-        }
+        let opened = seat
+            .role
+            .term()
+            .map(|term| open_term(term, &context, &shards.sequences));
         // All logs are recovered, and from here on they are written. After an earlier failure the next start finds
         // them as they were.
-        data_dir::save(&store, &context.shared.state, seat.role.term())?;
+        data_dir::open_logs(&context.shared, seat.role.term(), opened.transpose()?)?;
         let visits = context
             .gate
             .load_visits(context.shared.rows.snapshot().as_ref(), None, clock::now_ms());
@@ -333,14 +338,15 @@ impl Node {
 }
 
 /// Waits until a primary whose logs end at `sequences` may serve, unless it has lost changes.
-fn open_term(term: &Term, context: &NodeContext, sequences: &[(u8, u64)]) -> Result<(), String> {
+fn open_term(term: &Term, context: &NodeContext, sequences: &[(u8, u64)]) -> Result<ServedStart, String> {
     for (log, sequence) in sequences.iter().filter(|_| term.is_claimed) {
         let granted = futures::executor::block_on(context.cluster.wait_until_admitted(*log));
         if granted.is_some_and(|granted| granted.applied > *sequence) {
             term.note_loss()?;
         }
     }
-    futures::executor::block_on(term.open())
+    let by_log = BTreeMap::from_iter(sequences.iter().copied());
+    futures::executor::block_on(term.open(by_log.into_values().collect()))
 }
 
 /// Makes the addresses known to other nodes and to local programs.

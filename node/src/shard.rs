@@ -69,7 +69,9 @@ pub(crate) fn run(
     started: oneshot::Receiver<Addresses<OwnedFd>>,
 ) -> Result<Vec<(u8, Position)>, String> {
     let number = usize::from(parts.number);
-    let core = uring::cores().map(|cores| cores.get(number).copied());
+    // Nodes that each use a part of the cores, as under a CPU quota, would all take the same ones.
+    let uses_all = |cores: &[usize]| usize::from(context.config.shards) >= cores.len();
+    let core = uring::cores().map(|cores| cores.get(number).copied().filter(|_| uses_all(&cores)));
     let run = async || {
         let live = Box::pin(live(context, parts, ready, started));
         // The process of a node with a role outlives it.
@@ -124,6 +126,7 @@ async fn live(
         committers: Rc::clone(&committers),
         store: store.clone(),
         disk,
+        low_since: None.into(),
         tasks: RefCell::default(),
     });
     background.measure_space().await;

@@ -59,6 +59,16 @@ groups:
           description: Read filegridctl group list. Start the node that is down, or add one.
           runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#lose-a-node
 
+      - alert: FilegridCopiesReduced
+        expr: filegrid_group_reduced == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The group {{ $labels.group }} keeps fewer copies than the setting of the cluster
+          description: A replica was removed by hand. Run filegridctl group add.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#lose-a-node
+
       - alert: FilegridReplicaDamaged
         expr: >-
           increase(filegrid_replica_conflicts_total[1h]) + increase(filegrid_blobs_repaired_total[1h]) > 0
@@ -70,6 +80,26 @@ groups:
           summary: A disk of {{ $labels.instance }} has changed or lost bytes
           description: Another replica has supplied them. Replace the disk.
           runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#several-disks
+
+      - alert: FilegridReplicaNewer
+        expr: filegrid_replicas_newer > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps confirmed changes that the primary of their group lacks"
+          description: Choose one of the two replicas. Its log names the group.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/back-up-and-restore.md#when-replicas-have-parted
+
+      - alert: FilegridClockDoubted
+        expr: filegrid_clock_doubted > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not trust its clock, and delays removals by age"
+          description: Correct the clock, or confirm it.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-disks-free.md#if-the-node-doubts-its-clock
 
       - alert: FilegridSettingsDiffer
         expr: filegrid_replica_settings_differ > 0
@@ -87,9 +117,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} refuses uploads, because its disk is nearly full"
-          description: Delete files, or enlarge the disk.
-          runbook_url: file:///usr/share/doc/filegrid/docs/operations/data.md#files-in-data
+          summary: "{{ $labels.instance }} refuses uploads, because its disk or that of a backup replica is nearly full"
+          description: Run filegridctl disk. Delete files, or enlarge the disk.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-disks-free.md#if-the-disk-is-full-already
 
       - alert: FilegridDiskFillsUp
         expr: predict_linear(filegrid_disk_free_bytes[6h], 86400) < 0

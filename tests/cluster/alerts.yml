@@ -12,7 +12,10 @@ tests:
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 1x1500}
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 2x1500}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x1500}
+      - {series: 'filegrid_group_reduced{instance="a",group="g"}', values: 0x1500}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_replicas_newer{instance="a"}', values: 0x1500}
+      - {series: 'filegrid_clock_doubted{instance="a"}', values: 0x1500}
       - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 1x1500}
       - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 1x1500}
       - {series: 'filegrid_disk_low{instance="a"}', values: 0x1500}
@@ -48,7 +51,10 @@ tests:
       - {series: 'filegrid_raft_leader_known{instance="m"}', values: 0x200}
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x200}
+      - {series: 'filegrid_group_reduced{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 1x200}
+      - {series: 'filegrid_replicas_newer{instance="a"}', values: 1x200}
+      - {series: 'filegrid_clock_doubted{instance="a"}', values: 1x200}
       - {series: 'filegrid_replica_conflicts_total{instance="a"}', values: 0x190 1x10}
       - {series: 'filegrid_blobs_repaired_total{instance="a"}', values: 0x200}
       - {series: 'filegrid_disk_low{instance="a"}', values: 1x200}
@@ -79,7 +85,9 @@ tests:
           - {labels: '{alertname="FilegridCertificateExpires"}', value: 1}
           - {labels: '{alertname="FilegridChangesRejected"}', value: 1}
           - {labels: '{alertname="FilegridChangesUnshipped"}', value: 1}
+          - {labels: '{alertname="FilegridClockDoubted"}', value: 1}
           - {labels: '{alertname="FilegridCopiesMissing"}', value: 1}
+          - {labels: '{alertname="FilegridCopiesReduced"}', value: 1}
           - {labels: '{alertname="FilegridDiskFillsUp"}', value: 1}
           - {labels: '{alertname="FilegridDiskLow"}', value: 1}
           - {labels: '{alertname="FilegridDown"}', value: 1}
@@ -95,6 +103,7 @@ tests:
           - {labels: '{alertname="FilegridNotReady"}', value: 1}
           - {labels: '{alertname="FilegridObjectsDamaged"}', value: 1}
           - {labels: '{alertname="FilegridReplicaDamaged"}', value: 1}
+          - {labels: '{alertname="FilegridReplicaNewer"}', value: 1}
           - {labels: '{alertname="FilegridRestarts"}', value: 1}
           - {labels: '{alertname="FilegridServerErrors"}', value: 1}
           - {labels: '{alertname="FilegridSettingsDiffer"}', value: 1}

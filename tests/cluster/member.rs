@@ -167,7 +167,7 @@ impl Member {
     }
 
     /// Returns the settings that connect a node to this member.
-    fn settings(&self) -> [(&'static str, String); 4] {
+    pub(crate) fn settings(&self) -> [(&'static str, String); 4] {
         [
             ("metadata_members", self.name()),
             ("metadata_secret_file", self.secret()),

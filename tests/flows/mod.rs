@@ -4,4 +4,5 @@ mod flow;
 mod local;
 mod partners;
 mod remote;
+mod retention;
 mod steps;

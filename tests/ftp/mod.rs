@@ -1,6 +1,7 @@
 //! Black-box tests of FTP and FTPS over sockets against the built program.
 
 mod camera;
+mod changing_files;
 mod clients;
 mod commands;
 mod devices;

@@ -83,6 +83,7 @@ const WITHOUT_FILES: &str = "
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
     GET /admin/lost
+    POST /admin/clock/confirm
     GET /admin/cluster-version
     POST /admin/cluster-version/raise
     GET /admin/secrets-keys

@@ -375,8 +375,9 @@ fn a_full_disk_empties_the_bin() {
     let mut server = Server::start();
     server.put("/f", &random_bytes(300_000, 1));
     delete(&server, &["/f"]);
-    // Simulates a full disk with a very high low-water mark.
-    server.set("low_water_mib", "1000000000");
+    // The bins give way from 1.125 times the mark on. Other tests may change the free space by some per cent.
+    let mark_mib = server.metric("filegrid_disk_free_bytes") * 0.94 / 1_048_576.0;
+    server.set("low_water_mib", &format!("{mark_mib:.0}"));
     server.stop_and_restart();
     poll(|| bin(&server, &server.token).is_empty() && blobs(server.data()).is_empty());
 }

@@ -3,7 +3,7 @@
 use std::thread;
 
 use filegrid_harness::tus::url_of;
-use filegrid_harness::{Response, Server, form, random_bytes, until};
+use filegrid_harness::{Connection, Response, Server, form, poll_for, random_bytes, request, until};
 use serde_json::{Value, json};
 
 const FORM: (&str, &str) = ("Content-Type", "multipart/form-data; boundary=b0");
@@ -234,6 +234,42 @@ fn a_file_may_not_be_longer_than_its_link_allows() {
     connection.send(&[head.as_bytes(), &body].concat());
     connection.reply("PUT").is_problem(413);
     assert_eq!(link.put(&server, &long[1..]).status, 200);
+}
+
+#[test]
+fn uploads_in_progress_hold_at_most_three_times_the_maximum() {
+    let server = Server::start();
+    let (link, bytes) = (
+        Link::to_upload(&server, None, Some(300_000)),
+        random_bytes(300_000, 1),
+    );
+    let whole = request(
+        "",
+        "POST",
+        &link.path,
+        &[FORM],
+        &form(&[("file", "a", &bytes)], None),
+    );
+    let (most, rest) = whole.split_at(whole.len() - 1000);
+    let mut connections: Vec<_> = (0..4).map(|_| server.connect()).collect();
+    connections
+        .iter_mut()
+        .for_each(|connection| connection.send(most));
+    let find_refused = || connections.iter().position(Connection::has_input);
+    let refused = poll_for(find_refused, Option::is_some).unwrap();
+    connections.swap_remove(refused).reply("POST").is_problem(413);
+    let finish = |mut connection: Connection| {
+        if !connection.has_input() {
+            connection.send(rest);
+        }
+        connection.reply("POST").status
+    };
+    let statuses: Vec<_> = connections.into_iter().map(finish).collect();
+    assert_eq!(
+        statuses.iter().filter(|status| **status == 200).count(),
+        1,
+        "{statuses:?}"
+    );
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod auth;
 mod bin;
 mod browsers;
 mod checksums;
+mod clock;
 mod commands;
 mod configurations;
 mod connections;
@@ -47,6 +48,7 @@ mod settings;
 mod share_entries;
 mod share_owners;
 mod shares;
+mod space;
 mod status;
 mod tokens;
 mod trees;
@@ -54,3 +56,4 @@ mod uploads;
 
 // The modules that `https` repeats take the server from their parent.
 use filegrid_harness::Server;
+mod volumes;

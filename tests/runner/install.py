@@ -24,7 +24,7 @@ PROFTPD_TLS = str(TARGET / "debian/usr/lib/proftpd/mod_tls.so")
 # Debian packages for the system, by a program or a file that each contains. None of them starts a service.
 SYSTEM = {
     **{name: name for name in ["cadaver", "curl", "file", "git", "lftp", "litmus", "mmdebstrap", "npm", "oathtool"]},
-    **{name: name for name in ["openssl", "runc", "skopeo", "sq", "sshfs", "strace", "unzip", "zip"]},
+    **{name: name for name in ["faketime", "openssl", "runc", "skopeo", "sq", "sshfs", "strace", "unzip", "zip"]},
     **dict.fromkeys(["scp", "sftp", "ssh", "ssh-keygen", "ssh-keyscan"], "openssh-client"),
     **dict.fromkeys(["java", "javac"], "default-jdk-headless"),
     **dict.fromkeys(["ncftpget", "ncftpput"], "ncftp"),
@@ -35,6 +35,9 @@ SYSTEM = {
     "go": "golang-go",
     "gpg": "gnupg",
     "ip": "iproute2",
+    "btrfs": "btrfs-progs",
+    "fsfreeze": "util-linux",
+    "mkfs.btrfs": "btrfs-progs",
     "mkfs.ext4": "e2fsprogs",
     "mount.davfs": "davfs2",
     "node": "nodejs",

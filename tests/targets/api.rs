@@ -1,6 +1,9 @@
 //! `/targets` and `/admin/targets`: fields, credentials and rights.
 
-use filegrid_harness::{Response, Server};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+
+use filegrid_harness::{Response, Server, ports};
 use serde_json::{Value, json};
 
 use crate::targets::messages::{create, node};
@@ -146,4 +149,37 @@ fn targets_of_the_operator_are_shared_without_their_address() {
         admin("DELETE", &format!("/admin{path}"), &Value::Null).status,
         204
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_role_of_the_machine_is_requested_without_the_proxy() {
+    // Nothing listens at the address of the service.
+    let (service, proxy) = (
+        ports::reserve_address(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let url = format!("http://{}", proxy.local_addr().unwrap());
+    let node = Server::start_by(&[("outbound_proxy", &url)], |command| {
+        let foreign = std::env::vars()
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with("AWS_"));
+        for name in foreign {
+            command.env_remove(name);
+        }
+        command.env("AWS_METADATA_ENDPOINT", format!("http://{service}"));
+    });
+    let admin = |path: &str, body: &Value| node.ask_admin(node.operator_token(), "POST", path, body).json();
+    let target = json!({"name": "s3", "kind": "s3", "endpoint": url, "bucket": "files"});
+    let id = admin("/admin/targets", &target)["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let error = admin(&format!("/admin/targets/{id}/test"), &Value::Null)["error"].to_string();
+    assert!(
+        error.contains("no credentials were found") && error.contains("AWS_ACCESS_KEY_ID"),
+        "{error}"
+    );
+    proxy.set_nonblocking(true).unwrap();
+    assert_eq!(proxy.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 }

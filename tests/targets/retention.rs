@@ -238,6 +238,33 @@ fn a_kept_directory_and_its_parents_cannot_be_moved() {
 }
 
 #[test]
+fn a_path_that_was_meant_as_a_pattern_protects_its_files_and_says_so() {
+    let server = server();
+    for path in ["/camera/hall/door/a", "/camera/hall/b", "/odd/*/c", "/odd/x/d"] {
+        server.put(path, b"abc");
+    }
+    let rule = |path: &str, days: u32| {
+        create(
+            &server,
+            "/retention",
+            &json!({"path": path, "action": "delete", "olderThanDays": days}),
+        )
+    };
+    let reason = |rule: &str| get(&server, &format!("/retention/{rule}"))["status"]["stoppedReason"].clone();
+    assert!(
+        reason(&rule("/camera/*/door", 90))
+            .as_str()
+            .unwrap()
+            .contains("no pattern")
+    );
+    assert_eq!(reason(&rule("/odd/*", 90)), Value::Null);
+    assert_eq!(
+        paths(&run_rule(&server, &rule("/", 0))),
+        ["/camera/hall/b", "/odd/x/d"]
+    );
+}
+
+#[test]
 fn rules_stop_while_a_kept_path_below_them_is_missing() {
     let server = server();
     server.put("/camera/evidence-2026/a.mp4", b"abc");

@@ -42,6 +42,17 @@ fn code_and_docs_follow_the_rules() {
     assert!(text.is_empty(), "\n{text}");
 }
 
+/// README's `cargo run` fails if no package, or more than one, names a default program.
+#[test]
+fn only_the_node_is_a_default_program() {
+    let mut metadata = std::process::Command::new(env!("CARGO"));
+    metadata.args(["metadata", "--no-deps", "--offline", "--format-version=1"]);
+    let printed = String::from_utf8(metadata.current_dir(root()).output().unwrap().stdout).unwrap();
+    let defaults = printed.split(r#""default_run":""#).skip(1);
+    let defaults: Vec<_> = defaults.filter_map(|rest| rest.split('"').next()).collect();
+    assert_eq!(defaults, ["filegrid"]);
+}
+
 /// Adds the Rust and Markdown files below a directory, whose path from the root is `prefix`.
 fn collect(directory: &Path, prefix: &str, files: &mut Vec<SourceFile>) {
     for entry in std::fs::read_dir(directory).unwrap() {

@@ -18,7 +18,7 @@ use crate::upgrade::facts::Facts;
 /// Unit in which zeros are left out. Logs and journals consist mostly of them.
 const BLOCK_BYTES: usize = 4096;
 /// Names that the fixture omits: the output of programs, and files that each start creates.
-const OMITTED: [&str; 3] = ["output", "ballast", "ports.json"];
+const OMITTED: [&str; 4] = ["output", "ballast", "clock", "ports.json"];
 
 /// Files and replies of a release.
 #[derive(Default, Serialize, Deserialize)]

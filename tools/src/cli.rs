@@ -103,6 +103,12 @@ enum Topic {
     },
     /// List entries that the cluster has and their home nodes have lost.
     Lost,
+    /// Show who owns the space on the disk of each node: files, bins, garbage, replicas and so on.
+    Disk,
+    /// Tell a node that its clock is right, after a leap or a long downtime.
+    ///
+    /// The node then removes all that is old enough by that clock, so check the date first.
+    ConfirmClock,
     /// Manage associations: customers with files, API users and FTP accounts of their own.
     #[command(subcommand)]
     Association(Association),
@@ -386,6 +392,8 @@ impl Cli {
             Topic::Node(command) => command.run(self),
             Topic::Group(command) => self.with_client(async |operator| command.run(operator).await),
             Topic::Lost => node_or_members()?.list_lost(),
+            Topic::Disk => self.admin_client()?.show_disks(),
+            Topic::ConfirmClock => self.admin_client()?.confirm_clock(),
             Topic::Association(command) => association::run(self, &node_or_members()?, command),
             Topic::ApiUser(command) => api_user(&node_or_members()?, command),
             Topic::Account(command) => command.run(&node_or_members()?),

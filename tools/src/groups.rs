@@ -116,22 +116,44 @@ impl OperatorClient {
         Ok(show(&overview))
     }
 
+    /// Returns the overview once a new leader knows which nodes run.
+    async fn settled_overview(&self) -> Result<Overview, String> {
+        sleep(Duration::from_secs(2)).await;
+        self.overview().await
+    }
+
+    /// Makes the replica of a node the primary of a group, and accepts the loss of all that it lacks.
+    ///
+    /// # Errors
+    ///
+    /// Also if it is a learner or is stopped, while another replica in sync runs.
+    pub async fn force_primary(&self, id: u64, node: u64) -> Result<CommandOutput, String> {
+        let overview = self.settled_overview().await?;
+        let group = overview.groups.get(&id);
+        let may_serve =
+            |group: &&Group| group.in_sync.contains_key(&node) && overview.running.contains(&node);
+        if let Some(group) = group.filter(|group| !may_serve(group) && group.has_replica(node))
+            && let Some(running) = running_in_sync(&overview, group)
+        {
+            return Err(format!(
+                "cannot make node {node:016x} the primary of group {id:016x}: node {running:016x} runs and is in sync, \
+                 and its newer changes would be lost; stop that node first if its replica is the wrong one"
+            ));
+        }
+        self.change_group(id, GroupChange::ForcePrimary(node)).await
+    }
+
     /// Makes the replicas of a node primary in all groups that have no running replica in sync.
     ///
     /// # Errors
     ///
     /// As for [`OperatorClient::change_group`].
     pub async fn force_all_primaries(&self, node: u64) -> Result<CommandOutput, String> {
-        // A new leader does not know at once which nodes run.
-        sleep(Duration::from_secs(2)).await;
-        let overview = self.overview().await?;
-        let is_served = |group: &Group| {
-            group.is_confirmed() && group.in_sync.keys().any(|node| overview.running.contains(node))
-        };
+        let overview = self.settled_overview().await?;
         for group in overview
             .groups
             .values()
-            .filter(|group| group.has_replica(node) && !is_served(group))
+            .filter(|group| group.has_replica(node) && running_in_sync(&overview, group).is_none())
         {
             self.change_group(group.id, GroupChange::ForcePrimary(node))
                 .await?;
@@ -181,6 +203,12 @@ impl OperatorClient {
             json!({ "id": name(node) }),
         ))
     }
+}
+
+/// Returns a running node whose replica has all confirmed changes of a group.
+fn running_in_sync(overview: &Overview, group: &Group) -> Option<u64> {
+    let mut in_sync = group.in_sync.keys().copied().filter(|_| group.is_confirmed());
+    in_sync.find(|node| overview.running.contains(node))
 }
 
 fn name(id: u64) -> String {
@@ -234,6 +262,9 @@ fn show(overview: &Overview) -> CommandOutput {
                     nodes.iter().map(described).collect::<Vec<_>>().join(", ")
                 );
             }
+        }
+        if group.is_reduced(overview.replication) {
+            text.push_str("; warning: fewer copies than the setting, `group add` gives it another one");
         }
         text.push_str(if group.is_confirmed() {
             "\n"

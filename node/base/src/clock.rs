@@ -34,7 +34,13 @@ pub fn monotonic() -> Instant {
 fn since_epoch() -> Duration {
     #[cfg(feature = "simulation")]
     if let Some((begin, since_epoch)) = SIMULATED.get() {
-        return since_epoch + (monotonic() - begin);
+        let (now, offset_ms) = (since_epoch + (monotonic() - begin), OFFSET_MS.get());
+        let offset = Duration::from_millis(offset_ms.unsigned_abs());
+        return if offset_ms < 0 {
+            now.saturating_sub(offset)
+        } else {
+            now + offset
+        };
     }
     filegrid_common::clock::since_epoch()
 }
@@ -43,6 +49,13 @@ fn since_epoch() -> Duration {
 thread_local! {
     /// Time of tokio's paused clock with the wall-clock time that it stands for, in a simulation.
     static SIMULATED: std::cell::Cell<Option<(Instant, Duration)>> = const { std::cell::Cell::new(None) };
+    static OFFSET_MS: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
+}
+
+/// Lets the simulated wall clock of this thread differ from the true time.
+#[cfg(feature = "simulation")]
+pub(crate) fn set_offset(offset_ms: i64) {
+    OFFSET_MS.set(offset_ms);
 }
 
 /// Lets the clocks of this thread follow tokio's paused clock, from a Unix time in milliseconds on.

@@ -7,6 +7,7 @@
 //! | `uring`, `mailbox` | the runtime of shards, with sockets and files; channels between threads |
 //! | `shard_load` | the load of each shard, by which connections move |
 //! | `runtime_thread`, `stop_signal`, `clock` | threads with tokio; the signal that stops them; the time |
+//! | `trusted_clock` | the time for everything that removes by age |
 //! | `primary` | the right to serve a group that has other replicas |
 //! | `error`, `error_code` | the error of a request; its code for programs |
 //! | `access_log`, `metrics`, `open_sessions` | reports for the operator |
@@ -34,4 +35,5 @@ pub mod runtime_thread;
 pub mod shard_load;
 pub mod ssh_packets;
 pub mod stop_signal;
+pub mod trusted_clock;
 pub mod uring;

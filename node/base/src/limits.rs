@@ -52,3 +52,16 @@ pub(crate) const ACCESS_LOG_TEXT_MAX_BYTES: usize = PATH_MAX_BYTES;
 pub(crate) const ACTIVITIES_BUFFER_MAX_BYTES: usize = 8 << 20;
 /// Activities after which a write to the log, or a request to another node, ends.
 pub const ACTIVITIES_BATCH_MAX_BYTES: usize = 1 << 20;
+
+/// Difference to the last trusted time up to which the wall clock is trusted.
+///
+/// It covers a reboot and a wrong time zone of most places, and is well below the shortest age of a bin or a rule.
+pub(crate) const CLOCK_LEAP_MAX_MS: u64 = 6 * 3_600_000;
+/// Time after a leap of the running clock in which only the operator can confirm it.
+pub(crate) const CLOCK_LEAP_WAIT: Duration = Duration::from_secs(24 * 3600);
+/// Difference to the clock of a member up to which the two agree.
+pub(crate) const MEMBER_CLOCK_DIFFERENCE_MAX_MS: u64 = 600_000;
+/// Age of an unfinished write of a log from which the node is not ready.
+///
+/// Linux gives a disk as long for a command.
+pub(crate) const WRITE_AGE_MAX_MS: u64 = 30_000;

@@ -1,14 +1,21 @@
 //! Resumes uploads: keeps the existing bytes of a file in place and appends the received ones.
 
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
-use filegrid_store::{FileReader, OpenFile};
+use filegrid_store::{FileReader, OpenFile, PinSet};
 use filegrid_tree::{Extent, FileContent};
 
+use crate::receive_file::receive;
 use crate::send_file::send;
-use crate::{Ahead, ReceivedFile, Sink, Source, UploadRoom, UserFiles, content_of_extents};
+use crate::{
+    Ahead, NewContent, ReceivedFile, Sink, Source, StoredFile, UploadRoom, UserFiles, content_of_extents,
+};
+
+/// Extents that are joined at least, which leaves room for about as many appends.
+const JOINED_MIN_COUNT: usize = 64;
 
 impl UserFiles {
     /// Works like [`UserFiles::receive`] for a file that begins with `offset` bytes of another one.
@@ -22,22 +29,65 @@ impl UserFiles {
         source: &mut impl Source,
         room: &mut UploadRoom,
     ) -> Result<ReceivedFile, Error> {
-        if opened.must_be_copied() {
-            return self
-                .receive(&mut Chained::new(&opened.content, offset, source), room, 0)
-                .await;
+        let mut prefix = None;
+        if !opened.must_be_copied() {
+            prefix = Some(prefix_of(opened, offset).await?);
         }
-        let prefix = prefix_of(opened, offset).await?;
+        if let Some(cut) = prefix.as_ref().filter(|_| offset < opened.row.size)
+            && self.store().is_wasteful(self.association(), &cut.extents).await?
+        {
+            prefix = None;
+        }
+        let Some(prefix) = prefix else {
+            let mut chained = Chained::new(&opened.content, 0..offset, source);
+            return self.receive(&mut chained, room, 0).await;
+        };
         let mut received = self.receive(source, room, offset).await?;
         received.stored.content = concat(prefix, &received.stored.content);
         Ok(received)
     }
-}
 
-/// Returns the content of a file followed by `added`. The file must not be one that has to be copied.
-#[must_use]
-pub fn append_to(opened: &OpenFile, added: &FileContent) -> FileContent {
-    concat(whole(opened), added)
+    /// Returns the content of a local file followed by `added`. Keep the result until it is published.
+    ///
+    /// If the file has too many extents, its short ones at the end are joined.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails or is full.
+    pub async fn append_to(&self, opened: &OpenFile, added: &NewContent) -> Result<StoredFile, Error> {
+        let mut stored = if opened.must_be_copied() {
+            self.join_tail(opened).await?
+        } else {
+            StoredFile {
+                content: whole(opened),
+                inline_blobs: Vec::new(),
+                pin: PinSet::default(),
+            }
+        };
+        stored.content = concat(stored.content, &added.content);
+        stored.inline_blobs.extend_from_slice(&added.inline_blobs);
+        Ok(stored)
+    }
+
+    /// Returns the content of a file with its last extents copied into one.
+    ///
+    /// Beyond the minimum, an extent joins only a tail that is at least as long. So long extents are rarely copied.
+    async fn join_tail(&self, opened: &OpenFile) -> Result<StoredFile, Error> {
+        let (mut head, mut tail_bytes) = (opened.row.extents.clone(), 0);
+        let head_max_count = head.len().saturating_sub(JOINED_MIN_COUNT);
+        while let Some(last) = head.last()
+            && (head.len() > head_max_count || last.length <= tail_bytes)
+        {
+            tail_bytes += last.length;
+            head.pop();
+        }
+        let (size, mut nothing) = (opened.row.size, NoData);
+        let mut tail = Chained::new(&opened.content, size - tail_bytes..size, &mut nothing);
+        let ReceivedFile { mut stored, broken } = receive(&mut tail, self).await?;
+        broken.map_or(Ok(()), Err)?;
+        stored.content = concat(content_of_extents(head), &stored.content);
+        Ok(stored)
+    }
 }
 
 fn whole(opened: &OpenFile) -> FileContent {
@@ -114,7 +164,16 @@ impl Sink for Summing {
     }
 }
 
-/// Source that returns the first bytes of a file, then those that the client sends.
+/// Source without bytes.
+struct NoData;
+
+impl Source for NoData {
+    async fn read_unless_paused(&mut self, _: &mut [u8]) -> Result<Option<usize>, Error> {
+        Ok(Some(0))
+    }
+}
+
+/// Source that returns a range of a file, then the bytes that the client sends.
 struct Chained<'a, S> {
     content: &'a FileReader,
     ahead: Ahead,
@@ -124,12 +183,12 @@ struct Chained<'a, S> {
 }
 
 impl<'a, S> Chained<'a, S> {
-    fn new(content: &'a FileReader, size: u64, data: &'a mut S) -> Self {
+    fn new(content: &'a FileReader, range: Range<u64>, data: &'a mut S) -> Self {
         Self {
             content,
             ahead: Ahead::default(),
-            at: 0,
-            size,
+            at: range.start,
+            size: range.end,
             data,
         }
     }

@@ -49,7 +49,6 @@ pub mod zip;
 
 pub use self::active_upload::{ActiveUpload, NewUpload, UploadChunk};
 pub use self::bin::{BinItem, UserBin};
-pub use self::continued_content::append_to;
 pub use self::current_dir::CurrentDir;
 pub use self::dir_walk::{DirWalk, Snapshot, TreeWalk};
 pub use self::download::Download;

@@ -40,6 +40,11 @@ pub(crate) const OVERWRITTEN_MAX_BYTES: u64 = 4 << 20;
 /// Longest gap between the end of a file and a write behind it: zeros are stored for it.
 pub(crate) const HOLE_MAX_BYTES: u64 = 1 << 30;
 
+/// Files of its `maxBytes` that the uploads in progress by a signed link may hold together.
+///
+/// A client repeats a stalled upload before the node has noticed its end.
+pub(crate) const SIGNED_LINK_ATTEMPTS_MAX_COUNT: u64 = 3;
+
 /// Bytes of a listing that are sent together.
 pub const LISTING_PIECE_BYTES: usize = 64 << 10;
 

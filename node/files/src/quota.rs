@@ -13,6 +13,7 @@ use filegrid_store::{
 };
 use filegrid_tree::{AssociationId, BinPolicy, Row, TreePath, lookup};
 
+use crate::limits::SIGNED_LINK_ATTEMPTS_MAX_COUNT;
 use crate::reservations::{ByteLimit, Crowded, LimitOwner, Reservation, Reservations};
 use crate::{Source, UserFiles};
 
@@ -361,11 +362,8 @@ impl UserFiles {
     ///
     /// [`Error::StorageFull`].
     pub async fn check_disk(&self, bytes: u64) -> Result<(), Error> {
-        let needed = self.store().low_water_bytes().saturating_add(bytes);
-        match self.store().disk_space().await {
-            Some(disk) if disk.free_bytes < needed => Err(Error::StorageFull),
-            _ => Ok(()),
-        }
+        let has_room = self.store().has_room_for(bytes).await;
+        has_room.then_some(()).ok_or(Error::StorageFull)
     }
 
     /// Returns the quotas that the user has at this moment.
@@ -384,6 +382,13 @@ impl UserFiles {
                     owner: LimitOwner::Link(link.id.clone()),
                     max_bytes: share.max_bytes,
                     used_bytes: usage.uploaded_bytes,
+                    unfinished_bytes: 0,
+                });
+            } else if let Some(max_bytes) = link.max_bytes {
+                room.limits.push(ByteLimit {
+                    owner: LimitOwner::Link(link.id.clone()),
+                    max_bytes: max_bytes.saturating_mul(SIGNED_LINK_ATTEMPTS_MAX_COUNT),
+                    used_bytes: 0,
                     unfinished_bytes: 0,
                 });
             }

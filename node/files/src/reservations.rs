@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 pub(crate) enum LimitOwner {
     Association(AssociationId),
     Account(AssociationId, u64),
-    /// Share link, by its ID.
+    /// Share link or signed link, by its ID.
     Link(String),
 }
 

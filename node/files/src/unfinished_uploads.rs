@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use filegrid_auth::Scope;
-use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock;
 use filegrid_store::limits::SHARE_UPLOAD_IDLE_MS;
 use filegrid_store::{UploadInfo, UploadLock, UploadResource, UploadState};
 use filegrid_tree::{Id, TreePath};
@@ -126,7 +126,8 @@ impl UserFiles {
         room: UploadRoom,
         length: Option<u64>,
     ) -> Result<(), Error> {
-        let (store, idle_since_ms) = (self.store(), clock::now_ms() - SHARE_UPLOAD_IDLE_MS);
+        let store = self.store();
+        let idle_since_ms = trusted_clock::now().minus_ms(SHARE_UPLOAD_IDLE_MS).earliest_ms();
         let (mut idle, mut bytes): (Vec<(Id, UploadLock)>, u64) = (Vec::new(), 0);
         // A file of unknown length is probably as long as the upload that it repeats.
         let mut needed = length.unwrap_or(0);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_files::{
-    CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget, append_to,
+    CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget,
     log_unless_kept,
 };
 use filegrid_tree::{Precondition, TreeError, TreePath};
@@ -85,8 +85,8 @@ impl UploadBase {
     /// Returns the base of APPE.
     pub(super) fn at_end(target: &UploadTarget) -> Result<Self, CommandResult> {
         match ResumePoint::at_end(target) {
-            // Copying a file during the upload needs a fixed version.
-            Ok(end) if end.continued.is_some() || end.opened.must_be_copied() => {
+            // Copying an archived file during the upload needs a fixed version.
+            Ok(end) if end.continued.is_some() || end.opened.row.is_remote() => {
                 Ok(Self::ResumePoint(Box::new(end)))
             }
             // A directory is refused by `UserFiles::check_target`, which follows.
@@ -189,7 +189,6 @@ impl Upload {
             if abort.is_revoked() {
                 return Err(Error::Disconnected);
             }
-            let mut new = added.clone();
             // The open file pins its blobs until the new version refers to them.
             let opened = match self.target.files.open(&self.target.path) {
                 Ok(opened) if opened.row.is_remote() => return Err(archived_meanwhile()),
@@ -197,12 +196,18 @@ impl Upload {
                 Err(Error::NotFound(_)) => None,
                 Err(error) => return Err(error),
             };
-            let base = match &opened {
+            // This pins the blob of joined extents.
+            let appended;
+            let (new, base) = match &opened {
                 Some(opened) => {
-                    new.content = append_to(opened, &added.content);
-                    Precondition::Version(opened.row.version)
+                    appended = self.target.files.append_to(opened, added).await?;
+                    let new = NewContent {
+                        content: appended.content.clone(),
+                        inline_blobs: appended.inline_blobs.clone(),
+                    };
+                    (new, Precondition::Version(opened.row.version))
                 }
-                None => Precondition::Absent,
+                None => (added.clone(), Precondition::Absent),
             };
             match self.target.publish(new, base, None).await {
                 // The other change is decided, but cannot be read before it is durable.

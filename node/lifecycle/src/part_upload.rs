@@ -15,6 +15,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock;
 use filegrid_store::{Consumer, FileStream, StoreError};
 use filegrid_targets::{OpenTarget, PartSize, TargetError};
 use filegrid_tree::AssociationId;
@@ -236,7 +237,7 @@ impl<'a> PartUpload<'a> {
 
     /// Stores the progress.
     async fn save(&mut self) -> Result<(), TransferError> {
-        self.stored.saved_at = clock::now_ms();
+        self.stored.saved_at = trusted_clock::stamp_ms();
         self.saved = clock::monotonic();
         let row = serde_json::to_vec(&self.stored).map_err(|error| StoreError::Bug(error.to_string()))?;
         self.write(Some(row)).await
@@ -364,7 +365,7 @@ type UploadRows = Vec<(Vec<u8>, Option<StoredUpload>)>;
 
 /// Reads some rows after a key. Returns the abandoned uploads, and the key after which others follow.
 fn read_abandoned(context: &LifecycleContext, after: &[u8]) -> Result<(UploadRows, Option<Vec<u8>>), Error> {
-    let before_ms = clock::now_ms() - ABANDONED_MS;
+    let before_ms = trusted_clock::now().minus_ms(ABANDONED_MS).earliest_ms();
     let (mut rows, mut last, mut count) = (Vec::new(), None, 0);
     let from = [after, &[0]].concat();
     let read = context

@@ -29,6 +29,8 @@ use crate::limits::{
 
 /// Addresses of a host that are tried. A customer's name server could return thousands of strangers.
 const ADDRESSES_MAX_COUNT: usize = 8;
+/// Time to connect to a service beside this machine, whose address may swallow all packets.
+const NEARBY_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes that a TLS connection reads at a time: two records. Without a buffer, `rustls` reads 4 KiB.
 const TLS_READ_BYTES: usize = 32 << 10;
 
@@ -48,6 +50,12 @@ pub struct Connector {
     lookups: Arc<Semaphore>,
 }
 
+impl std::fmt::Debug for Connector {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Connector").finish_non_exhaustive()
+    }
+}
+
 #[derive(Clone)]
 struct Settings {
     allowed: AllowedNetworks,
@@ -55,6 +63,7 @@ struct Settings {
     tls: TlsConnector,
     roots: Arc<RootCertStore>,
     idle_timeout: Duration,
+    connect_timeout: Duration,
 }
 
 impl Connector {
@@ -88,6 +97,7 @@ impl Connector {
             tls: TlsConnector::from(Arc::new(config)),
             roots,
             idle_timeout: OUTBOUND_IDLE_TIMEOUT,
+            connect_timeout: OUTBOUND_CONNECT_TIMEOUT,
         };
         Ok(Self {
             settings: Arc::new(settings),
@@ -109,6 +119,20 @@ impl Connector {
     pub fn with_networks(&self, allowed: AllowedNetworks) -> Self {
         let settings = Settings {
             allowed,
+            ..(*self.settings).clone()
+        };
+        Self {
+            settings: Arc::new(settings),
+            lookups: Arc::clone(&self.lookups),
+        }
+    }
+
+    /// Returns a connector for services beside this machine. It never uses the proxy.
+    #[must_use]
+    pub fn for_nearby(&self) -> Self {
+        let settings = Settings {
+            proxy: None,
+            connect_timeout: NEARBY_CONNECT_TIMEOUT,
             ..(*self.settings).clone()
         };
         Self {
@@ -217,7 +241,7 @@ impl Connector {
         let allowed = found.into_iter().filter(|address| is_allowed(address.ip()));
         let allowed: Vec<_> = allowed.take(ADDRESSES_MAX_COUNT).collect();
         for address in allowed {
-            match timeout(OUTBOUND_CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+            match timeout(self.settings.connect_timeout, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => {
                     // Requests are written as a whole, so Nagle's algorithm would only delay them.
                     stream.set_nodelay(true)?;

@@ -7,11 +7,13 @@ use std::future::pending;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use filegrid_base::trusted_clock::{self, ClockDoubt};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::rpc::{Reader, Writer};
 use filegrid_store::kv::KvStore as _;
+use filegrid_tree::View;
 use futures::executor::block_on;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -20,10 +22,11 @@ use crate::catch_up::Pace;
 use crate::frame::{FileOp, Frame, Request, check_path, invalid, read_rows};
 use crate::hand_over::{self, SealSlot};
 use crate::limits::UNAPPLIED_MAX_BYTES;
+use crate::position::{NewerAlarm, read_position};
 use crate::staging::{self, Distrusted, Staging};
 use crate::system;
 use crate::system::fs::{self, Tree};
-use crate::system::{spawn_blocking, spawn_worker};
+use crate::system::{blocking, spawn_blocking, spawn_worker};
 use crate::{file_ops, scrub};
 
 /// Connection of a node that claims to be primary.
@@ -33,6 +36,7 @@ pub(crate) struct Greeting {
     pub epoch: u64,
     /// Checksums of its settings that all nodes must share.
     pub settings: BTreeMap<String, u32>,
+    pub wants_position: bool,
     pub reader: BufReader<Reader>,
     pub writer: BufWriter<Writer>,
 }
@@ -44,6 +48,7 @@ pub(crate) struct Session {
     spare_bytes: u64,
     pub staging: Staging,
     seal: SealSlot,
+    newer: NewerAlarm,
     /// Tree of the current state, which belongs to the [`TreeWorker`].
     tree: OnceLock<Weak<Tree>>,
     /// Reports that `tree` is set.
@@ -88,12 +93,18 @@ pub(crate) enum Ended {
 }
 
 impl Session {
-    pub(crate) fn new(root: &Path, spare_bytes: u64, distrusted: Distrusted, seal: SealSlot) -> Arc<Self> {
+    pub(crate) fn new(
+        root: &Path,
+        spare_bytes: u64,
+        distrusted: Distrusted,
+        (seal, newer): (SealSlot, NewerAlarm),
+    ) -> Arc<Self> {
         Arc::new(Self {
             root: root.to_owned(),
             spare_bytes,
             staging: Staging::new(root, distrusted),
             seal,
+            newer,
             tree: OnceLock::new(),
             switched: Notify::new(),
         })
@@ -118,10 +129,16 @@ impl Session {
         mut greeting: Greeting,
         replica: u64,
         heard: &Cell<Instant>,
-        scrub_pace: Option<&Pace>,
+        (scrub_pace, scrub_pause): (Option<&Pace>, Duration),
     ) -> Ended {
         let (results, mut done) = mpsc::unbounded_channel();
-        send(&results, 1, Ok(replica.to_le_bytes().to_vec()), None);
+        let mut greeted = replica.to_le_bytes().to_vec();
+        if greeting.wants_position {
+            let session = Arc::clone(&self);
+            let position = blocking(move || Ok(serde_json::to_vec(&read_position(&session.root)?)?));
+            greeted.extend(position.await.unwrap_or_default());
+        }
+        send(&results, 1, Ok(greeted), None);
         let writer = &mut greeting.writer;
         let reply = async {
             while let Some(Done { number, reply, .. }) = done.recv().await {
@@ -139,7 +156,7 @@ impl Session {
         let scrub = async {
             self.switched.notified().await;
             match scrub_pace {
-                Some(pace) => scrub::check_blobs(&self, pace).await,
+                Some(pace) => scrub::check_blobs(&self, pace, scrub_pause).await,
                 None => pending().await,
             }
         };
@@ -213,7 +230,11 @@ impl Session {
         let staging = &self.staging;
         match (&frame.request, stage) {
             (Some(Request::Heartbeat), _) => {
-                return Ok(fs::free_bytes(&self.root)?.to_le_bytes().to_vec());
+                let mut reply = fs::free_bytes(&self.root)?.to_le_bytes().to_vec();
+                if !frame.payload.is_empty() && trusted_clock::doubt() == Some(ClockDoubt::Members) {
+                    reply.push(1);
+                }
+                return Ok(reply);
             }
             (Some(Request::Exists(path)), _) => return Ok(vec![fs::exists(path).unwrap_or(false).into()]),
             (Some(Request::Read { path, offset, length }), Stage::Current) => {
@@ -271,7 +292,11 @@ impl TreeWorker {
             ..
         } = self;
         match (&frame.request, &tree) {
-            (Some(Request::Begin), None) => *tree = Some(session.staging.begin()?),
+            (Some(Request::Begin), None) => {
+                let check =
+                    |old: Option<&dyn View>| session.newer.check_catch_up(&session.root, old, &frame.payload);
+                *tree = Some(session.staging.begin(check)?);
+            }
             (Some(Request::CheckRows), Some(tree)) => {
                 scrub::compare_rows(tree.snapshot().as_ref(), &frame.payload)?
             }

@@ -32,7 +32,7 @@ use crate::limits::{
 use crate::link::{Changed, Payload, Phase, WHOLE};
 use crate::system::blocking;
 use crate::system::fs::File;
-use crate::{since, system};
+use crate::{position, since, system};
 
 /// Limits the rate at which all catch-ups or all scrubs of a node read existing data.
 pub(crate) struct Pace {
@@ -65,7 +65,9 @@ impl Pace {
 
 /// Makes the replica at the end of a link current. From then on the store waits for it.
 pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
-    link.call(&Request::Begin, Bytes::new()).await?;
+    let root = link.replicator.root.clone();
+    let lineage = blocking(move || position::lineage_payload(&root)).await?;
+    link.call(&Request::Begin, lineage.into()).await?;
     link.with(|link| link.enter(Phase::Copying(Changed::new())))?;
     send_rows(link, pace, Request::Rows, CHUNK_BYTES).await?;
     compare_all(link, pace).await?;

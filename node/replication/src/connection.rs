@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{Reader, Writer};
+use filegrid_store::ReplicaPosition;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::time::{sleep, timeout};
 
@@ -14,7 +15,7 @@ use crate::frame::{Frame, Request, number_of};
 use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, TICK};
 use crate::link::{Link, Payload, Queues};
 use crate::replicator::Replicator;
-use crate::{since, system};
+use crate::{position, since, system};
 
 /// Size of the buffers in both directions: small frames share a record of TLS and a system call.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
@@ -44,6 +45,8 @@ pub(crate) struct ReplicaConnection {
     pub link: LinkRef,
     /// ID of the replica.
     pub replica: u64,
+    /// Its position, if that was requested and it has one.
+    pub position: Option<ReplicaPosition>,
     reader: BufReader<Reader>,
     writer: BufWriter<Writer>,
     queues: Queues,
@@ -56,6 +59,7 @@ impl ReplicaConnection {
         shared: &Shared,
         (node, address): (u64, &str),
         (group, epoch): (u64, u64),
+        wants_position: bool,
     ) -> io::Result<Self> {
         let open = async {
             let (reader, writer) = shared.cluster.network.connect(node, address, group).await?;
@@ -70,13 +74,16 @@ impl ReplicaConnection {
                     group,
                     epoch,
                     settings,
+                    features: Vec::from_iter(wants_position.then(|| position::FEATURE.to_owned())),
                 }
                 .encode(),
                 &[],
             )
             .await?;
             writer.flush().await?;
-            let replica = number_of(&Frame::read(&mut reader).await?.payload)?;
+            let reply = Frame::read(&mut reader).await?.payload;
+            let (id, position) = reply.split_at(reply.len().min(size_of::<u64>()));
+            let (replica, position) = (number_of(id)?, serde_json::from_slice(position).ok());
             let (number, queues) = replicator.add_link(node, greeted);
             let link = LinkRef {
                 replicator: Arc::clone(replicator),
@@ -85,6 +92,7 @@ impl ReplicaConnection {
             Ok(Self {
                 link,
                 replica,
+                position,
                 reader,
                 writer,
                 queues,
@@ -137,8 +145,12 @@ async fn receive(link: &LinkRef, reader: &mut BufReader<Reader>) -> io::Result<I
 async fn beat(link: &LinkRef) -> io::Result<Infallible> {
     loop {
         let sent = system::now();
-        let free_bytes = number_of(&link.call(&Request::Heartbeat, Bytes::new()).await?)?;
-        link.with(|link| (link.confirmed, link.free_bytes) = (sent, free_bytes))?;
+        let reply = link
+            .call(&Request::Heartbeat, Bytes::from_static(b"clock"))
+            .await?;
+        let (number, mark) = reply.split_at(reply.len().min(size_of::<u64>()));
+        let state = (sent, number_of(number)?, !mark.is_empty());
+        link.with(|link| (link.confirmed, link.free_bytes, link.has_wrong_clock) = state)?;
         sleep(HEARTBEAT_INTERVAL.saturating_sub(since(sent))).await;
     }
 }

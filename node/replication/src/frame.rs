@@ -28,15 +28,22 @@ const REMOVED: u32 = u32::MAX;
 /// Request of a primary. Paths are relative to the directory of the replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// First request of a connection. The reply is the ID of the replica (8).
+    /// First request of a connection. The reply is the ID of the replica (8), and what the features add.
     Hello {
         group: u64,
         epoch: u64,
         /// Checksums of the settings that all nodes must share, by name.
         #[serde(default)]
         settings: BTreeMap<String, u32>,
+        /// Additions to the reply that the primary wants. A replica disregards those that it does not know.
+        ///
+        /// `position` adds a [`filegrid_store::ReplicaPosition`] as JSON, if the replica has one.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        features: Vec<String>,
     },
     /// The reply is the free space of the disk in bytes (8).
+    ///
+    /// If the request has a payload, one more byte tells that the clock of the node differs from that of most members.
     Heartbeat,
     /// The reply only shows that the sender is still primary.
     Confirm,
@@ -57,6 +64,8 @@ pub(crate) enum Request {
     /// Makes all earlier rows durable.
     Persist,
     /// Begins a catch-up: rows and writes go to a new tree and to staged files.
+    ///
+    /// The payload is the [`filegrid_store::Lineage`] of the primary as JSON.
     Begin,
     /// The payload lists the files of a directory as JSON. The reply has the indexes of those that differ.
     Compare(PathBuf),

@@ -26,6 +26,7 @@ pub mod limits;
 mod link;
 mod peer;
 mod placement;
+mod position;
 mod primary;
 mod replica;
 mod replica_file;
@@ -122,6 +123,8 @@ pub struct ReplicaOptions {
     pub catch_up_bytes_per_s: u64,
     /// Rate at which backups are verified, in bytes per second; 0 for never.
     pub scrub_bytes_per_s: u64,
+    /// Pause between two rounds of that verification.
+    pub scrub_pause: Duration,
     /// True if a primary serves requests without a round trip to its backups.
     pub trusts_lease: bool,
     /// True if commits are not synced.
@@ -233,6 +236,7 @@ async fn accept(shared: Rc<Shared>, connection: Incoming) -> io::Result<(u64, Gr
         group,
         epoch,
         settings,
+        features,
     }) = Frame::read(&mut reader).await?.request
     else {
         return Err(frame::invalid("the connection begins without a greeting"));
@@ -244,6 +248,7 @@ async fn accept(shared: Rc<Shared>, connection: Incoming) -> io::Result<(u64, Gr
             node,
             epoch,
             settings,
+            wants_position: features.iter().any(|feature| feature == position::FEATURE),
             reader,
             writer,
         },

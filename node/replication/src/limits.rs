@@ -64,6 +64,14 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time for which the successor waits for the replicas that can stay in sync. Clients wait too.
 pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a primary that starts again waits for the position of a backup.
+///
+/// A failover would take as long.
+pub(crate) const POSITION_TIMEOUT: Duration = PRIMARY_SILENCE_MAX;
+/// Part of that time after which its process starts a standby. A backup that runs has replied by then.
+pub(crate) const POSITION_STANDBY_DELAY: Duration = Duration::from_millis(700);
+/// [`POSITION_TIMEOUT`] for a backup whose node is known to run.
+pub(crate) const RUNNING_POSITION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Age of the overview beyond which a node proposes nothing, and a primary keeps its role.
 pub(crate) const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(750);
@@ -115,7 +123,7 @@ pub(crate) const UNAPPLIED_MAX_BYTES: usize = 64 << 20;
 /// Time from the end of a catch-up to the first search for damage on the backup.
 pub(crate) const SCRUB_DELAY: Duration = Duration::from_secs(5);
 
-/// Pause between two searches for damage on a backup.
+/// Pause between two comparisons of the rows of a backup.
 pub(crate) const SCRUB_PAUSE: Duration = Duration::from_secs(600);
 
 /// Bytes of rows that one request lets a backup compare. Changes wait while the primary reads them.

@@ -70,6 +70,8 @@ pub(crate) struct Link {
     pub confirmed: Instant,
     /// Free space of the replica's disk.
     pub free_bytes: u64,
+    /// True if the clock of its node differs from that of most members.
+    pub has_wrong_clock: bool,
     urgent: mpsc::UnboundedSender<Message>,
     bulk: mpsc::UnboundedSender<Message>,
     pending: BTreeMap<u64, Pending>,
@@ -89,6 +91,7 @@ impl Link {
             phase: Phase::Idle,
             confirmed: greeted,
             free_bytes: u64::MAX,
+            has_wrong_clock: false,
             urgent,
             bulk,
             pending: BTreeMap::new(),

@@ -1,18 +1,20 @@
 //! Task of a primary for one other replica: connects to it, lets it catch up, and notices its loss.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::Instant;
 
 use filegrid_base::metrics;
+use filegrid_store::ReplicaPosition;
 use tokio::time::sleep;
 
 use crate::catch_up::catch_up;
 use crate::connection::{LinkRef, ReplicaConnection};
 use crate::limits::{CATCH_UP_BACKOFF, RECONNECT_PAUSE};
 use crate::primary::Lead;
+use crate::replicator::Replicator;
 use crate::rules::{Contact, PeerView, Rule, may_release};
 use crate::scrub::check_rows;
 use crate::system::is_broken;
@@ -25,6 +27,8 @@ pub(crate) struct Peer {
     since: Cell<Instant>,
     /// Last version for which its promotion was requested since it has connected.
     pub promoted_at: Cell<Option<u64>>,
+    /// ID and position that it has sent with its last connection; `None` before the first one.
+    pub greeted: RefCell<Option<(u64, Option<ReplicaPosition>)>>,
 }
 
 impl Peer {
@@ -34,11 +38,13 @@ impl Peer {
             contact: Cell::new(Contact::Down),
             since: Cell::new(system::now()),
             promoted_at: Cell::new(None),
+            greeted: RefCell::default(),
         })
     }
 
-    pub(crate) fn view(&self) -> PeerView {
+    pub(crate) fn view(&self, replicator: &Replicator) -> PeerView {
         PeerView {
+            has_wrong_clock: replicator.has_wrong_clock(self.node),
             contact: self.contact.get(),
             age: since(self.since.get()),
         }
@@ -66,15 +72,18 @@ impl Peer {
                 .nodes
                 .get(&self.node)
                 .map_or("", |node| node.relay.as_str());
+            let (place, term) = ((self.node, address), (group, epoch));
             let connection =
-                ReplicaConnection::open(&lead.replicator, shared, (self.node, address), (group, epoch));
-            let Ok(connection) = connection.await else {
+                ReplicaConnection::open(&lead.replicator, shared, place, term, lead.is_comparing.get());
+            let Ok(mut connection) = connection.await else {
                 sleep(RECONNECT_PAUSE).await;
                 continue;
             };
             if !std::mem::replace(&mut is_fenced, true) && lead.is_serving.get() {
                 lead.replicator.note_late_contact();
             }
+            self.greeted
+                .replace(Some((connection.replica, connection.position.take())));
             self.set(&lead, Contact::Up);
             let (link, id) = (connection.link.clone(), connection.replica);
             let Err(error) = tokio::select! {

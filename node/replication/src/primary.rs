@@ -16,10 +16,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
-    CLOSE_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX,
-    STOP_GRACE, TICK, TRANSFER_DRAIN, TRANSFER_TIMEOUT,
+    CLOSE_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, POSITION_STANDBY_DELAY,
+    POSITION_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX, RUNNING_POSITION_TIMEOUT, STOP_GRACE, TICK,
+    TRANSFER_DRAIN, TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
+use crate::position::read_position;
 use crate::replica::Replica;
 use crate::replicator::Replicator;
 use crate::rules::{Contact, Situation};
@@ -63,10 +65,25 @@ pub(crate) struct Lead {
     is_claimed: Cell<bool>,
     is_deposed: Cell<bool>,
     has_failed_disk: Cell<bool>,
+    /// True while it wants the positions of its backups.
+    pub is_comparing: Cell<bool>,
+    /// Node of the backup that must take over, because it is ahead.
+    newer_backup: Cell<Option<u64>>,
     progress: Arc<Progress>,
     /// Lets the starting node serve; `None` if it never may.
     opener: RefCell<Option<watch::Sender<bool>>>,
     peers: RefCell<BTreeMap<u64, RunningPeer>>,
+}
+
+/// Way in which a replica has become primary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// It is the only replica, and starts without the cluster.
+    None,
+    /// It was the primary before.
+    Restart,
+    /// It follows another primary.
+    Succession,
 }
 
 /// Reason why a primary ends.
@@ -81,7 +98,8 @@ enum End {
 }
 
 /// Serves the group under the start with a nonce, until the role or the process ends.
-pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
+pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
+    let is_claimed = claim != Claim::None;
     let (opener, is_open) = watch::channel(false);
     let (group, node) = (replica.configuration(), replica.shared.options.node);
     let is_in_sync = |other: &u64| {
@@ -101,6 +119,8 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
         is_claimed: Cell::new(is_claimed),
         is_deposed: Cell::new(false),
         has_failed_disk: Cell::new(false),
+        is_comparing: Cell::new(claim == Claim::Restart),
+        newer_backup: Cell::new(None),
         progress: Arc::default(),
         opener: RefCell::new(Some(opener)),
         peers: RefCell::default(),
@@ -113,6 +133,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, is_claimed: bool) {
         has_others: lead
             .configuration()
             .is_some_and(|group| group.nodes().count() > 1 && !group.is_forced),
+        is_forced: lead.configuration().is_some_and(|group| group.is_forced),
         replicator: Arc::clone(&lead.replicator),
         progress: Arc::clone(&lead.progress),
         is_open,
@@ -163,7 +184,7 @@ impl Lead {
             group: &group,
             peers: peers
                 .iter()
-                .map(|(node, (peer, _))| (*node, peer.view()))
+                .map(|(node, (peer, _))| (*node, peer.view(&self.replicator)))
                 .collect(),
         }))
     }
@@ -185,6 +206,7 @@ impl Lead {
                 End::Deposed
             }
             Err(_) if shared.stop.is_stopped() => End::Exit,
+            Err(_) if self.newer_backup.get().is_some() => End::Deposed,
             Err(error) => End::Failure(error),
         };
         let drain = match &end {
@@ -266,11 +288,23 @@ impl Lead {
             cluster.tick().await;
         }
         self.heirs.give_up();
+        if self.is_comparing.get() {
+            self.newer_backup.set(self.find_newer_backup().await);
+            self.is_comparing.set(false);
+        }
+        if let Some(node) = self.newer_backup.get() {
+            let (group, node) = (format!("{:016x}", term.group), format!("{node:016x}"));
+            tracing::info!(group, node, "a backup has newer changes, and takes over");
+            return Err("a backup has newer changes".to_owned());
+        }
         let directory = term.directory.clone();
         let recovered = blocking(move || staging::recover(&directory)).await;
         recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
         self.replica.shared.runner().start(term).await?;
         self.is_serving.set(true);
+        let (directory, newer) = (self.replica.directory(), self.replica.newer.clone());
+        // A mark that stays only keeps the directory for longer.
+        let _ = blocking(move || newer.clear(&directory)).await;
         self.replica.shared.cluster.changed.notify_waiters();
         if let Some(group) = self.configuration() {
             tracing::info!(
@@ -280,6 +314,47 @@ impl Lead {
             );
         }
         Ok(())
+    }
+
+    /// Waits for the positions of the backups, and returns the node of one that is ahead.
+    ///
+    /// Its surplus may be unconfirmed, but letting it take over loses nothing.
+    async fn find_newer_backup(&self) -> Option<u64> {
+        let (shared, begun, directory) = (&self.replica.shared, system::now(), self.replica.directory());
+        let own = blocking(move || read_position(&directory)).await.ok()??;
+        let mut needs_standby = self.replica.is_own();
+        while !shared.stop.is_stopped() {
+            let (group, overview) = (self.configuration()?, shared.cluster.overview()?);
+            let mut is_complete = true;
+            for (node, id) in group.in_sync.iter().filter(|(node, _)| **node != group.primary) {
+                let greeted = self
+                    .peers
+                    .borrow()
+                    .get(node)
+                    .and_then(|(peer, _)| peer.greeted.borrow().clone());
+                match greeted {
+                    Some((replica, Some(theirs)))
+                        if replica == *id && theirs.is_ahead_of(&own) && !own.is_ahead_of(&theirs) =>
+                    {
+                        return Some(*node);
+                    }
+                    Some(_) => {}
+                    None if overview.running.contains(node) => {
+                        is_complete &= since(begun) >= RUNNING_POSITION_TIMEOUT
+                    }
+                    None => is_complete &= since(begun) >= POSITION_TIMEOUT,
+                }
+            }
+            if is_complete {
+                break;
+            }
+            // After a power cut the other node waits for this one too, and only a front accepts its connections.
+            if since(begun) >= POSITION_STANDBY_DELAY && std::mem::take(&mut needs_standby) {
+                shared.runner().stand_by().await;
+            }
+            shared.cluster.tick().await;
+        }
+        None
     }
 
     async fn wait_for_end(&self) -> End {
@@ -310,7 +385,11 @@ impl Lead {
         let (replica, cluster) = (&self.replica, &self.replica.shared.cluster);
         let has_lost = self.progress.has_lost.load(Ordering::Acquire);
         while let Some(group) = self.configuration().filter(|group| group.in_sync.len() > 1) {
-            match self.decide(|now| now.successor()).flatten() {
+            match self
+                .newer_backup
+                .get()
+                .or_else(|| self.decide(|now| now.successor()).flatten())
+            {
                 Some(to) => {
                     let command = ReplicaCommand::TransferPrimary { to, has_lost };
                     cluster.propose(replica.group, group.version, command).await;
@@ -440,7 +519,7 @@ impl Lead {
         let is_current = |node, id| {
             peers
                 .get(node)
-                .is_some_and(|(peer, _)| peer.view().contact == Contact::Current(id))
+                .is_some_and(|(peer, _)| peer.view(&self.replicator).contact == Contact::Current(id))
         };
         group
             .in_sync

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use filegrid_base::metrics;
+use filegrid_base::{metrics, trusted_clock};
 use filegrid_common::registry::{Group, ReplicaCommand};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, spawn_local};
@@ -15,7 +15,8 @@ use tokio::task::{JoinHandle, spawn_local};
 use crate::backup::{Ended, Greeting, Session};
 use crate::hand_over::SealSlot;
 use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX, REMOVED_KEEP};
-use crate::primary::{self, ReturnDelay};
+use crate::position::{NewerAlarm, NewerChanges};
+use crate::primary::{self, Claim, ReturnDelay};
 use crate::replica_file::ReplicaFile;
 use crate::rules::Rule;
 use crate::staging::Distrusted;
@@ -32,6 +33,7 @@ pub(crate) struct Replica {
     directory: RefCell<PathBuf>,
     distrusted: Distrusted,
     pub seal: SealSlot,
+    pub newer: NewerAlarm,
     file: RefCell<ReplicaFile>,
     /// Held by the thread that writes the file, which outlives a cancelled [`Self::store`].
     writing: Arc<Mutex<()>>,
@@ -77,6 +79,7 @@ impl Replica {
             directory: RefCell::new(directory.unwrap_or_else(|| shared.options.data.clone())),
             distrusted: Distrusted::default(),
             seal: SealSlot::default(),
+            newer: NewerAlarm::default(),
             is_stored: Cell::new(stored.is_some()),
             file: RefCell::new(stored.map_or_else(ReplicaFile::fresh, Ok)?),
             writing: Arc::default(),
@@ -129,10 +132,13 @@ impl Replica {
                     .runner
                     .fail("the system provides no random bytes".to_owned());
             };
-            if needs_claim && !self.follow(&mut greetings, start).await {
-                return;
-            }
-            primary::lead(&self, start, needs_claim).await;
+            let claim = if needs_claim {
+                self.follow(&mut greetings, start).await
+            } else {
+                Some(Claim::None)
+            };
+            let Some(claim) = claim else { return };
+            primary::lead(&self, start, claim).await;
             needs_claim = true;
         }
     }
@@ -262,8 +268,9 @@ impl Replica {
         true
     }
 
-    /// Serves the primary until this replica has the epoch for `start`. Returns false if the node stops.
-    async fn follow(self: &Rc<Self>, greetings: &mut mpsc::Receiver<Greeting>, start: u64) -> bool {
+    /// Serves the primary until this replica has the epoch for `start`. Returns `None` if the node stops.
+    async fn follow(self: &Rc<Self>, greetings: &mut mpsc::Receiver<Greeting>, start: u64) -> Option<Claim> {
+        let mut claim = Claim::Succession;
         let (shared, begun) = (&self.shared, system::now());
         let (heard, mut epoch) = (Rc::new(Cell::new(begun)), 0);
         let (mut following, mut greeting) = (Following::default(), None::<Greeting>);
@@ -288,12 +295,18 @@ impl Replica {
                 Some(group) if group.primary == node && group.start == start => {
                     if following.stop() {
                         metrics::mine().failovers.add(u64::from(was_silent));
-                        return true;
+                        return Some(claim);
                     }
                     is_claiming = true;
                 }
                 Some(group) if self.may_claim(&group, heard.get()) => {
                     (is_claiming, was_silent) = (!has_claimed, group.primary != node);
+                    // A role that was passed on has no start yet.
+                    claim = if was_silent || group.start == 0 {
+                        Claim::Succession
+                    } else {
+                        Claim::Restart
+                    };
                     if following.stop() {
                         self.claim(&group, start).await;
                         has_claimed = true;
@@ -321,7 +334,7 @@ impl Replica {
             }
         }
         following.stop();
-        false
+        None
     }
 
     /// Returns true if this replica should request to become primary.
@@ -377,16 +390,20 @@ impl Replica {
             &self.directory(),
             self.shared.options.low_water_bytes,
             distrusted,
-            seal,
+            (seal, self.newer.clone()),
         );
         following.session = Arc::downgrade(&session);
         let (replica, heard, id) = (Rc::clone(self), Rc::clone(heard), self.id());
         let task = spawn_local(async move {
             let _alarm = replica.compare_settings(&greeting);
-            match session
-                .serve(greeting, id, &heard, replica.shared.scrub_pace.as_ref())
-                .await
-            {
+            let scrub = (
+                replica.shared.scrub_pace.as_ref(),
+                replica.shared.options.scrub_pause,
+            );
+            match session.serve(greeting, id, &heard, scrub).await {
+                Ended::Failure(error) if error.get_ref().is_some_and(|cause| cause.is::<NewerChanges>()) => {
+                    replica.report(&error.to_string());
+                }
                 Ended::Failure(error) => {
                     replica.report(&format!("a replica must catch up again: {error}"));
                     replica.leave_failed_disk().await;
@@ -401,7 +418,7 @@ impl Replica {
     /// Reports settings that differ from those of the primary.
     ///
     /// The metric shows them while the result exists.
-    fn compare_settings(&self, greeting: &Greeting) -> Option<metrics::SettingsAlarm> {
+    fn compare_settings(&self, greeting: &Greeting) -> Option<metrics::RaisedFault> {
         let differs =
             |(name, own): &(&String, &u32)| greeting.settings.get(*name).is_some_and(|theirs| theirs != *own);
         let settings = self.shared.options.shared_settings.iter();
@@ -412,7 +429,7 @@ impl Replica {
                 settings = names.join(", "),
                 "settings differ from those of another node, which clients notice after a failover; make them equal"
             );
-            metrics::SettingsAlarm::raise()
+            metrics::ReplicaFault::SettingsDiffer.raise()
         })
     }
 
@@ -421,9 +438,10 @@ impl Replica {
         if !self.is_stored.get() {
             return;
         }
-        let directory = self.directory();
+        let (directory, newer) = (self.directory(), self.newer.clone());
         let removed = blocking(move || {
-            let is_old = fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
+            let may_remove = !newer.is_marked(&directory)? && trusted_clock::doubt().is_none();
+            let is_old = may_remove && fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
             is_old.then(|| fs::remove_dir_all(&directory)).transpose()
         });
         if let Ok(Some(())) = removed.await {

@@ -121,9 +121,22 @@ impl Disk for ReplicatedDisk {
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>> {
         Box::pin(async move {
             let mut space = self.local.space(path).await?;
-            space.free_bytes = space.free_bytes.min(self.replicator.free_bytes());
+            if let Some((bytes, node)) = self
+                .replicator
+                .lowest_space()
+                .filter(|(bytes, _)| *bytes < space.free_bytes)
+            {
+                space.fuller_backup = Some((node, std::mem::replace(&mut space.free_bytes, bytes)));
+            }
             Ok(space)
         })
+    }
+
+    /// Keeps the directory while other replicas have it.
+    ///
+    /// A catch-up may be listing it, and no request of the protocol removes one.
+    fn remove_empty_dir(&self, path: &Path) -> bool {
+        !self.has_replicas() && self.local.remove_empty_dir(path)
     }
 
     fn has_replicas(&self) -> bool {
@@ -149,6 +162,10 @@ impl Disk for ReplicatedDisk {
 }
 
 impl DiskFile for ReplicatedFile {
+    fn is_removed(&self) -> bool {
+        self.local.is_removed()
+    }
+
     fn read_at(&self, buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<usize>, AlignedBuf)> {
         self.local.read_at(buffer, offset)
     }

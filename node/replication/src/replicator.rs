@@ -193,11 +193,19 @@ impl Replicator {
         Some((rows.snapshot(), queue()))
     }
 
-    /// Returns the lowest free space of a required replica.
-    pub(crate) fn free_bytes(&self) -> u64 {
+    /// Returns the lowest free space of a required replica, with its node.
+    pub(crate) fn lowest_space(&self) -> Option<(u64, u64)> {
         let links = self.links.lock();
-        let required = links.values().filter(|link| link.is_required());
-        required.map(|link| link.free_bytes).min().unwrap_or(u64::MAX)
+        let required = links.iter().filter(|(_, link)| link.is_required());
+        required.map(|(node, link)| (link.free_bytes, *node)).min()
+    }
+
+    /// Returns true if a node has reported that its clock differs from that of most members.
+    pub(crate) fn has_wrong_clock(&self, node: u64) -> bool {
+        self.links
+            .lock()
+            .get(&node)
+            .is_some_and(|link| link.has_wrong_clock)
     }
 
     /// Sets the number of replicas that a change needs, and the nodes whose replicas count.

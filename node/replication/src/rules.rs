@@ -40,6 +40,8 @@ pub(crate) struct PeerView {
     pub contact: Contact,
     /// Time since it has become or ceased to be current, or since the epoch has begun.
     pub age: Duration,
+    /// True if the clock of its node differs from that of most members.
+    pub has_wrong_clock: bool,
 }
 
 /// Everything that a primary decides by.
@@ -189,13 +191,15 @@ impl Situation<'_> {
 
     /// Returns true if the primary should move: its node is drained, or the creator of the group is back.
     ///
-    /// That one needs no relay for its own clients. It must have been current for `return_delay`.
+    /// That one needs no relay for its own clients. It must have been current for `return_delay`, and have the
+    /// right time: other nodes would refuse its tokens.
     pub(crate) fn should_transfer(&self, return_delay: Duration) -> bool {
         let Some(successor) = self.successor().filter(|node| !self.is_drained(*node)) else {
             return false;
         };
-        let is_steady =
-            |peer: &PeerView| matches!(peer.contact, Contact::Current(_)) && peer.age >= return_delay;
+        let is_steady = |peer: &PeerView| {
+            matches!(peer.contact, Contact::Current(_)) && peer.age >= return_delay && !peer.has_wrong_clock
+        };
         let is_steady = self.peers.get(&successor).is_some_and(is_steady);
         self.is_drained(self.group.primary) || (successor == self.group.id && is_steady)
     }

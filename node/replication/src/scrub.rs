@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_base::metrics;
 use filegrid_store::kv::KvStore as _;
@@ -44,7 +45,11 @@ pub(crate) fn compare_rows(view: &dyn View, payload: &[u8]) -> io::Result<()> {
 }
 
 /// Verifies the blobs of a backup, round after round. Returns the first damage.
-pub(crate) async fn check_blobs(session: &Arc<Session>, pace: &Pace) -> io::Result<Infallible> {
+pub(crate) async fn check_blobs(
+    session: &Arc<Session>,
+    pace: &Pace,
+    pause: Duration,
+) -> io::Result<Infallible> {
     sleep(SCRUB_DELAY).await;
     let root = session.root.clone();
     let mut logs = blocking(move || list(&root)).await?.1;
@@ -64,7 +69,7 @@ pub(crate) async fn check_blobs(session: &Arc<Session>, pace: &Pace) -> io::Resu
             }
             pace.spend(CHECKED_ROWS_BYTES).await;
         }
-        sleep(SCRUB_PAUSE).await;
+        sleep(pause).await;
     }
 }
 

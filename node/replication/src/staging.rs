@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 
 use filegrid_store::Fingerprints;
 use filegrid_store::kv::KvStore as _;
+use filegrid_store::limits::short_space_bytes;
 use filegrid_tree::View;
 use parking_lot::Mutex;
 
@@ -63,8 +64,11 @@ impl Staging {
         !*self.distrusted.lock().entry(file).or_insert(false)
     }
 
-    /// Begins a catch-up, and returns the new, empty tree.
-    pub(crate) fn begin(&self) -> io::Result<Arc<Tree>> {
+    /// Begins a catch-up, and returns the new, empty tree. `check` sees the old rows first, and may refuse.
+    pub(crate) fn begin(
+        &self,
+        check: impl FnOnce(Option<&dyn View>) -> io::Result<()>,
+    ) -> io::Result<Arc<Tree>> {
         recover(&self.root)?;
         let (old, mark) = (self.root.join("tree"), self.root.join("tree.rebuild"));
         if fs::exists(&old)? && !fs::exists(&mark)? {
@@ -74,6 +78,8 @@ impl Staging {
                 Err(_) => {}
             }
         }
+        let old_rows = self.old_tree.lock().as_ref().map(Tree::snapshot);
+        check(old_rows.as_deref().map(|rows| rows as &dyn View))?;
         create_directories(&self.root.join(FILES))?;
         let tree = Arc::new(fs::create_tree(&self.root.join(NEXT_TREE))?);
         *self.new_tree.lock() = Arc::downgrade(&tree);
@@ -148,6 +154,23 @@ impl Staging {
         Ok(())
     }
 
+    /// Checks that `spare_bytes` stay free beside a file of `size` bytes.
+    ///
+    /// Nobody knows if a first copy fits in the end, so it also stays above the level at which bins give way.
+    fn check_room(&self, size: u64, spare_bytes: u64) -> io::Result<()> {
+        let left = fs::free_bytes(&self.root)?.checked_sub(size);
+        let is_left = |bytes: u64| left.is_some_and(|left| left >= bytes);
+        if is_left(short_space_bytes(spare_bytes))
+            || (is_left(spare_bytes) && fs::exists(&self.root.join("state"))?)
+        {
+            return Ok(());
+        }
+        Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            "the disk has no room for the replica; free some space, for example in the bins",
+        ))
+    }
+
     /// Prepares a staged file for writes. Returns an error unless `spare_bytes` stay free on the disk.
     pub(crate) fn stage(
         &self,
@@ -157,11 +180,8 @@ impl Staging {
     ) -> io::Result<()> {
         let (own, staged) = (self.root.join(path), self.staged(path));
         let is_staged = fs::exists(&staged)?;
-        if !is_staged && fs::free_bytes(&self.root)? < spare_bytes.saturating_add(size) {
-            return Err(io::Error::new(
-                io::ErrorKind::StorageFull,
-                "the disk has no room for the replica",
-            ));
+        if !is_staged {
+            self.check_room(size, spare_bytes)?;
         }
         let was_discarded = self.discarded.lock().remove(path);
         if !is_whole && !is_staged {

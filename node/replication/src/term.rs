@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use filegrid_base::primary::Primary;
 use filegrid_common::registry::Registry;
+use filegrid_store::ServedStart;
 use filegrid_store::disk::Disk;
 use filegrid_store::kv::KvStore;
 use tokio::sync::watch;
@@ -27,6 +28,8 @@ pub struct Term {
     pub is_claimed: bool,
     /// True if the group has other replicas, and the operator has not preferred this one to them.
     pub(crate) has_others: bool,
+    /// True if the operator has.
+    pub(crate) is_forced: bool,
     pub(crate) replicator: Arc<Replicator>,
     pub(crate) progress: Arc<Progress>,
     /// Becomes true when the node may serve clients, and is closed if it never may.
@@ -93,17 +96,23 @@ impl Term {
 
     /// Waits until no replica counts as in sync that may lack a change which the recovery has kept.
     ///
-    /// Call it after the logs are recovered, and before anybody sees their changes.
+    /// Call it after the logs are recovered up to `sequences`, and before anybody sees their changes. Returns the entry
+    /// for the lineage.
     ///
     /// # Errors
     ///
     /// If the epoch ends first.
-    pub async fn open(&self) -> Result<(), String> {
+    pub async fn open(&self, sequences: Vec<u64>) -> Result<ServedStart, String> {
+        let start = ServedStart {
+            nonce: self.start,
+            sequences,
+            is_forced: self.is_forced,
+        };
         self.progress.is_recovered.store(true, Ordering::Release);
         let mut is_open = self.is_open.clone();
         let opened = is_open.wait_for(|is_open| *is_open).await;
         opened
-            .map(drop)
+            .map(|_| start)
             .map_err(|_| "this replica is no longer the primary of its group".to_owned())
     }
 }

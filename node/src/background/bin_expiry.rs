@@ -2,17 +2,20 @@
 //!
 //! Ends also the resumable uploads to deleted directories.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use filegrid_auth::RegistryCache;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::trusted_clock;
 use filegrid_common::calendar::DAY_MS;
 use filegrid_store::Store;
 use filegrid_tree::{AssociationId, Command, Protocol};
 
 use super::{Background, SECOND};
+use crate::context::NodeContext;
 
 /// Interval at which old entries are searched.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -30,6 +33,7 @@ const AGE_STEPS: i64 = 16;
 /// Removes old entries of the bins of a shard's associations.
 pub(super) async fn remove_entries(shard: &Background) -> Result<(), Error> {
     let mut bins = BinExpiry {
+        context: &shard.context,
         store: &shard.store,
         registry: &shard.context.registry,
         shards: u64::from(shard.context.config.shards).max(1),
@@ -52,6 +56,7 @@ pub(super) async fn remove_entries(shard: &Background) -> Result<(), Error> {
 }
 
 struct BinExpiry<'a> {
+    context: &'a NodeContext,
     store: &'a Store,
     registry: &'a RegistryCache,
     /// Number of shards, which share the disk.
@@ -116,8 +121,8 @@ impl BinExpiry<'_> {
             Slice::begin(Party::Association(association)).await;
             let days = self.registry.user_limits(association, None).bin.days;
             if days > 0 {
-                let until_ms = clock::now_ms() - i64::from(days) * DAY_MS;
-                self.store.expire_bin(association, until_ms).await?;
+                let until = trusted_clock::now().minus_ms(i64::from(days) * DAY_MS);
+                self.store.expire_bin(association, until).await?;
             } else if self.store.oldest_deletion(association)?.is_some() {
                 let empty = Command::EmptyBin;
                 self.store
@@ -128,14 +133,22 @@ impl BinExpiry<'_> {
         Ok(())
     }
 
-    /// Removes the oldest entries of all bins if the disk is nearly full.
+    /// Removes the oldest entries of all bins if the disk is nearly full, and that lets uploads continue.
     async fn free_disk(&mut self) -> Result<(), Error> {
         let Some(disk) = self.store.disk_space().await else {
             return Ok(());
         };
         let low_water_bytes = self.store.low_water_bytes();
         let wanted = low_water_bytes.saturating_add(low_water_bytes / RESERVE_PART);
-        let missing = wanted.saturating_sub(disk.free_bytes) / self.shards;
+        let can_help = disk
+            .free_bytes
+            .saturating_add(self.context.health.usage().bin_bytes)
+            >= low_water_bytes;
+        let missing = if can_help {
+            wanted.saturating_sub(disk.free_bytes) / self.shards
+        } else {
+            0
+        };
         let is_growing = self.pace.is_growing(disk.free_bytes);
         let (mut associations, mut oldest_ms) = (Vec::new(), None);
         for association in if missing > 0 {
@@ -155,11 +168,16 @@ impl BinExpiry<'_> {
             return Ok(());
         };
         // The shards share the disk, so the work of each one counts.
-        let is_busy = is_growing || self.store.is_purging()?;
+        let is_returning = self
+            .context
+            .returning_space
+            .iter()
+            .any(|shard| shard.load(Ordering::Relaxed));
+        let is_busy = is_growing || is_returning || self.store.is_purging()?;
         if !self.pace.may_release(clock::monotonic(), is_busy) {
             return Ok(());
         }
-        let (age_ms, mut released) = ((clock::now_ms() - oldest_ms).max(0), 0_u64);
+        let (age_ms, mut released) = ((trusted_clock::stamp_ms() - oldest_ms).max(0), 0_u64);
         for step in 1..=AGE_STEPS {
             let until_ms = oldest_ms + age_ms * step / AGE_STEPS;
             for association in &associations {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
-use filegrid_base::{clock, uring};
+use filegrid_base::{clock, trusted_clock, uring};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_files::limits::TUS_UPLOAD_LIFETIME_MS;
@@ -25,9 +25,9 @@ const GRACE_MS: i64 = 24 * 3_600_000;
 pub(super) async fn tidy_events(shard: &Background) -> Result<(), Error> {
     let (config, mut swept) = (&shard.context.config.raw, clock::monotonic());
     let step = async || {
-        let (registry, now_ms) = (shard.context.registry.current(), clock::now_ms());
+        let (registry, now) = (shard.context.registry.current(), trusted_clock::now());
         let limit = |days: u32, max_bytes| EventLimit {
-            until_ms: now_ms - i64::from(days) * DAY_MS,
+            until: now.minus_ms(i64::from(days) * DAY_MS),
             max_bytes,
         };
         let (is_sweep, mut result) = (clock::monotonic() >= swept + MINUTE, Ok(()));
@@ -48,7 +48,7 @@ pub(super) async fn tidy_events(shard: &Background) -> Result<(), Error> {
                     let _slice = Slice::begin(Party::Association(association)).await;
                     let history = registry.history_limits(association);
                     let retention = EventRetention {
-                        now_ms,
+                        now_ms: now.earliest_ms(),
                         history: limit(history.days, history.max_bytes),
                         consumers: limit(config.events_keep_days, u64::from(config.events_max_mib) << 20),
                     };
@@ -91,7 +91,7 @@ pub(super) async fn end_resumable_uploads(shard: &Background) -> Result<(), Erro
     let mut cursors = vec![Vec::new(); shard.committers.len()];
     let step = async || {
         let registry = shard.context.registry.current();
-        let oldest_ms = clock::now_ms().saturating_sub(keep_ms);
+        let oldest_ms = trusted_clock::now().minus_ms(keep_ms).earliest_ms();
         let is_over = |(association, account): &(AssociationId, u64), interrupted_ms: i64| {
             let account = registry.account(*association, *account);
             interrupted_ms <= oldest_ms || account.is_none()
@@ -127,7 +127,7 @@ fn is_creator_deleted(registry: &Registry, upload: &ResourceFacts) -> bool {
 /// The same goes for old downloads of share links, and old entries of the index of files at storage targets.
 pub(super) async fn end_upload_resources(shard: &Background) -> Result<(), Error> {
     let step = async || {
-        let now_ms = clock::now_ms();
+        let now_ms = trusted_clock::now().earliest_ms();
         let oldest_ms = now_ms - TUS_UPLOAD_LIFETIME_MS - GRACE_MS;
         let is_over = |_: AssociationId, last_byte_ms: i64| last_byte_ms <= oldest_ms;
         for (_, committer) in shard.committers.iter() {

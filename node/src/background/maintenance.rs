@@ -1,5 +1,6 @@
 //! Maintenance of a shard's store: garbage collection, IDs, and verification of content.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
@@ -42,20 +43,28 @@ pub(super) async fn recheck(shard: &Background) -> Result<(), Error> {
     shard.repeat("recheck", SHORT_PAUSE, step).await
 }
 
-/// Verifies large blobs at a limited speed.
+/// Verifies large blobs at a limited speed, which the shards share that are in a round.
 pub(super) async fn scrub(shard: &Background) -> Result<(), Error> {
-    let config = &shard.context.config;
-    let bytes_per_s = (u64::from(config.raw.scrub_mib_s) << 20) / u64::from(config.shards).max(1);
-    let mut scrub = Scrub::default();
+    let (config, scrubbing) = (&shard.context.config, &shard.context.scrubbing);
+    let bytes_per_s = (u64::from(config.raw.scrub_mib_s) << 20).max(1);
+    let (mut scrub, mut is_in_round) = (Scrub::default(), false);
     let step = async |pause: &mut Duration| {
-        // Also applies after an error.
-        *pause = Duration::from_millis(SCRUB_PAUSE_MS);
-        if let ScrubStep::Bytes(read) = shard.store.scrub_step(&mut scrub).await? {
-            *pause = Duration::from_millis(match read {
-                0 => SCRUB_LOOK_PAUSE_MS,
-                read => read * 1000 / bytes_per_s.max(1),
-            });
+        if !std::mem::replace(&mut is_in_round, true) {
+            scrubbing.fetch_add(1, Ordering::Relaxed);
         }
+        // Applies after an error.
+        *pause = Duration::from_millis(SCRUB_PAUSE_MS);
+        *pause = match shard.store.scrub_step(&mut scrub).await? {
+            ScrubStep::Bytes(0) => Duration::from_millis(SCRUB_LOOK_PAUSE_MS),
+            ScrubStep::Bytes(read) => {
+                Duration::from_millis(read * 1000 * scrubbing.load(Ordering::Relaxed) / bytes_per_s)
+            }
+            ScrubStep::Round => {
+                is_in_round = false;
+                scrubbing.fetch_sub(1, Ordering::Relaxed);
+                config.scrub_pause()
+            }
+        };
         Ok(())
     };
     shard.repeat_paced("scrub", Duration::ZERO, step).await

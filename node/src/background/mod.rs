@@ -31,12 +31,12 @@ mod placeholders;
 mod quota_events;
 mod space;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use filegrid_base::error::Error;
 use filegrid_base::uring;
@@ -64,6 +64,8 @@ pub(crate) struct Background {
     pub committers: Committers,
     pub store: Store,
     pub disk: Rc<dyn Disk>,
+    /// Time since which uploads have lacked space.
+    pub low_since: Cell<Option<Instant>>,
     /// Running tasks that may be aborted at any time, by a number of their own.
     pub tasks: RefCell<BTreeMap<u64, AbortHandle>>,
 }

@@ -1,10 +1,14 @@
 //! Checks the free space of the disk and the health of the logs.
 
+use std::sync::atomic::Ordering;
+
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::metrics::{GroupHealth, LogHealth};
+use filegrid_base::metrics::{GroupHealth, LogHealth, Shortage};
 use filegrid_common::registry::{Group, Registry};
 use filegrid_store::Committer;
+use filegrid_store::disk::DiskSpace;
+use filegrid_store::limits::{SPACE_WAIT_MAX, short_space_bytes};
 
 use super::{Background, SHORT_PAUSE};
 use crate::context::NodeContext;
@@ -31,21 +35,69 @@ pub(super) async fn check(shard: &Background) -> Result<(), Error> {
         }
         Ok(())
     };
-    shard.repeat("space check", SHORT_PAUSE, step).await
+    let ended = shard.repeat("space check", SHORT_PAUSE, step).await;
+    // The garbage collection ends too.
+    shard
+        .committers
+        .iter()
+        .for_each(|(_, committer)| committer.set_awaits_space(false));
+    ended
 }
 
 impl Background {
     /// Compares the free space with the low-water mark. Must run before the first upload.
     pub(crate) async fn measure_space(&self) {
         let (health, low_water_bytes) = (&self.context.health, self.context.config.low_water_bytes);
-        let disk = self.store.disk_space().await;
-        health.note_disk_size(disk.as_ref().map_or(0, |disk| disk.total_bytes));
-        let free_bytes = disk.map(|disk| disk.free_bytes);
-        let is_low = free_bytes.is_some_and(|free| free < low_water_bytes);
-        health.note_space(free_bytes.unwrap_or(0), low_water_bytes, is_low);
+        let (disk, returnable) = (self.store.disk_space().await, &self.context.shared.returnable);
+        health.note_disk_size(disk.map_or(0, |disk| disk.total_bytes));
+        let shortage = disk.and_then(|disk| shortage_of(&disk, low_water_bytes));
+        health.note_space(
+            disk.map_or((0, 0), |disk| (own_free_bytes(&disk), disk.free_bytes)),
+            low_water_bytes,
+            shortage,
+        );
+        for (log, committer) in self.committers.iter() {
+            returnable.note(*log, committer.returnable_bytes());
+        }
+        let now = clock::monotonic();
+        let is_low = disk.is_some_and(|disk| disk.free_bytes < low_water_bytes);
+        self.low_since
+            .update(|since| is_low.then(|| since.unwrap_or(now)));
+        let can_recover =
+            |disk: DiskSpace| disk.free_bytes.saturating_add(returnable.bytes()) >= low_water_bytes;
+        let is_recent = self
+            .low_since
+            .get()
+            .is_some_and(|since| now - since < SPACE_WAIT_MAX);
+        let is_short =
+            returnable.is_wanted() || disk.is_some_and(|disk| disk.free_bytes < self.short_bytes());
+        let mut is_returning = false;
         for (_, committer) in self.committers.iter() {
             committer.set_low_on_space(is_low);
+            committer.set_awaits_space(is_recent && disk.is_some_and(can_recover));
+            committer.set_space_short(is_short);
+            is_returning |= committer.is_returning_space();
         }
+        if let Some(own) = self.context.returning_space.get(usize::from(self.number)) {
+            own.store(is_returning, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the free bytes below which the node returns all space that nobody needs.
+    pub(super) fn short_bytes(&self) -> u64 {
+        short_space_bytes(self.context.config.low_water_bytes)
+    }
+}
+
+fn own_free_bytes(disk: &DiskSpace) -> u64 {
+    disk.fuller_backup.map_or(disk.free_bytes, |(_, bytes)| bytes)
+}
+
+fn shortage_of(disk: &DiskSpace, low_water_bytes: u64) -> Option<Shortage> {
+    match disk.fuller_backup {
+        _ if own_free_bytes(disk) < low_water_bytes => Some(Shortage::Bytes),
+        Some((node, _)) if disk.free_bytes < low_water_bytes => Some(Shortage::Backup(node)),
+        Some(_) | None => disk.lacks_inodes.then_some(Shortage::Inodes),
     }
 }
 
@@ -54,6 +106,7 @@ fn group_health(registry: &Registry) -> Vec<GroupHealth> {
         id: group.id,
         in_sync: group.in_sync.len() as u64,
         wanted: group.wanted(registry.replication()).into(),
+        is_reduced: group.is_reduced(registry.replication()),
     };
     registry.groups().map(health).collect()
 }
@@ -62,6 +115,7 @@ fn health_of(context: &NodeContext, committer: &Committer) -> LogHealth {
     let progress = committer.progress();
     let lag_ms = progress.lag_ms(clock::now_ms());
     let unshipped_bytes = committer.unshipped_bytes();
+    let (live_bytes, spare_bytes) = committer.live_and_spare_bytes();
     LogHealth {
         closed: committer.awaits_admission(),
         full: lag_ms / 1000 >= context.config.raw.unshipped_max_s
@@ -70,5 +124,8 @@ fn health_of(context: &NodeContext, committer: &Committer) -> LogHealth {
         unshipped_bytes,
         unshipped_changes: progress.applied().saturating_sub(progress.shipped()),
         lag_ms,
+        write_age_ms: u64::try_from(committer.write_age().as_millis()).unwrap_or(u64::MAX),
+        live_bytes,
+        spare_bytes,
     }
 }

@@ -26,7 +26,7 @@ use filegrid_store::limits::{BATCH_TARGET_BYTES, FILES_DESCRIPTORS_PART};
 use filegrid_store::log::{Durability, LogOptions};
 use filegrid_webhooks::MailSettings;
 
-use crate::limits::{LOG_FIRST_SEGMENT_BYTES, STALL_MIN_BYTES};
+use crate::limits::{LOG_FIRST_SEGMENT_BYTES, SCRUB_PAUSE_MS, STALL_MIN_BYTES};
 
 pub use self::settings::{Overrides, RawConfig};
 
@@ -452,6 +452,12 @@ fn address(key: &str, text: &str) -> Result<Option<SocketAddr>, String> {
 }
 
 impl Config {
+    /// Returns the pause between two rounds of the scrub.
+    pub(crate) fn scrub_pause(&self) -> Duration {
+        Duration::from_hours(24 * u64::from(self.raw.scrub_pause_days))
+            .max(Duration::from_millis(SCRUB_PAUSE_MS))
+    }
+
     /// Returns the file with further authorities for outgoing connections.
     #[must_use]
     pub fn outbound_ca(&self) -> Option<&Path> {

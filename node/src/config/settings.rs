@@ -124,6 +124,8 @@ pub struct RawConfig {
     pub low_water_mib: u64,
     /// Speed of the scrub in MiB/s; 0 switches it off.
     pub scrub_mib_s: u32,
+    /// Pause between two rounds of the scrub.
+    pub scrub_pause_days: u16,
     /// Time for which events are stored for webhooks and the change feed.
     pub events_keep_days: u32,
     /// Maximum size of the stored events of an association.
@@ -237,6 +239,7 @@ impl Default for RawConfig {
             log_reserve_segments: 2,
             low_water_mib: 1024,
             scrub_mib_s: 8,
+            scrub_pause_days: 7,
             events_keep_days: 7,
             events_max_mib: 1024,
             token_lifetime_s: 900,

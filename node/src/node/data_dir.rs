@@ -16,7 +16,7 @@ use filegrid_common::data_version::check_version;
 use filegrid_lifecycle::recovery;
 use filegrid_replication::Term;
 use filegrid_store::disk::{Ballast, Disk, RealDisk};
-use filegrid_store::{NodeState, Shared, StoreError, log_directory};
+use filegrid_store::{NodeState, ServedStart, Shared, StoreError, log_directory};
 
 use super::Role;
 use crate::config::Config;
@@ -181,7 +181,8 @@ pub(super) fn confirm_start_number(
          continuing with the next unused number"
     );
     let raised = state.raised(number).map_err(|error| error.to_string())?;
-    save(data, &raised, None)?;
+    let saved = &raised;
+    on_disk(|disk| async move { saved.save(&disk, data).await })?;
     Ok((raised, true))
 }
 
@@ -256,13 +257,17 @@ pub(super) fn first_sequences(
     Ok(sequences)
 }
 
-/// Saves the state of the node, and with a term also on the replicas that are current.
-pub(super) fn save(data: &Path, state: &NodeState, term: Option<&Term>) -> Result<(), String> {
+/// Stores that the logs are open, on all replicas that follow a primary.
+pub(super) fn open_logs(
+    shared: &Shared,
+    term: Option<&Term>,
+    start: Option<ServedStart>,
+) -> Result<(), String> {
     on_disk(|mut disk| async move {
         if let Some(term) = term {
             disk = term.disk(disk);
         }
-        state.save(&disk, data).await
+        shared.starts.open(&disk, start).await
     })
 }
 

@@ -144,6 +144,8 @@ pub(super) fn create_context(
         stop,
         drain: OnceLock::new(),
         drained: AtomicUsize::new(0),
+        scrubbing: 0.into(),
+        returning_space: (0..config.shards).map(|_| AtomicBool::new(false)).collect(),
         heartbeats: (0..config.shards).map(|_| AtomicBool::new(false)).collect(),
         config,
     };
@@ -294,6 +296,7 @@ fn open_store(
         remote: Arc::default(),
         damaged: Arc::default(),
         early_checksums: Arc::default(),
+        returnable: Arc::default(),
     })
 }
 

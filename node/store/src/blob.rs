@@ -1,7 +1,6 @@
 //! Files of large blobs, written with direct I/O.
 
-use std::cell::RefCell;
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -13,8 +12,9 @@ use filegrid_tree::{BlobId, Extent};
 use futures::future::{LocalBoxFuture, MaybeDone, maybe_done, poll_immediate};
 
 use super::early_checksums::{EarlyChecksums, PartialSum};
-use super::pins::PinSet;
-use super::{Shared, StoreError};
+use super::pins::{AllPins, PinSet};
+use super::{ReturnableSpace, Shared, StoreError};
+use crate::blob_directories::DirectoryKey;
 use crate::disk::{Disk, DiskFile, OpenHow};
 use crate::limits::{BLOB_ALLOCATE_MAX_BYTES, BLOB_ALLOCATE_MIN_BYTES};
 
@@ -38,15 +38,19 @@ pub(super) fn blob_path(blobs: &Path, blob: BlobId) -> PathBuf {
         .join(blob.to_string())
 }
 
+/// Returns the key of the directories above a blob of a log.
+pub(super) fn directory_of(log: u8, blob: BlobId) -> DirectoryKey {
+    let [.., outer, inner] = blob.0;
+    (log, outer, inner)
+}
+
 /// State that all blob writers of a shard share.
 pub(super) struct BlobFiles {
     disk: Rc<dyn Disk>,
-    /// Directories that this start has synced, by log and the two bytes of their names.
-    ///
-    /// A directory that exists is not enough: a killed process may have created it without syncing it.
-    durable: RefCell<HashSet<(u8, u8, u8)>>,
+    pins: AllPins,
     /// Free bytes that uploads must leave on the disk.
     low_water_bytes: u64,
+    returnable: Arc<ReturnableSpace>,
     early_checksums: Arc<EarlyChecksums>,
 }
 
@@ -54,27 +58,21 @@ impl BlobFiles {
     pub(super) fn new(disk: Rc<dyn Disk>, shared: &Shared) -> Self {
         Self {
             disk,
-            durable: RefCell::default(),
+            pins: shared.pins.clone(),
             low_water_bytes: shared.low_water_bytes,
+            returnable: Arc::clone(&shared.returnable),
             early_checksums: Arc::clone(&shared.early_checksums),
         }
     }
 
-    /// Creates the two directories above a blob, and syncs each into its parent.
-    async fn make_parents(&self, log: u8, blobs: &Path, blob: BlobId) -> Result<(), StoreError> {
-        let [.., outer, inner] = blob.0;
-        if self.durable.borrow().contains(&(log, outer, inner)) {
-            return Ok(());
-        }
-        let outer_path = blobs.join(format!("{outer:02x}"));
-        let inner_path = outer_path.join(format!("{inner:02x}"));
-        for (directory, above) in [(&outer_path, blobs), (&inner_path, outer_path.as_path())] {
-            let failed = |error: io::Error| StoreError::disk("create", directory, &error);
-            self.disk.create_dir(directory).await.map_err(failed)?;
-            self.disk.sync_dir(above).await.map_err(failed)?;
-        }
-        self.durable.borrow_mut().insert((log, outer, inner));
-        Ok(())
+    /// Returns the bytes that uploads may still write. Waits for `needed` ones that the logs can return.
+    pub(super) async fn room(&self, path: &Path, needed: u64) -> io::Result<u64> {
+        let wanted = self.low_water_bytes.saturating_add(needed);
+        let free_bytes = self
+            .returnable
+            .free_bytes(self.disk.as_ref(), path, wanted)
+            .await?;
+        Ok(free_bytes.saturating_sub(self.low_water_bytes))
     }
 }
 
@@ -120,8 +118,10 @@ impl BlobWriter {
         blob: BlobId,
         pin: PinSet,
     ) -> Result<Self, StoreError> {
-        files.make_parents(log, blobs, blob).await?;
-        let path = blob_path(blobs, blob);
+        let (directories, path) = (files.pins.directories(log), blob_path(blobs, blob));
+        let _held = directories
+            .make(files.disk.as_ref(), blobs, directory_of(log, blob))
+            .await?;
         let opened = files.disk.open(&path, OpenHow::CREATE).await;
         let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
         Ok(Self::new(files, path, file, blob, pin))
@@ -212,8 +212,8 @@ impl BlobWriter {
                 0 => (self.allocated - self.start).max(BLOB_ALLOCATE_MIN_BYTES),
                 announced => announced,
             };
-            let more = (end - self.allocated).max(ahead.min(BLOB_ALLOCATE_MAX_BYTES));
-            self.allocate(more).await?;
+            self.allocate(end - self.allocated, ahead.min(BLOB_ALLOCATE_MAX_BYTES))
+                .await?;
         }
         self.pin.begin_write(self.blob);
         let (file, offset) = (Rc::clone(&self.file), self.end);
@@ -274,15 +274,21 @@ impl BlobWriter {
         Ok(Some(buffer))
     }
 
-    async fn allocate(&mut self, more: u64) -> Result<(), StoreError> {
+    /// Allocates the `needed` bytes, or those that are `wanted` if they are more and the disk has room.
+    async fn allocate(&mut self, needed: u64, wanted: u64) -> Result<(), StoreError> {
         // `fallocate` would wait for them, and block the shard meanwhile.
         self.settle().await?;
         // The log and the tree need the rest, however long this upload is.
-        let space = self.files.disk.space(&self.path).await;
-        let space = space.map_err(|error| self.failed("get the free space for", &error))?;
-        if space.free_bytes < self.files.low_water_bytes.saturating_add(more) {
+        let room = self.files.room(&self.path, needed).await;
+        let room = room.map_err(|error| self.failed("get the free space for", &error))?;
+        if room < needed {
             return Err(StoreError::Full);
         }
+        let more = if wanted <= room {
+            wanted.max(needed)
+        } else {
+            needed
+        };
         self.file
             .allocate(self.allocated, more)
             .await

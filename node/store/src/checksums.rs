@@ -6,21 +6,23 @@
 //! the page cache. Bytes that were [hashed during the upload](crate::EarlyChecksums) are not read.
 //!
 //! Associations take turns of equal bytes, also in the middle of a file. Copies share their extents, so they get
-//! the checksum of the first one without a read.
+//! the checksum of the first one without a read. After an append, the job continues from the last state that it
+//! has kept.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::ControlFlow;
 
 use aws_lc_rs::digest;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_tree::{AssociationId, Command, DirId, FileChecksum, FileRow, Protocol, Row, keys};
+use filegrid_tree::{AssociationId, Command, DirId, Extent, FileChecksum, FileRow, Protocol, Row, keys};
 
 use super::early_checksums::PartialSum;
 use super::{FileChunk, OpenFile, Store, StoreError};
 use crate::limits::{
-    CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT, CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES,
-    CHECKSUMS_PER_CHANGE_MAX_COUNT, KNOWN_CONTENTS_MAX_COUNT,
+    CHECKSUM_BEGINNINGS_MAX_COUNT, CHECKSUM_QUEUED_MAX_COUNT, CHECKSUM_SEARCH_MAX_COUNT,
+    CHECKSUM_SLICE_BYTES, CHECKSUM_TURN_BYTES, CHECKSUMS_PER_CHANGE_MAX_COUNT, INLINE_MAX_BYTES,
+    KNOWN_CONTENTS_MAX_COUNT,
 };
 
 /// Bytes as which a file counts at least, so that the checksums of a turn fit into one change.
@@ -44,8 +46,46 @@ pub struct ChecksumJob {
     /// Number of files added to the index before the last round began; `None` if that may have left files.
     searched_at: Option<u64>,
     queues: BTreeMap<AssociationId, AssociationQueue>,
-    /// Computed checksums, by [`content_key`].
-    known: HashMap<[u8; 32], [u8; 32]>,
+    known: KnownSums,
+}
+
+/// Work that need not be repeated, by the [`content_keys`] of the files.
+#[derive(Default)]
+struct KnownSums {
+    /// Computed checksums.
+    whole: HashMap<[u8; 32], [u8; 32]>,
+    /// States at the ends of large files, the most recently used one last.
+    beginnings: VecDeque<([u8; 32], PartialSum)>,
+}
+
+impl KnownSums {
+    /// Returns the state after as many extents of a file as possible. `keys` are those of the file.
+    fn continue_from(&mut self, row: &FileRow, keys: &[[u8; 32]]) -> Option<PartialSum> {
+        let mut longest_first = keys.iter().zip(&row.extents).rev().skip(1);
+        let (index, last) = longest_first.find_map(|(key, last)| {
+            let index = self.beginnings.iter().position(|(known, _)| known == key)?;
+            Some((index, last))
+        })?;
+        let (key, sum) = self.beginnings.remove(index)?;
+        // Short extents get joined, and the state before them then serves again.
+        if last.length > INLINE_MAX_BYTES as u64 {
+            self.beginnings.push_back((key, sum.clone()));
+        }
+        Some(sum)
+    }
+
+    fn add(&mut self, key: [u8; 32], sum: &PartialSum, sha256: [u8; 32]) {
+        if self.whole.len() >= KNOWN_CONTENTS_MAX_COUNT {
+            self.whole.clear();
+        }
+        self.whole.insert(key, sha256);
+        if sum.length > INLINE_MAX_BYTES as u64 {
+            if self.beginnings.len() >= CHECKSUM_BEGINNINGS_MAX_COUNT {
+                self.beginnings.pop_front();
+            }
+            self.beginnings.push_back((key, sum.clone()));
+        }
+    }
 }
 
 /// Some files of an association that have no checksum.
@@ -73,15 +113,15 @@ enum FileProgress {
     Skipped,
 }
 
-/// Returns a key that files have in common if they consist of the same extents.
-fn content_key(row: &FileRow) -> [u8; 32] {
-    let mut bytes = Vec::new();
-    for extent in &row.extents {
-        bytes.extend(extent.blob.0);
-        bytes.extend(extent.offset.to_le_bytes());
-        bytes.extend(extent.length.to_le_bytes());
-    }
-    sha256_of(&bytes)
+/// Returns a key for the end of each extent of a file. Files with the same first extents share them.
+fn content_keys(row: &FileRow) -> Vec<[u8; 32]> {
+    let mut key = [0; 32];
+    let after = |extent: &Extent| {
+        let (offset, length) = (extent.offset.to_le_bytes(), extent.length.to_le_bytes());
+        key = sha256_of(&[key.as_slice(), &extent.blob.0, &offset, &length].concat());
+        key
+    };
+    row.extents.iter().map(after).collect()
 }
 
 impl Store {
@@ -95,7 +135,7 @@ impl Store {
     pub async fn hash_some_files(&self, job: &mut ChecksumJob) -> Result<bool, StoreError> {
         self.find_unhashed(job)?;
         if job.queues.is_empty() {
-            job.known = HashMap::new();
+            job.known.whole = HashMap::new();
             return Ok(false);
         }
         let part = CHECKSUMS_PER_CHANGE_MAX_COUNT.div_ceil(job.queues.len());
@@ -182,7 +222,7 @@ impl Store {
         &self,
         association: AssociationId,
         queue: &mut AssociationQueue,
-        known: &mut HashMap<[u8; 32], [u8; 32]>,
+        known: &mut KnownSums,
     ) -> Result<(), StoreError> {
         let (mut sums, mut left, mut failed) = (Vec::new(), CHECKSUM_TURN_BYTES, Ok(()));
         while left > 0 && failed.is_ok() {
@@ -236,7 +276,7 @@ impl Store {
         (directory, name): (DirId, &str),
         sum: &mut FileSum,
         max_bytes: u64,
-        known: &mut HashMap<[u8; 32], [u8; 32]>,
+        known: &mut KnownSums,
     ) -> Result<FileProgress, StoreError> {
         // The content may have moved to a storage target since the search.
         let is_waiting =
@@ -244,9 +284,13 @@ impl Store {
         let Some(row) = self.file_at(directory, name)?.filter(is_waiting) else {
             return Ok(FileProgress::Skipped);
         };
-        let key = content_key(&row);
-        if let Some(sha256) = known.get(&key) {
+        let keys = content_keys(&row);
+        let key = keys.last().copied().unwrap_or_default();
+        if let Some(sha256) = known.whole.get(&key) {
             return Ok(FileProgress::Hashed(*sha256));
+        }
+        if sum.sum.length == 0 {
+            sum.sum = known.continue_from(&row, &keys).unwrap_or_default();
         }
         let first = row.extents.first().filter(|_| sum.sum.length == 0);
         if let Some(early) = first.and_then(|first| self.0.shared.early_checksums.take(first)) {
@@ -263,10 +307,7 @@ impl Store {
         };
         match hashed.await {
             Ok(FileProgress::Hashed(sha256)) => {
-                if known.len() >= KNOWN_CONTENTS_MAX_COUNT {
-                    known.clear();
-                }
-                known.insert(key, sha256);
+                known.add(key, &sum.sum, sha256);
                 Ok(FileProgress::Hashed(sha256))
             }
             Err(StoreError::Damaged(place)) => {

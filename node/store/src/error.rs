@@ -26,7 +26,7 @@ pub enum StoreError {
     /// `DATA` cannot be used. The text gives the cause.
     #[error("{0}")]
     Refused(String),
-    /// The next segment of the log is not ready yet.
+    /// The next segment of the log is not ready yet, or the logs are returning space.
     ///
     /// Only used inside the store, which waits and retries.
     #[error("the next segment of the log is not ready; try again")]
@@ -104,6 +104,9 @@ impl StoreError {
     pub fn disk(what: &str, path: &Path, error: &std::io::Error) -> Self {
         match error.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Self::Full,
+            _ if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
+                Self::Unavailable("the server has too many open files: try again".to_owned())
+            }
             _ => Self::Disk(format!("cannot {what} {}: {error}", path.display())),
         }
     }

@@ -14,6 +14,7 @@
 //! | `log`, `record_payload` | the write-ahead log; the contents of its records |
 //! | `kv`, `disk` | the key-value store with the tree; file access |
 //! | `blob`, `blob_index`, `pins` | files of large blobs; locations of all blobs; blobs that must stay |
+//! | `blob_directories`, `returnable_space` | the directories of these files; uploads that wait for space |
 //! | `open_file`, `file_reader`, `hot_files`, `memory_file` | reading files; small ones in memory |
 //! | `verifier`, `read_check`, `damaged_content` | checksums during reads; known damage |
 //! | `remote_content`, `references` | content at storage targets; the index of such files |
@@ -24,10 +25,12 @@
 //! | `early_checksums`, `checksums` | SHA-256 from memory; from the disk |
 //! | `scrub`, `orphan_gc` | background work on blobs |
 //! | `fingerprint`, `stored_blobs`, `repair` | equal files and intact blobs of replicas; their repair |
+//! | `lineage` | which of two replicas has changes that the other lacks |
 //! | `moves` | copying an association to the store of another node |
 //! | `node_state`, `start_numbers`, `ship_progress` | `DATA/state`; the progress of log shipping |
 
 mod blob;
+mod blob_directories;
 mod blob_index;
 mod checksums;
 mod chunk_buffers;
@@ -47,6 +50,7 @@ mod history;
 mod hot_files;
 pub mod kv;
 pub mod limits;
+mod lineage;
 pub mod log;
 mod memory_file;
 mod moves;
@@ -61,6 +65,7 @@ mod references;
 mod remote_content;
 mod repair;
 mod resumable;
+mod returnable_space;
 pub mod scrub;
 mod ship_progress;
 #[cfg(any(test, feature = "simulation"))]
@@ -112,11 +117,12 @@ pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
 pub use self::fingerprint::{Fingerprint, Fingerprints, StoredFiles};
 pub use self::history::{EventStream, FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe};
+pub use self::lineage::{Lineage, LogTail, ReplicaPosition, ServedStart};
 pub use self::moves::{MoveLink, MoveSender, failure_reply};
 pub use self::node_state::NodeState;
 pub use self::notices::Notice;
 pub use self::open_file::{OpenFile, PinnedFile};
-pub use self::orphan_gc::{SweepStats, blob_named, clean_quarantine, sweep};
+pub use self::orphan_gc::{SweepStats, blob_named, clean_quarantine, quarantined_bytes, sweep};
 pub use self::pins::{AllPins, PinSet, Pinned, Pins};
 pub use self::references::{ARCHIVE_DIRECTORY, RemoteFile, RemoteFileScan, recovering_associations};
 pub use self::remote_content::RemoteStore;
@@ -124,6 +130,7 @@ pub use self::resumable::{
     OpenUpload, PublishedUpload, ResourceFacts, ResumableUpload, UploadInfo, UploadLock, UploadLocks,
     UploadResource, UploadState,
 };
+pub use self::returnable_space::ReturnableSpace;
 pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
@@ -174,6 +181,8 @@ pub struct Shared {
     pub shards: usize,
     /// Free bytes that uploads of large blobs must leave on the disk.
     pub low_water_bytes: u64,
+    /// Space in the logs that nobody needs.
+    pub returnable: Arc<ReturnableSpace>,
     /// Storage targets with the content of archived files, see [`Shared::set_remote_store`].
     pub remote: Arc<OnceLock<Arc<dyn RemoteStore>>>,
     /// Content in which readers have found damage.
@@ -352,6 +361,12 @@ impl Store {
         self.0.disk.space(&self.0.shared.data).await.ok()
     }
 
+    /// Returns false if an upload of `bytes` would leave too little space, also after a wait for it.
+    pub async fn has_room_for(&self, bytes: u64) -> bool {
+        let room = self.0.files.room(&self.0.shared.data, bytes.max(1)).await;
+        !room.is_ok_and(|room| room < bytes.max(1))
+    }
+
     /// Returns the free space that uploads must leave on the disk.
     #[must_use]
     pub fn low_water_bytes(&self) -> u64 {
@@ -392,6 +407,38 @@ impl Store {
         let blobs = log_directory(&self.0.shared.data, self.log_of(association)).join("blobs");
         let pin = self.0.pins.pin(Pinned::Large(last.blob));
         BlobWriter::resume(Rc::clone(&self.0.files), &blobs, (last.blob, end), pin).await
+    }
+
+    /// Returns true if content would use less than half of the blobs that it keeps on the disk.
+    ///
+    /// Quotas count only the content, so it has to be copied then.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub async fn is_wasteful(
+        &self,
+        association: AssociationId,
+        extents: &[Extent],
+    ) -> Result<bool, StoreError> {
+        let blobs = log_directory(&self.0.shared.data, self.log_of(association)).join("blobs");
+        let (mut seen, mut kept_bytes) = (HashSet::default(), 0);
+        for extent in extents.iter().filter(|extent| seen.insert(extent.blob)) {
+            let row = committer::read_row(self.view().as_ref(), extent.blob)?;
+            let bytes = match row.map(|row| row.place) {
+                Some(BlobLocation::Inline(place)) => Ok(u64::from(place.length)),
+                Some(BlobLocation::File) | None => {
+                    let path = blob::blob_path(&blobs, extent.blob);
+                    let file = self.0.disk.open(&path, disk::OpenHow::READ).await;
+                    file.and_then(|file| file.size())
+                }
+            };
+            // A small blob has neither a row nor a file before its commit. The last block may be padding.
+            kept_bytes += bytes
+                .unwrap_or(extent.offset + extent.length)
+                .saturating_sub(BLOCK_BYTES as u64);
+        }
+        Ok(kept_bytes > 2 * extents.iter().map(|extent| extent.length).sum::<u64>())
     }
 
     /// Returns the locks of the upload resources, which all shards share.

@@ -1,5 +1,7 @@
 //! Limits, each with its unit in the name and its reason in the comment.
 
+use std::time::Duration;
+
 /// Largest blob that is stored inline in a record of the log; a larger one gets a file.
 ///
 /// Measured: the log is faster up to 512 KiB, but beyond 128 KiB the gain shrinks while compaction copies
@@ -30,6 +32,16 @@ pub(crate) const BALLAST_MIN_BYTES: u64 = 64 << 20;
 pub(crate) const BALLAST_TREE_FACTOR: u64 = 8;
 /// Divisor that limits the ballast on small disks: at most 1/16 of the disk.
 pub(crate) const BALLAST_DISK_PART: u64 = 16;
+/// Free inodes below which uploads are refused. Trees and logs need the rest for their files.
+pub(crate) const INODES_RESERVE_MAX_COUNT: u64 = 1024;
+/// Divisor that limits this reserve on small disks: at most 1/8 of all inodes.
+pub(crate) const INODES_RESERVE_PART: u64 = 8;
+/// Longest wait of an upload for space that the logs return. Most clients wait 30 s or more.
+pub const SPACE_WAIT_MAX: Duration = Duration::from_secs(15);
+/// Time for which it keeps waiting while too little seems returnable. A compaction first needs space.
+pub(crate) const SPACE_DIP_MAX: Duration = Duration::from_secs(2);
+/// Interval at which it checks the free space.
+pub(crate) const SPACE_POLL: Duration = Duration::from_millis(100);
 
 const _: () = assert!(INLINE_MAX_BYTES < BATCH_TARGET_BYTES);
 
@@ -54,6 +66,10 @@ pub(crate) const SHIP_BACKLOG_RETRY_S: u64 = 5;
 pub(crate) const REMOTE_RETRY_S: u64 = 30;
 /// Longest `DATA/state`: some hundred bytes, and a position for each of at most 255 logs.
 pub(crate) const STATE_MAX_BYTES: usize = 64 << 10;
+/// Sequences in the lineage of `DATA/state`, each of up to 21 bytes.
+///
+/// With many logs it has fewer starts.
+pub(crate) const LINEAGE_SEQUENCES_MAX_COUNT: usize = 1024;
 /// Segments that a shard keeps open for reading.
 pub(crate) const OPEN_SEGMENTS_MAX_COUNT: usize = 1024;
 /// Entries removed in one purge step: some 100 KiB of record, a few milliseconds.
@@ -74,6 +90,8 @@ pub(crate) const CHECKSUM_SLICE_BYTES: usize = 256 << 10;
 pub(crate) const EARLY_CHECKSUMS_MAX_COUNT: usize = 1 << 15;
 /// Bytes of stored uploads that a shard keeps until it has hashed them: some milliseconds of CPU.
 pub(crate) const EARLY_CHECKSUMS_WAITING_MAX_BYTES: usize = 4 << 20;
+/// States of the checksums of large files that a shard keeps for their next append: 300 KiB.
+pub(crate) const CHECKSUM_BEGINNINGS_MAX_COUNT: usize = 1024;
 /// Checksums written in one change: some 100 KiB of record.
 pub(crate) const CHECKSUMS_PER_CHANGE_MAX_COUNT: usize = 512;
 /// Entries of the index of files without SHA-256 that are read in one step: a few milliseconds.
@@ -155,3 +173,11 @@ pub const MOVE_MESSAGE_MAX_BYTES: usize = 32 << 20;
 
 /// Memory for the keys that change in a round of a move. Beyond it whole directories are sent.
 pub(crate) const MOVE_CHANGED_MAX_BYTES: usize = if cfg!(test) { 8 << 10 } else { 32 << 20 };
+
+/// Returns the free bytes below which a node with a low-water mark returns all space that nobody needs.
+///
+/// The bins give way only halfway between the two.
+#[must_use]
+pub fn short_space_bytes(low_water_bytes: u64) -> u64 {
+    low_water_bytes.saturating_add(low_water_bytes / 4)
+}

@@ -10,8 +10,8 @@ use filegrid_common::credentials::random_node;
 use filegrid_tree::START_NUMBER_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::StoreError;
 use super::log::Position;
+use super::{Lineage, StoreError};
 use crate::disk::{Disk, OpenHow};
 use crate::limits::STATE_MAX_BYTES;
 
@@ -33,6 +33,9 @@ pub struct NodeState {
     pub starts: u32,
     /// End of each log after a clean stop; `None` otherwise.
     pub closed: Option<Vec<Position>>,
+    /// Last starts of the primaries of its group.
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Lineage,
 }
 
 impl NodeState {
@@ -48,6 +51,7 @@ impl NodeState {
             logs,
             starts: 0,
             closed: None,
+            lineage: Lineage::default(),
         })
     }
 
@@ -109,10 +113,11 @@ impl NodeState {
                 Self { node, ..fresh }
             }
         };
-        let next = Self {
+        let mut next = Self {
             closed: state.closed.clone(),
             ..state.next_start()?
         };
+        next.lineage.begin_recovery();
         next.save(disk, data).await?;
         Ok(next)
     }
@@ -134,7 +139,7 @@ impl NodeState {
         let (read, buffer) = file.read_at(buffer, 0).await;
         let read = read.map_err(|error| StoreError::disk("read", &path, &error))?;
         let text = buffer.get(..read).unwrap_or_default();
-        let state = decode(text).ok_or_else(|| {
+        let state = Self::decode(text).ok_or_else(|| {
             StoreError::Damaged(format!(
                 "cannot read {}: it does not match its checksum; restore it from a backup",
                 path.display()
@@ -182,6 +187,17 @@ impl NodeState {
         disk.sync_dir(data).await.map_err(failed("sync the directory of"))
     }
 
+    /// Decodes its file: a line of JSON, and a line with its CRC32 in eight hexadecimal digits.
+    #[must_use]
+    pub fn decode(text: &[u8]) -> Option<Self> {
+        let end = text.iter().position(|byte| *byte == b'\n')?;
+        let (line, sum) = text.split_at(end);
+        let expected = format!("\n{:08x}\n", crc32fast::hash(line));
+        (sum == expected.as_bytes())
+            .then(|| serde_json::from_slice(line).ok())
+            .flatten()
+    }
+
     /// Encodes the state as the content of its file.
     ///
     /// # Errors
@@ -203,14 +219,4 @@ async fn has_logs(disk: &Rc<dyn Disk>, data: &Path) -> Result<bool, StoreError> 
 
 fn path(data: &Path) -> PathBuf {
     data.join("state")
-}
-
-/// Decodes a line of JSON and a line with its CRC32 in eight hexadecimal digits.
-fn decode(text: &[u8]) -> Option<NodeState> {
-    let end = text.iter().position(|byte| *byte == b'\n')?;
-    let (line, sum) = text.split_at(end);
-    let expected = format!("\n{:08x}\n", crc32fast::hash(line));
-    (sum == expected.as_bytes())
-        .then(|| serde_json::from_slice(line).ok())
-        .flatten()
 }

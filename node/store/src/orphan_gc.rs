@@ -10,9 +10,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use filegrid_base::metrics;
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_tree::{BlobId, Id};
 
-use super::blob::blob_path;
+use super::blob::{blob_path, directory_of};
 use super::committer::read_row;
 use super::{Shared, StoreError, log_directory};
 use crate::disk::{DirEntry, Disk, OpenHow};
@@ -31,8 +32,6 @@ pub struct SweepStats {
 
 /// Moves the orphans of one log to quarantine, after [`clean_quarantine`] has cleaned that up.
 ///
-/// `now_s` is the time in Unix seconds.
-///
 /// # Errors
 ///
 /// If the disk fails or the tree cannot be read. Nothing is lost then.
@@ -40,9 +39,10 @@ pub async fn sweep(
     shared: &Shared,
     disk: &Rc<dyn Disk>,
     log: u8,
-    now_s: u64,
+    now: TrustedTime,
 ) -> Result<SweepStats, StoreError> {
-    let mut swept = clean_quarantine(shared, disk, log, now_s).await?;
+    let mut swept = clean_quarantine(shared, disk, log, now).await?;
+    let now_s = now.latest_ms().unsigned_abs() / 1000;
     let directory = log_directory(&shared.data, log);
     let quarantine = directory.join("quarantine");
     let blobs = directory.join("blobs");
@@ -50,14 +50,17 @@ pub async fn sweep(
         if !is_directory {
             continue;
         }
-        let outer = blobs.join(outer);
-        for (inner, is_directory) in list(disk, &outer).await? {
+        for (inner, is_directory) in list(disk, &blobs.join(&outer)).await? {
             if !is_directory {
                 continue;
             }
-            let inner = outer.join(inner);
+            let path = blobs.join(&outer).join(&inner);
             let _removals = shared.pins.lock_removals(log).await;
-            swept.quarantined += sweep_directory(shared, disk, &inner, &quarantine, now_s).await?;
+            swept.quarantined += sweep_directory(shared, disk, &path, &quarantine, now_s).await?;
+            if let (Ok(outer), Ok(inner)) = (u8::from_str_radix(&outer, 16), u8::from_str_radix(&inner, 16)) {
+                let directories = shared.pins.directories(log);
+                directories.remove_if_empty(disk.as_ref(), &blobs, (log, outer, inner));
+            }
         }
     }
     Ok(swept)
@@ -72,17 +75,17 @@ pub async fn clean_quarantine(
     shared: &Shared,
     disk: &Rc<dyn Disk>,
     log: u8,
-    now_s: u64,
+    now: TrustedTime,
 ) -> Result<SweepStats, StoreError> {
     let directory = log_directory(&shared.data, log);
-    let quarantine = directory.join("quarantine");
+    let (quarantine, blobs) = (directory.join("quarantine"), directory.join("blobs"));
     let mut swept = SweepStats::default();
     for (name, ..) in list(disk, &quarantine).await? {
         let Some((blob, since_s)) = quarantined(&name) else {
             continue;
         };
         let from = quarantine.join(&name);
-        let to = blob_path(&directory.join("blobs"), blob);
+        let to = blob_path(&blobs, blob);
         // A move may have brought the whole blob since a part of it became an orphan.
         let is_missing = async || {
             disk.open(&to, OpenHow::READ)
@@ -90,12 +93,16 @@ pub async fn clean_quarantine(
                 .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         };
         if read_row(shared.rows.snapshot().as_ref(), blob)?.is_some() && is_missing().await {
+            let directories = shared.pins.directories(log);
+            let _held = directories
+                .make(disk.as_ref(), &blobs, directory_of(log, blob))
+                .await?;
             disk.rename(&from, &to)
                 .await
                 .map_err(|error| StoreError::disk("restore", &from, &error))?;
             tracing::warn!(%blob, "restored a blob from quarantine: a file refers to it");
             swept.restored += 1;
-        } else if now_s >= since_s.saturating_add(QUARANTINE_S) {
+        } else if now.earliest_ms().unsigned_abs() / 1000 >= since_s.saturating_add(QUARANTINE_S) {
             disk.remove(&from)
                 .await
                 .map_err(|error| StoreError::disk("remove", &from, &error))?;
@@ -103,6 +110,23 @@ pub async fn clean_quarantine(
         }
     }
     Ok(swept)
+}
+
+/// Returns the length of all files in the quarantine of a log.
+///
+/// # Errors
+///
+/// If the disk fails.
+pub async fn quarantined_bytes(shared: &Shared, disk: &Rc<dyn Disk>, log: u8) -> Result<u64, StoreError> {
+    let (quarantine, mut bytes) = (log_directory(&shared.data, log).join("quarantine"), 0);
+    let entries = list(disk, &quarantine).await?;
+    for (name, ..) in entries.iter().filter(|(name, _)| quarantined(name).is_some()) {
+        let path = quarantine.join(name);
+        let size = disk.open(&path, OpenHow::READ).await.and_then(|file| file.size());
+        // The operator may have taken the file.
+        bytes += size.unwrap_or(0);
+    }
+    Ok(bytes)
 }
 
 async fn sweep_directory(

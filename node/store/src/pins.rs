@@ -18,6 +18,7 @@ use std::sync::Arc;
 use filegrid_tree::BlobId;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::blob_directories::BlobDirectories;
 use super::log::RecordLocation;
 
 /// A blob to pin.
@@ -52,6 +53,7 @@ struct Table {
     unsure: HashSet<BlobId>,
     /// See [`AllPins::lock_removals`].
     removals: Arc<futures::lock::Mutex<()>>,
+    directories: Arc<BlobDirectories>,
 }
 
 /// The pins of one shard.
@@ -175,6 +177,11 @@ impl AllPins {
         let pins = self.of(usize::from(log));
         let removals = Arc::clone(&pins.table().removals);
         removals.lock_owned()
+    }
+
+    /// Returns the state of the directories with the large blobs of a log.
+    pub(crate) fn directories(&self, log: u8) -> Arc<BlobDirectories> {
+        Arc::clone(&self.of(usize::from(log)).table().directories)
     }
 
     /// Returns true if anybody has pinned the blob.

@@ -7,6 +7,7 @@ use futures::lock::Mutex;
 
 use super::log::Position;
 use super::{NodeState, StoreError};
+use crate::ServedStart;
 use crate::disk::Disk;
 
 /// The state of a running node. All shards claim start numbers from it.
@@ -52,6 +53,19 @@ impl StartNumbers {
             *state = raised;
         }
         Ok(())
+    }
+
+    /// Marks the logs as open, and adds the start of a group's primary to the lineage.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn open(&self, disk: &Rc<dyn Disk>, start: Option<ServedStart>) -> Result<(), StoreError> {
+        let mut state = self.state.lock().await;
+        if let Some(start) = start {
+            state.lineage.add(start);
+        }
+        state.save(disk, &self.data).await
     }
 
     /// Records the ends of the logs after a clean stop.

@@ -15,7 +15,7 @@ use object_store::azure::{
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{ObjectStore, StaticCredentialProvider};
+use object_store::{ClientConfigKey, ObjectStore, StaticCredentialProvider};
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -360,6 +360,7 @@ fn open_s3(
         UploadChecksum::Signature
     };
     let checksum = target.checksum.unwrap_or(default);
+    let lacks_credentials = credentials.access_key_id.is_none();
     let mut builder = match (&credentials.access_key_id, &credentials.secret_access_key) {
         (Some(id), Some(secret)) => {
             let key = AwsCredential {
@@ -383,7 +384,10 @@ fn open_s3(
         .with_unsigned_payload(is_https && checksum != UploadChecksum::Signature)
         .with_disable_bulk_delete(true)
         .with_retry(client.retries())
-        .with_http_connector(client.clone());
+        .with_allow_http(false)
+        .with_http_connector(
+            client.for_store(lacks_credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+        );
     builder = match checksum {
         UploadChecksum::Crc64nvme => builder.with_checksum_algorithm(Checksum::CRC64NVME),
         UploadChecksum::Sha256 => builder.with_checksum_algorithm(Checksum::SHA256),
@@ -426,6 +430,7 @@ fn open_azure(
         )?)),
         (None, None) => None,
     };
+    let lacks_credentials = credential.is_none();
     let builder = match credential {
         Some(credential) => {
             MicrosoftAzureBuilder::new().with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
@@ -439,7 +444,8 @@ fn open_azure(
         .with_container_name(&target.container)
         .with_endpoint(endpoint.to_owned())
         .with_retry(client.retries())
-        .with_http_connector(client.clone())
+        .with_allow_http(false)
+        .with_http_connector(client.for_store(lacks_credentials, "AZURE_STORAGE_ACCOUNT_KEY"))
         .build()?;
     let requests = AzureRequests {
         client,
@@ -466,6 +472,7 @@ fn open_gcs(
     credentials: &TargetCredentials,
     client: ObjectClient,
 ) -> Result<(GoogleCloudStorage, OwnRequests), TargetError> {
+    let lacks_credentials = credentials.service_account_key.is_none();
     let mut builder = match &credentials.service_account_key {
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(service_account(key)?),
         None => GoogleCloudStorageBuilder::from_env(),
@@ -478,7 +485,8 @@ fn open_gcs(
     let objects = builder
         .with_bucket_name(&target.bucket)
         .with_retry(client.retries())
-        .with_http_connector(client.clone())
+        .with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "false")
+        .with_http_connector(client.for_store(lacks_credentials, "GOOGLE_SERVICE_ACCOUNT"))
         .build()
         .map_err(|_| TargetError::of_target("serviceAccountKey is wrong: its private key cannot be read"))?;
     let requests = GoogleRequests {

@@ -8,6 +8,7 @@ mod moves;
 mod operations;
 mod partners;
 mod secrets_key;
+mod snapshots;
 mod survival;
 mod targets;
 

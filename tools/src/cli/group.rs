@@ -64,11 +64,7 @@ impl Group {
                 group: Some(group),
                 node,
                 ..
-            } => {
-                operator
-                    .change_group(group, GroupChange::ForcePrimary(node))
-                    .await
-            }
+            } => operator.force_primary(group, node).await,
             Self::ForcePrimary {
                 group: None, node, ..
             } => operator.force_all_primaries(node).await,

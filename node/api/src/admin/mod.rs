@@ -5,6 +5,7 @@
 mod accounts;
 mod associations;
 mod bin;
+mod clock;
 mod cluster_version;
 mod failures;
 mod history;

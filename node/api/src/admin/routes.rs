@@ -108,6 +108,7 @@ fn cluster() -> Vec<Route<Admin>> {
             "/admin/cluster-version/raise",
             Admin::raise_cluster_version,
         ),
+        RULES.open("POST", "/admin/clock/confirm", Admin::confirm_clock),
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
         RULES.open("DELETE", "/admin/sessions/{id}", Admin::end_session),

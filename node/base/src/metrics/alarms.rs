@@ -7,8 +7,9 @@ use std::collections::VecDeque;
 use filegrid_common::expiry;
 use serde::{Deserialize, Serialize};
 
-use super::{ClientProtocol, Counter, Counters, Health, LoginOutcome, SettingsAlarm, total, total_via};
-use crate::clock;
+use super::disk_split::DiskSplit;
+use super::{ClientProtocol, Counter, Counters, Health, LoginOutcome, ReplicaFault, total, total_via};
+use crate::{clock, trusted_clock};
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -36,6 +37,8 @@ pub struct NodeReport {
     free_bytes: u64,
     total_bytes: u64,
     low_water_bytes: u64,
+    /// `None` before the first census, and from a node of version 0.3.
+    used_bytes: Option<DiskSplit>,
     certificates: Vec<CertificateReport>,
     /// Those of the group that lacks most; `None` without groups.
     copies: Option<CopiesReport>,
@@ -173,17 +176,25 @@ impl Health {
             .any(|log| log.lag_ms > MINUTE_MS.unsigned_abs());
         let is_late = |lag_ms: u64| lag_ms > HOUR_MS.unsigned_abs();
         let lacks_copies = self.groups().iter().any(|group| group.in_sync < group.wanted);
+        let shortage = self
+            .shortage()
+            .map(|cause| format!("{cause}, so uploads are refused"));
         let critical = [
             (!reasons.is_empty(), "NotReady", &*reasons.join("; ")),
             (
-                self.is_low_on_space(),
+                shortage.is_some(),
                 "DiskLow",
-                "the disk is nearly full, so uploads are refused",
+                shortage.as_deref().unwrap_or_default(),
             ),
             (
                 is_unshipped,
                 "ChangesUnshipped",
                 "changes have not reached the metadata cluster for a minute",
+            ),
+            (
+                ReplicaFault::HasNewerChanges.count() > 0,
+                "ReplicaNewer",
+                "a replica keeps confirmed changes that its primary lacks",
             ),
         ]
         .map(|(holds, name, text)| holds.then(|| Alarm::critical(&format!("Filegrid{name}"), text)));
@@ -194,7 +205,12 @@ impl Health {
                 "a group has fewer copies than it should",
             ),
             (
-                SettingsAlarm::count() > 0,
+                self.groups().iter().any(|group| group.is_reduced),
+                "CopiesReduced",
+                "a group keeps fewer copies than the setting of the cluster",
+            ),
+            (
+                ReplicaFault::SettingsDiffer.count() > 0,
                 "SettingsDiffer",
                 "the primary of a group has other settings or host keys",
             ),
@@ -226,20 +242,14 @@ impl Health {
             (!self.warnings().is_empty(), "NoRelay", super::NO_RELAY),
         ]
         .map(|(holds, name, text)| holds.then(|| Alarm::warning(&format!("Filegrid{name}"), text)));
-        let ending =
-            certificates().filter(|certificate| certificate.expires_at < clock::now_ms() + 14 * DAY_MS);
-        let ending = ending.map(|certificate| {
-            let text = format!(
-                "the certificate {} expires within 14 days, or has expired",
-                certificate.name
-            );
-            Alarm::warning("FilegridCertificateExpires", text)
-        });
+        let clock =
+            trusted_clock::doubt().map(|doubt| Alarm::warning("FilegridClockDoubted", doubt.to_string()));
         critical
             .into_iter()
             .chain(warnings)
+            .chain([clock])
             .flatten()
-            .chain(ending)
+            .chain(alarms_of_certificates())
             .collect()
     }
 
@@ -269,6 +279,7 @@ impl Health {
             free_bytes: self.free_bytes(),
             total_bytes,
             low_water_bytes,
+            used_bytes: self.disk_split(),
             certificates: certificates().collect(),
             copies: worst.map(|group| CopiesReport {
                 wanted: group.wanted,
@@ -283,6 +294,17 @@ fn certificates() -> impl Iterator<Item = CertificateReport> {
     expiry::all().into_iter().map(|(file, at_s)| CertificateReport {
         name: file.display().to_string(),
         expires_at: at_s.saturating_mul(1000),
+    })
+}
+
+fn alarms_of_certificates() -> impl Iterator<Item = Alarm> {
+    let ending = certificates().filter(|certificate| certificate.expires_at < clock::now_ms() + 14 * DAY_MS);
+    ending.map(|certificate| {
+        let text = format!(
+            "the certificate {} expires within 14 days, or has expired",
+            certificate.name
+        );
+        Alarm::warning("FilegridCertificateExpires", text)
     })
 }
 

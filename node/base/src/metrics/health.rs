@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::alarms::Sample;
+use crate::limits::WRITE_AGE_MAX_MS;
 
 /// State of a log, updated several times a second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,6 +24,36 @@ pub struct LogHealth {
     pub unshipped_changes: u64,
     /// Time since the cluster had all changes, in milliseconds.
     pub lag_ms: u64,
+    /// Age of the oldest unfinished write, in milliseconds.
+    pub write_age_ms: u64,
+    /// Bytes of its segments that rows refer to.
+    pub live_bytes: u64,
+    /// Bytes of its segments that wait for records.
+    pub spare_bytes: u64,
+}
+
+/// Reason why uploads are refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// The disk of this node is below its low-water mark.
+    Bytes,
+    /// It has too few free inodes. Small files need none, and are accepted.
+    Inodes,
+    /// The disk of this other node is below the mark, and has a backup replica.
+    Backup(u64),
+}
+
+impl std::fmt::Display for Shortage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Bytes => f.write_str("the disk is nearly full"),
+            Self::Inodes => f.write_str("the disk has nearly no free inodes"),
+            Self::Backup(node) => write!(
+                f,
+                "the disk of node {node:016x}, which has a backup replica, is nearly full"
+            ),
+        }
+    }
 }
 
 /// Replicas of a group, as the registry has them.
@@ -34,6 +65,8 @@ pub struct GroupHealth {
     pub in_sync: u64,
     /// Number of replicas that it should have.
     pub wanted: u64,
+    /// True if the operator has made that number lower than the setting of the cluster.
+    pub is_reduced: bool,
 }
 
 /// Greatest lag of a webhook, updated every few seconds.
@@ -90,7 +123,11 @@ pub struct Health {
     pub(super) samples: Mutex<VecDeque<Sample>>,
     total_bytes: AtomicU64,
     free_bytes: AtomicU64,
-    low_on_space: AtomicBool,
+    /// Free bytes of the fullest replica.
+    writable_bytes: AtomicU64,
+    shortage: Mutex<Option<Shortage>>,
+    /// The logs are those of an empty store, because another node serves the group of this one.
+    is_standby: AtomicBool,
     low_water_bytes: AtomicU64,
     drained: AtomicBool,
     /// The node belongs to a cluster, and other nodes cannot reach it.
@@ -118,7 +155,9 @@ impl Health {
             samples: Mutex::default(),
             total_bytes: AtomicU64::new(0),
             free_bytes: AtomicU64::new(0),
-            low_on_space: AtomicBool::new(false),
+            writable_bytes: AtomicU64::new(0),
+            shortage: Mutex::default(),
+            is_standby: AtomicBool::new(false),
             low_water_bytes: AtomicU64::new(0),
             drained: AtomicBool::new(false),
             has_no_relay: AtomicBool::new(false),
@@ -131,13 +170,28 @@ impl Health {
         })
     }
 
-    /// Sets the free bytes of the disk, and those that uploads must leave.
+    /// Sets the free bytes of this disk and of the fullest replica, and those that uploads must leave.
     ///
-    /// `low` is true if uploads are refused for lack of space.
-    pub fn note_space(&self, free_bytes: u64, low_water_bytes: u64, low: bool) {
+    /// With a `shortage`, uploads are refused.
+    pub fn note_space(
+        &self,
+        (free_bytes, writable_bytes): (u64, u64),
+        low_water_bytes: u64,
+        shortage: Option<Shortage>,
+    ) {
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.writable_bytes.store(writable_bytes, Ordering::Relaxed);
         self.low_water_bytes.store(low_water_bytes, Ordering::Relaxed);
-        self.low_on_space.store(low, Ordering::Relaxed);
+        *self.shortage.lock() = shortage;
+    }
+
+    /// Records that another node serves the group of this one.
+    pub fn note_standby(&self) {
+        self.is_standby.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Relaxed)
     }
 
     /// Sets the size of the disk.
@@ -250,19 +304,28 @@ impl Health {
     #[must_use]
     pub fn has_spare_space(&self, bytes: u64) -> bool {
         let low_water_bytes = self.low_water_bytes.load(Ordering::Relaxed);
-        self.free_bytes() >= low_water_bytes.saturating_mul(2).saturating_add(bytes)
+        self.writable_bytes.load(Ordering::Relaxed) >= low_water_bytes.saturating_mul(2).saturating_add(bytes)
     }
 
-    /// Returns true if uploads are refused for lack of space.
-    #[must_use]
-    pub(crate) fn is_low_on_space(&self) -> bool {
-        self.low_on_space.load(Ordering::Relaxed)
+    /// Returns the reason why uploads are refused for lack of space, if they are.
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        *self.shortage.lock()
     }
 
     /// Returns the state of all logs.
     #[must_use]
     pub fn logs(&self) -> BTreeMap<u8, LogHealth> {
         self.logs.lock().clone()
+    }
+
+    /// Returns the age of the oldest unfinished write of all logs, in milliseconds.
+    pub(super) fn write_age_ms(&self) -> u64 {
+        self.logs
+            .lock()
+            .values()
+            .map(|log| log.write_age_ms)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the durability that a success reply guarantees: `commit` or `relaxed`.
@@ -301,6 +364,12 @@ impl Health {
                     health.unshipped_changes
                 ));
             }
+        }
+        if self.write_age_ms() >= WRITE_AGE_MAX_MS {
+            let seconds = self.write_age_ms() / 1000;
+            reasons.push(format!(
+                "a write to the disk or to a backup replica has hung for {seconds} s"
+            ));
         }
         if self.logs().iter().any(|(_, health)| health.cut_off) {
             reasons.push("the metadata cluster was unreachable for too long".to_owned());

@@ -4,10 +4,11 @@
 //! counts of a thread remain when it ends.
 
 mod alarms;
+mod disk_split;
 mod health;
 mod histogram;
 mod openmetrics;
-mod settings_alarm;
+mod replica_fault;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,10 +18,13 @@ use parking_lot::Mutex;
 use crate::clock;
 
 pub use self::alarms::{Alarm, NodeReport};
-pub use self::health::{GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, UsageHealth, WebhookHealth};
+pub use self::disk_split::DiskCensus;
+pub use self::health::{
+    GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, Shortage, UsageHealth, WebhookHealth,
+};
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};
-pub use self::settings_alarm::SettingsAlarm;
+pub use self::replica_fault::{RaisedFault, ReplicaFault};
 
 /// Monotonic counter with a single writing thread.
 #[derive(Debug, Default)]

@@ -12,6 +12,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
+use super::disk_split::DiskSplit;
 use super::histogram::Collected;
 use super::{
     ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, GroupHealth, Health, LogHealth, LoginOutcome,
@@ -93,7 +94,7 @@ fn logs(to: &mut DescriptorEncoder<'_>, logs: &BTreeMap<u8, LogHealth>) -> fmt::
 }
 
 fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result {
-    let gauges: [Described<GroupHealth>; 2] = [
+    let gauges: [Described<GroupHealth>; 3] = [
         Described(
             "group_in_sync_replicas",
             "Replicas of a group that have every confirmed change",
@@ -105,6 +106,12 @@ fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result
             "Replicas that a group should have",
             None,
             |group| group.wanted,
+        ),
+        Described(
+            "group_reduced",
+            "1 if a group keeps fewer replicas than the setting of the cluster",
+            None,
+            |group| group.is_reduced.into(),
         ),
     ];
     for Described(name, help, unit, of) in gauges {
@@ -146,7 +153,28 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
     let help = "Free disk space";
     gauge(to, "disk_free", help, BYTES, health.free_bytes())?;
     let help = "1 while uploads are refused for lack of space";
-    gauge(to, "disk_low", help, None, health.is_low_on_space().into())?;
+    gauge(to, "disk_low", help, None, health.shortage().is_some().into())?;
+    let mut metric =
+        to.encode_descriptor("disk_used", "Disk space by its owner", BYTES, MetricType::Gauge)?;
+    for (owner, bytes) in health.disk_split().iter().flat_map(DiskSplit::by_owner) {
+        ConstGauge::new(bytes).encode(metric.encode_family(&[("owner", owner)])?)?;
+    }
+    let help = "Age of the oldest unfinished write of a log";
+    gauge(
+        to,
+        "log_write_age",
+        help,
+        Some(&Unit::Seconds),
+        health.write_age_ms() / 1000,
+    )?;
+    let help = "1 while the wall clock is not trusted for removals by age";
+    gauge(
+        to,
+        "clock_doubted",
+        help,
+        None,
+        crate::trusted_clock::doubt().is_some().into(),
+    )?;
     let help = "1 while /readyz reports that the node is ready";
     gauge(to, "ready", help, None, health.reasons().is_empty().into())?;
     let help = "Events that the webhook with the greatest lag has not reached";
@@ -276,13 +304,11 @@ fn totals(to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let help = "Damaged blobs and differing rows that backups on this node have found";
     counter(to, "replica_conflicts", help, None, |all| &all.replica_conflicts)?;
     let help = "Replicas on this node whose primary has other settings or host keys";
-    gauge(
-        to,
-        "replica_settings_differ",
-        help,
-        None,
-        super::SettingsAlarm::count(),
-    )?;
+    let count = super::ReplicaFault::SettingsDiffer.count();
+    gauge(to, "replica_settings_differ", help, None, count)?;
+    let help = "Replicas on this node that keep confirmed changes which their primary lacks";
+    let count = super::ReplicaFault::HasNewerChanges.count();
+    gauge(to, "replicas_newer", help, None, count)?;
     let help = "Verifications of objects at storage targets that found a wrong size or checksum";
     counter(to, "objects_damaged", help, None, |all| &all.objects_damaged)?;
     let help = "Events that histories have dropped before their time, to stay within historyMaxBytes";

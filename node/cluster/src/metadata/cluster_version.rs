@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock;
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{Registry, RegistryCommand};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
@@ -48,10 +49,10 @@ impl MetadataBackend {
 }
 
 impl Session {
-    /// Reports the level of this node to external members, until the session ends.
+    /// Reports the level of this node to external members, and compares their clocks. Never ends.
     pub(super) async fn report_level(self: Arc<Self>) {
         if let MetadataBackend::External(client) = self.backend() {
-            report_level(client).await;
+            report_level(client, trusted_clock::note_members).await;
         }
     }
 

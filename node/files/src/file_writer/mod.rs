@@ -3,7 +3,7 @@
 //! All written bytes go into one stream, in the order in which they arrive, and from there to a blob like any
 //! upload. An extent map records which range of the file lies where in the stream. When the client closes the
 //! file, its content consists of these ranges and ranges of the old content. It is copied into one blob only
-//! if there are too many ranges, or ranges that nobody has written.
+//! if there are too many ranges or ranges that nobody has written, or if most bytes of its blobs would be unused.
 
 mod extent_map;
 mod write_queue;
@@ -291,7 +291,11 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
         let few = self.pieces.count() <= FILE_EXTENTS_MAX_COUNT;
         let extents = if few { self.extents().await? } else { None };
         let extents = match extents {
-            Some(extents) if extents.len() <= FILE_EXTENTS_MAX_COUNT => extents,
+            Some(extents)
+                if extents.len() <= FILE_EXTENTS_MAX_COUNT && !self.is_wasteful(&extents).await? =>
+            {
+                extents
+            }
             _ => {
                 self.consolidate().await?;
                 self.extents().await?.unwrap_or_default()
@@ -305,6 +309,14 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             content,
             inline_blobs,
         })
+    }
+
+    /// Returns true if the extents leave most bytes of their blobs unused.
+    async fn is_wasteful(&self, extents: &[Extent]) -> Result<bool, Error> {
+        let old_bytes = self.old.as_ref().map_or(0, |old| old.row.size);
+        let has_dropped_bytes = old_bytes + self.written_bytes() > self.size();
+        let (store, association) = (self.files.store(), self.files.association());
+        Ok(has_dropped_bytes && store.is_wasteful(association, extents).await?)
     }
 
     fn content(&self, extents: Vec<Extent>) -> FileContent {

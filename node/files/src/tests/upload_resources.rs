@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_common::registry::Edit;
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_store::disk::sim::{Faults, Random, SimDisk};
@@ -189,7 +190,7 @@ fn play(seed: u64) {
     for _ in 0..4 {
         let store = life.store_of(association(LOG)).clone();
         let committer = Rc::clone(&life.committers[usize::from(LOG)]);
-        let swept = sweep(&life.shared, &life.disk, LOG, 0);
+        let swept = sweep(&life.shared, &life.disk, LOG, TrustedTime::simulated(0));
         life.pool.run_until(swept).unwrap();
         audit_uploads(&rows);
         let mut next = None;

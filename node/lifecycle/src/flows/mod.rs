@@ -23,6 +23,7 @@ mod job;
 mod limits;
 mod local_files;
 mod names;
+mod open_sources;
 mod plan;
 mod queue;
 mod remote_source;
@@ -55,6 +56,7 @@ use crate::context::LifecycleContext;
 pub(crate) use self::conflicts::find_conflict_at;
 pub use self::conflicts::find_flow_at;
 pub use self::job::FlowJobState;
+pub(crate) use self::open_sources::OpenSources;
 pub use self::settings::{FlowCredentials, FlowPlace, FlowSettings, IfExists, SourceFate};
 pub use self::status::{FlowJobItem, FlowPreview, FlowStatus};
 

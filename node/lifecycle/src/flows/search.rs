@@ -4,6 +4,7 @@ use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock;
 use filegrid_common::calendar::DAY_MS;
 use filegrid_jobs::TimeSlice;
 use filegrid_store::StoreError;
@@ -235,7 +236,7 @@ impl Search<'_> {
 
     /// Notes which taken files are absent, and forgets those that were for long.
     async fn forget_absent(&self, present: &[u64]) -> Result<(), StoreError> {
-        let (flow, now_ms) = (self.flow, clock::now_ms());
+        let (flow, now) = (self.flow, trusted_clock::now());
         let keep_ms = FORGET_AFTER_MS + flow.bin_days() * DAY_MS;
         let (first, end) = rows_of(flow.key, TAKEN_ROW);
         let mut next = Some(first);
@@ -252,8 +253,8 @@ impl Search<'_> {
                 let since = match (is_present, value.try_into().map_or(0, i64::from_le_bytes)) {
                     (true, 0) => return ControlFlow::Continue(()),
                     (true, _) => Some(0),
-                    (false, 0) => Some(now_ms),
-                    (false, since) if now_ms - since < keep_ms => return ControlFlow::Continue(()),
+                    (false, 0) => Some(now.latest_ms()),
+                    (false, since) if now.earliest_ms() - since < keep_ms => return ControlFlow::Continue(()),
                     (false, _) => None,
                 };
                 rows.push((key.to_vec(), since.map(|since| since.to_le_bytes().to_vec())));

@@ -8,9 +8,16 @@ use filegrid_files::KeptPath;
 use filegrid_tree::{AssociationId, TreePath, View, lookup};
 
 use super::settings::{RetentionSettings, parse_path};
+use super::wildcard_path::WildcardPath;
 
-/// Returns the reason why a missing kept path stops a rule; `None` if none concerns it.
+/// Returns the reason why a missing path stops a rule; `None` if none concerns it.
 pub(super) fn missing_kept_path(registry: &Registry, view: &dyn View, resource: &Resource) -> Option<String> {
+    let settings = serde_json::from_str(&resource.settings).ok();
+    if settings.is_some_and(|settings| matches!(WildcardPath::of(view, resource, &settings), Ok(Some(_)))) {
+        let reason = "its path does not exist, because * is no pattern there; the files that it would match are exempt \
+                      from the rules above; name a directory, and send the pattern as match";
+        return Some(reason.to_owned());
+    }
     let kept = KeptPath::all(registry, resource.association);
     let exists = |path: &TreePath| Ok(lookup(view, resource.association, path)?.is_some());
     find_reason(resource, kept, &exists).unwrap_or_else(|_| Some("the kept paths cannot be read".to_owned()))

@@ -25,6 +25,7 @@ mod run;
 mod schedule;
 mod settings;
 mod walk;
+mod wildcard_path;
 
 pub use self::engine::RetentionEngine;
 pub use self::preview::RetentionPreview;

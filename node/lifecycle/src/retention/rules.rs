@@ -13,6 +13,7 @@ use filegrid_tree::{TreePath, View};
 use super::kept::spared_roots;
 use super::settings::{RetentionAction, RetentionSettings, parse_path};
 use super::walk::RetentionEntry;
+use super::wildcard_path::WildcardPath;
 
 /// A rule with its directory in the tree of the association.
 #[derive(Debug)]
@@ -101,6 +102,8 @@ pub(super) struct RuleScope {
     exempting: Vec<Rule>,
     /// Directories that are exempt as a whole, while a kept path in them is missing.
     spared: Vec<String>,
+    /// Longer paths of other rules that were meant as patterns.
+    wildcards: Vec<WildcardPath>,
 }
 
 impl RuleScope {
@@ -131,9 +134,15 @@ impl RuleScope {
                 others.push(compile(other).await?);
             }
         }
+        let mut wildcards = Vec::new();
+        for other in &others {
+            wildcards.extend(WildcardPath::of(view, &other.resource, &other.settings)?);
+        }
         let mut scope = Self::from_rules(compile(resource).await?, others);
         if scope.rule.settings.removes() {
             scope.spared = spared_roots(registry, view, resource.association, &scope.rule.directory)?;
+            wildcards.retain(|wildcard| wildcard.is_longer_than(&scope.rule.directory));
+            scope.wildcards = wildcards;
         }
         Ok(scope)
     }
@@ -144,6 +153,7 @@ impl RuleScope {
             rule,
             exempting: others,
             spared: Vec::new(),
+            wildcards: Vec::new(),
         }
     }
 
@@ -176,6 +186,7 @@ impl RuleScope {
         self.spared
             .iter()
             .any(|root| path == root || is_below(path, root))
+            || self.wildcards.iter().any(|wildcard| wildcard.contains(path))
     }
 
     /// Returns true if the rule may still act on an entry that a walk has found.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use filegrid_auth::stopped_reason;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock;
 use filegrid_common::registry::Resource;
 use filegrid_jobs::rows::{REMOVED_ROWS_MAX_COUNT, encode, keys_between, read};
 use filegrid_jobs::{JobKey, TimeSlice};
@@ -26,6 +27,7 @@ use super::rules::{Rule, RuleScope};
 use super::settings::{RetentionAction, RetentionSettings};
 use super::walk::{FOUND_MAX_BYTES, RetentionEntry, RetentionWalk, memory_bytes};
 use crate::context::LifecycleContext;
+use crate::flows::OpenSources;
 use crate::mirrors::older_data_reason;
 
 /// Entries of a list.
@@ -44,6 +46,8 @@ const CHANGES_MAX_COUNT: usize = 32;
 const LIST_MIN_TIME: Duration = Duration::from_millis(100);
 /// Pause before a change that was refused for a moment is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+type Entries = Vec<RetentionEntry>;
 
 /// A run that has begun.
 pub(super) struct RuleRun<'c> {
@@ -271,7 +275,7 @@ impl<'c> RuleRun<'c> {
         if scope.rule.settings.action == RetentionAction::Archive {
             archive = Some(Archive::open(self.context, &scope.rule).await?);
         }
-        let mut walk = RetentionWalk::new(scope, self.stored.run.started_at);
+        let mut walk = RetentionWalk::new(scope, trusted_clock::now().at_most(self.stored.run.started_at));
         let mut found = Vec::new();
         while !walk.is_at_end() || !found.is_empty() {
             let renew = &mut async || self.slice.renew().await;
@@ -356,8 +360,10 @@ impl<'c> RuleRun<'c> {
         let count = archive.map_or(CHANGES_MAX_COUNT, |_| Archive::uploads_max_count(&entries));
         let (directories, files): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| entry.version == 0);
+        let (files, spared) = self.spare_sources(rule, files)?;
         let acted = stream::iter(files).map(|file| self.act(rule, archive, file));
         let mut done: Vec<_> = acted.buffered(count).collect().await;
+        done.extend(spared.into_iter().map(Some));
         // One after the other, because the outer ones are empty only after the inner ones are gone.
         for directory in directories {
             done.push(self.act(rule, archive, directory).await);
@@ -376,6 +382,24 @@ impl<'c> RuleRun<'c> {
         }
         sleep_until(begin + LIST_MIN_TIME).await;
         Ok(())
+    }
+
+    /// Splits files into those on which the rule may act, and those that a flow needs at their paths.
+    fn spare_sources(&self, rule: &Rule, files: Vec<RetentionEntry>) -> Result<(Entries, Entries), Error> {
+        if !rule.settings.removes() {
+            return Ok((files, Vec::new()));
+        }
+        let sources = OpenSources::of(&self.context.registrar.current(), self.key.association);
+        let (view, mut free, mut spared) = (self.context.client.view(), Vec::new(), Vec::new());
+        for mut file in files {
+            if sources.contains(view.as_ref(), &TreePath::from_walk(&file.path), file.version)? {
+                file.error = Some("a flow has not finished with it".to_owned());
+                spared.push(file);
+            } else {
+                free.push(file);
+            }
+        }
+        Ok((free, spared))
     }
 
     /// Acts on an entry. Returns `None` if it has changed, so that the rule is not about it any more.

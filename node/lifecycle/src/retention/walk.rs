@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use filegrid_base::error::Error;
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_common::calendar::DAY_MS;
 use filegrid_tree::{Row, RowRef, TreeError, TreePath, View, keys, lookup, walk};
 use serde::Serialize;
@@ -108,10 +109,15 @@ pub(super) struct RetentionWalk {
 }
 
 impl RetentionWalk {
-    /// Begins before the first file. `now_ms` is the time from which ages are measured.
+    /// Begins before the first file. `now` is the time up to which ages are measured.
     ///
     /// The walk of a rule that keeps files finds none.
-    pub(super) fn new(scope: RuleScope, now_ms: i64) -> Self {
+    pub(super) fn new(scope: RuleScope, now: TrustedTime) -> Self {
+        // A rule for all files depends on no age.
+        let now_ms = match scope.rule.settings.older_than_days {
+            Some(0) => now.latest_ms(),
+            Some(_) | None => now.earliest_ms(),
+        };
         Self {
             has_read_all: scope.rule.keeps(),
             ..Self::for_preview(scope, now_ms)
@@ -411,7 +417,7 @@ mod tests {
         /// Returns the paths on which a rule acts on a day.
         fn due(&self, day: i64, settings: &Value) -> Vec<String> {
             let scope = scope(vec![rule(1, "/", settings)]);
-            let mut walk = RetentionWalk::new(scope, day * DAY_MS);
+            let mut walk = RetentionWalk::new(scope, TrustedTime::simulated(day * DAY_MS));
             let mut found = Vec::new();
             while !walk.is_at_end() {
                 found.extend(self.step(&mut walk, usize::MAX));
@@ -479,7 +485,8 @@ mod tests {
                 json!({"path": path, "action": "delete", "olderThanDays": 5, "removeEmptyDirectories": true});
             let (view, mut all, mut position) = (world.store.snapshot(), Vec::new(), None);
             loop {
-                let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), 16 * DAY_MS);
+                let now = TrustedTime::simulated(16 * DAY_MS);
+                let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), now);
                 if let Some(position) = &position {
                     walk.resume(view.as_ref(), position).unwrap();
                 }
@@ -507,7 +514,10 @@ mod tests {
         let due = world.due(10, &settings);
         assert_eq!(due.len(), 5000 + 7 + 1);
         assert_eq!(due.last().map(String::as_str), Some("/a"));
-        let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), 10 * DAY_MS);
+        let mut walk = RetentionWalk::new(
+            scope(vec![rule(1, "/", &settings)]),
+            TrustedTime::simulated(10 * DAY_MS),
+        );
         assert!(world.step(&mut walk, usize::MAX).len() <= STEP_MAX_COUNT);
         assert!(!walk.is_at_end());
     }
@@ -531,7 +541,10 @@ mod tests {
         world.store.write(rows).unwrap();
         let settings =
             json!({"path": "/", "action": "delete", "olderThanDays": 0, "removeEmptyDirectories": true});
-        let mut walk = RetentionWalk::new(scope(vec![rule(1, "/", &settings)]), 10 * DAY_MS);
+        let mut walk = RetentionWalk::new(
+            scope(vec![rule(1, "/", &settings)]),
+            TrustedTime::simulated(10 * DAY_MS),
+        );
         let mut lengths = Vec::new();
         while !walk.is_at_end() {
             let found = world.step(&mut walk, usize::MAX);

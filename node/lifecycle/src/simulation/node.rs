@@ -97,6 +97,7 @@ impl Node {
             remote: Arc::default(),
             damaged: Arc::default(),
             early_checksums: Arc::default(),
+            returnable: Arc::default(),
         };
         let mut first_sequence = 0;
         if std::mem::take(&mut data.is_without_logs) {
@@ -296,7 +297,7 @@ fn prepare_jobs(
     let targets = targets.unwrap();
     targets.set_runtime(Handle::current());
     let health = Health::new("commit".to_owned(), "simulated", Arc::default());
-    health.note_space(1 << 40, 0, false);
+    health.note_space((1 << 40, 1 << 40), 0, None);
     LifecycleJobs::new(
         shared,
         &registrar.unwrap(),

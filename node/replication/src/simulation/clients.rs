@@ -58,7 +58,10 @@ pub(super) fn serving_nodes() -> Vec<u64> {
 }
 
 /// Runs a request on a node; `None` without a reply.
-async fn send<T: 'static>(node: u64, request: impl AsyncFnOnce(Service) -> T + 'static) -> Option<T> {
+pub(super) async fn send<T: 'static>(
+    node: u64,
+    request: impl AsyncFnOnce(Service) -> T + 'static,
+) -> Option<T> {
     let (reply, result) = oneshot::channel();
     let jobs = world().machine(node).nodes.borrow().get(&GROUP)?.jobs.clone();
     let job = |service| Box::pin(async { drop(reply.send(request(service).await)) }) as _;
@@ -155,7 +158,7 @@ impl Clients {
 /// Uploads the file with a value, and returns the sequence of its change.
 ///
 /// Each fourth one gets a blob file.
-async fn upload(service: &Service, path: TreePath, value: u64) -> Result<u64, StoreError> {
+pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Result<u64, StoreError> {
     let (store, bytes) = (&service.store, content(value));
     let (content, inline, _pins) = if value.is_multiple_of(4) {
         let (mut writer, mut buffer) = (

@@ -45,6 +45,10 @@ pub(super) enum Fault {
     LostDisk,
     /// The disk is replaced by an earlier snapshot.
     OlderDisk,
+    /// Several machines return to a snapshot, perhaps with the members.
+    Rollback,
+    /// Wall clocks leap by a year, and back.
+    ClockLeap,
     /// All machines lose power, and one of them its disk.
     Blackout,
     /// A primary is cut off at the worst moment.
@@ -60,9 +64,9 @@ pub(super) enum Fault {
 }
 
 use Fault::{
-    Blackout, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FailedProbe, FullDisk,
-    Isolation, Kill, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, StalledDisk, Stop, Storm,
-    Truncation,
+    Blackout, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FailedProbe,
+    FullDisk, Isolation, Kill, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, Rollback,
+    StalledDisk, Stop, Storm, Truncation,
 };
 
 impl Fault {
@@ -73,10 +77,10 @@ impl Fault {
     ];
     /// All faults, the more productive ones several times.
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 26] = [
+    pub(super) const ALL: [Self; 28] = [
         Kill, PowerCut, Stop, Pause, Isolation, OneWayCut, MembersAway, Drain, FullDisk, DiskError, StalledDisk,
         LostDisk, OlderDisk, Blackout, Decay, CutAt(Trap::Promotion), CutAt(Trap::LatePromotion), CutAt(Trap::Removal),
-        Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
+        Rollback, ClockLeap, Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
     ];
 }
 
@@ -93,6 +97,8 @@ impl Run {
         match fault {
             Storm => self.storm().await,
             OlderDisk => self.return_to_older_disk(node).await,
+            Rollback => self.roll_back().await?,
+            ClockLeap => self.leap_clocks().await?,
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
             DeadDisk => self.break_disk_and_link().await?,
@@ -179,7 +185,7 @@ impl Run {
                 }
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
-            | Truncation | Storm => {}
+            | Truncation | Rollback | ClockLeap | Storm => {}
         }
     }
 

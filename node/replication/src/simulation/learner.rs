@@ -23,7 +23,7 @@ fn during_catch_up(test: impl FnOnce(&Staging)) {
         world().running.set(1);
         create_directories(&Path::new(ROOT).join(BLOBS)).unwrap();
         let staging = Staging::new(Path::new(ROOT), Distrusted::default());
-        let _tree = staging.begin().unwrap();
+        let _tree = staging.begin(|_| Ok(())).unwrap();
         test(&staging);
     });
     World::end();

@@ -9,11 +9,13 @@
 //! | module | contents |
 //! |---|---|
 //! | `run`, `faults`, `damage` | the course of a run with its checks; the faults; those that change stored bytes |
+//! | `accidents` | snapshots that return, and clocks that leap |
 //! | `world`, `system` | machines, links and members; their interface to this crate |
 //! | `process`, `node` | a process with its replicas; the store of a primary |
 //! | `learner` | tests of single steps of a catch-up |
 //! | `clients` | uploads and downloads, and their history |
 
+mod accidents;
 mod clients;
 mod damage;
 mod faults;
@@ -119,6 +121,17 @@ fn a_successor_with_a_truncated_segment_removes_no_intact_one() {
 
 #[test]
 #[ignore = "slow"]
+fn rollbacks_and_leaps_lose_nothing() {
+    play_all(seeds(8), |seed| {
+        drop(assert_survives(
+            seed,
+            &[Fault::Rollback, Fault::Rollback, Fault::ClockLeap],
+        ))
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_run() {
     play_all(0..2, |seed| {
         let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));
@@ -213,4 +226,16 @@ fn notices_a_promotion_without_a_catch_up() {
 #[ignore = "slow"]
 fn notices_a_backup_that_does_not_sync() {
     assert_noticed(Mistake::SkipSyncs, &[Fault::Blackout], "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_replicas_that_compare_no_positions() {
+    assert_noticed(Mistake::ForgetPositions, &[Fault::Rollback], NOT_LINEARIZABLE);
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_removals_that_trust_the_wall_clock() {
+    assert_noticed(Mistake::TrustClock, &[Fault::ClockLeap], "the bin has lost");
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use filegrid_auth::{RegistryCache, SecretBox};
 use filegrid_base::primary::Primary;
-use filegrid_base::{clock, uring};
+use filegrid_base::trusted_clock;
+use filegrid_base::uring;
 use filegrid_cluster::metadata::{MetadataClient, SessionContext};
 use filegrid_cluster::shipping::LogShipper;
 use filegrid_meta::cluster_state::Start;
@@ -147,6 +148,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         remote: Arc::default(),
         damaged: Arc::default(),
         early_checksums: Arc::default(),
+        returnable: Arc::default(),
     };
     let (disk, spawn) = (term.disk(Rc::clone(&local)), Rc::new(uring::spawn) as Spawn);
     let store = Store::new(shared.clone(), 0, Rc::clone(&disk));
@@ -167,19 +169,22 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         events: Arc::clone(&shared.events),
     };
     let committer = Rc::new(Committer::open(options).await?);
-    committer.start(&spawn);
     store.add_committer(0, Rc::clone(&committer));
     if term.is_claimed && granted.applied > committer.progress().applied() {
         note_loss()?;
     }
-    if makes(Mistake::OpenAtOnce) {
+    let start = if makes(Mistake::OpenAtOnce) {
         term.progress
             .is_recovered
             .store(true, std::sync::atomic::Ordering::Release);
+        None
     } else {
-        term.open().await?;
-    }
-    shared.state.save(&term.disk(local), data).await?;
+        let start = term.open(vec![committer.progress().applied()]).await?;
+        // Without a lineage no backup counts as newer.
+        Some(start).filter(|_| !makes(Mistake::IgnoreLoss) && !makes(Mistake::ForgetPositions))
+    };
+    shared.starts.open(&term.disk(local), start).await?;
+    committer.start(&spawn);
     LogShipper::new(
         Rc::clone(&committer),
         0,
@@ -224,7 +229,7 @@ fn connect(host: u64, term: &Term, state: &NodeState) -> Result<Arc<MetadataClie
 /// Runs the background jobs until the log is fenced.
 async fn maintain(store: &Store, committer: &Rc<Committer>, shared: &Shared, term: &Term) {
     // These jobs fail as the disk does, and the next run repeats them.
-    let _ = sweep(shared, &term.disk(local_disk()), 0, clock::now_s()).await;
+    let _ = sweep(shared, &term.disk(local_disk()), 0, trusted_clock::now()).await;
     let watch = async {
         while !committer.is_fenced() {
             let space = store.disk_space().await;

@@ -93,6 +93,7 @@ fn options(node: u64) -> ReplicaOptions {
         low_water_bytes: LOW_WATER_BYTES,
         catch_up_bytes_per_s: 2 << 20,
         scrub_bytes_per_s: 8 << 20,
+        scrub_pause: Duration::from_secs(600),
         trusts_lease: makes(Mistake::TrustLease),
         is_relaxed: false,
         drain: Duration::from_secs(1),

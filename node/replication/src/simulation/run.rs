@@ -34,6 +34,8 @@ pub(super) struct Run {
     pub settings: Replication,
     /// Number of backups that were damaged on purpose.
     pub damaged_count: usize,
+    /// Number of files that must be in the bin.
+    pub deleted_count: usize,
 }
 
 /// Applies a command of the operator.
@@ -76,6 +78,7 @@ impl Run {
             clients: Rc::default(),
             settings,
             damaged_count: 0,
+            deleted_count: 0,
         }
     }
 

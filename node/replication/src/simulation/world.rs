@@ -9,6 +9,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock::SimulatedClock;
 use filegrid_cluster::metadata::SimulatedMember;
 use filegrid_common::registry::{Group, GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_meta::cluster_state::{MetadataStore, Reply, StoreCommand};
@@ -49,6 +50,10 @@ pub(crate) enum Mistake {
     TrustLease,
     /// 12: a backup replies before its bytes are durable.
     SkipSyncs,
+    /// Replicas know no positions to compare.
+    ForgetPositions,
+    /// Removals by age believe the wall clock.
+    TrustClock,
 }
 
 /// Moment at which a primary loses all its links. Random faults would rarely meet it.
@@ -134,6 +139,7 @@ pub(crate) struct Machine {
     pub is_paused: Cell<bool>,
     /// Wakes the process after a pause.
     pub waker: RefCell<Option<Waker>>,
+    pub clock: Rc<SimulatedClock>,
     /// Time for which its monotonic clock has stood still.
     pub lost_time: Cell<Duration>,
     /// True while work on its disk for other primaries does not complete.
@@ -203,6 +209,7 @@ impl World {
                 storage: RefCell::new(Storage::empty(random.next_u64())),
                 is_paused: Cell::default(),
                 waker: RefCell::default(),
+                clock: SimulatedClock::new(mistake != Some(Mistake::TrustClock)),
                 lost_time: Cell::default(),
                 is_stalled: Cell::default(),
                 listener: RefCell::default(),
@@ -233,6 +240,7 @@ impl World {
     }
 
     pub(crate) fn end() {
+        SimulatedClock::select(None);
         drop(WORLD.take());
         SimulatedMember::set_reachable(|| true);
     }
@@ -249,7 +257,9 @@ impl World {
     /// Runs a function with the clock, the disk and the network of a node.
     pub(super) fn on<T>(&self, node: u64, run: impl FnOnce() -> T) -> T {
         self.running.set(node);
+        SimulatedClock::select(Some(&self.machine(node).clock));
         let result = run();
+        SimulatedClock::select(None);
         self.running.set(0);
         result
     }

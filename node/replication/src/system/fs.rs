@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
@@ -66,14 +67,7 @@ impl File {
     }
 
     pub(crate) fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
-        if length == 0 {
-            return Ok(());
-        }
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), offset, length) {
-            // Without `fallocate`, writes allocate the space.
-            Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-            allocated => Ok(allocated?),
-        }
+        filegrid_store::disk::allocate(self.0.as_fd(), offset, length)
     }
 }
 

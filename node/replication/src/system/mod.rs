@@ -31,6 +31,13 @@ pub fn start(
 ) -> Result<RuntimeThread, String> {
     let stored = placement::find_all(&options)?;
     RuntimeThread::start("replication", async move |stop| {
+        // The two would take the role from each other for ever, so the one that serves stays.
+        if let Some(address) = Network::new(&options).find_running(options.node).await {
+            return options.runner.fail(format!(
+                "cannot start: another process runs as this node at {address}; one of the two machines is a clone \
+                 of the other, so stop that one for good"
+            ));
+        }
         let run = crate::run(options, stop, stored, connections);
         LocalSet::new().run_until(run).await;
     })

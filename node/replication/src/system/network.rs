@@ -11,9 +11,10 @@ use filegrid_meta::raft::Client;
 use filegrid_net::GroupPreface;
 pub(crate) use filegrid_net::Handoff as Incoming;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::ReplicaOptions;
-use crate::limits::MEMBER_TIMEOUT;
+use crate::limits::{CONNECT_TIMEOUT, MEMBER_TIMEOUT};
 
 pub(crate) struct Network {
     members: Client,
@@ -34,6 +35,19 @@ impl Network {
     pub(crate) async fn connect(&self, node: u64, address: &str, group: u64) -> io::Result<(Reader, Writer)> {
         let preface = GroupPreface::Replication(group).write();
         connect_to_node(&self.security, node, address, &preface).await
+    }
+
+    /// Returns the relay address of a node if a process has its certificate there.
+    ///
+    /// This process must not listen yet.
+    pub(super) async fn find_running(&self, node: u64) -> Option<String> {
+        if matches!(self.security, Security::Plain) {
+            return None;
+        }
+        let mut overview = timeout(2 * MEMBER_TIMEOUT, self.overview()).await.ok()??;
+        let address = overview.nodes.remove(&node)?.relay;
+        let connected = timeout(CONNECT_TIMEOUT, self.connect(node, &address, node)).await;
+        matches!(connected, Ok(Ok(_))).then_some(address)
     }
 
     /// Does the handshake with another node, and returns the ID in its certificate.

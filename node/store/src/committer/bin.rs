@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::uring;
 use filegrid_tree::{AssociationId, Bin, BinEntry, Command, DirId, Id, Protocol, ROOTS, View, keys};
 
@@ -170,12 +171,12 @@ impl Store {
     /// # Errors
     ///
     /// Those of [`Store::commit`].
-    pub async fn expire_bin(&self, association: AssociationId, until_ms: i64) -> Result<(), StoreError> {
+    pub async fn expire_bin(&self, association: AssociationId, until: TrustedTime) -> Result<(), StoreError> {
         let all = Usage {
             entries: u64::MAX,
             ..Usage::default()
         };
-        self.run_purge(BinPurge::new(association, until_ms, all))
+        self.run_purge(BinPurge::new(association, until.earliest_ms(), all))
             .await
             .map(drop)
     }

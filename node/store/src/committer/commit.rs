@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock;
 use filegrid_tree::{
     AssociationId, BlobId, Change, Command, IdGenerator, Origin, Protocol, Stamp, TreeError, TreePath, View,
     lookup, resolve,
@@ -254,7 +255,7 @@ impl Committer {
         let version = clock::now_us().max(self.version.get() + 1);
         let view = self.rows.snapshot();
         let stamp = Stamp {
-            now_ms: clock::now_ms(),
+            now_ms: trusted_clock::stamp_ms(),
             version,
             protocol: source.protocol,
             origin: source.origin.as_deref().unwrap_or(Origin::system()),
@@ -342,8 +343,12 @@ impl Committer {
         if self.fenced.get() || self.closing.get() {
             return Err(StoreError::Fenced);
         }
-        if priority == WritePriority::Upload && self.low_on_space.get() {
-            return Err(StoreError::Full);
+        if priority == WritePriority::Upload && self.space.is_low.get() {
+            return Err(if self.space.is_awaited.get() {
+                StoreError::NotReady
+            } else {
+                StoreError::Full
+            });
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::{metrics, uring};
 use filegrid_common::calendar::DAY_MS;
 use filegrid_tree::{AssociationId, View, keys};
@@ -20,8 +21,8 @@ use crate::{EventStream, StoreError};
 /// Limits of the events that an association keeps.
 #[derive(Debug, Clone, Copy)]
 pub struct EventLimit {
-    /// Time in Unix milliseconds up to which events are too old.
-    pub until_ms: i64,
+    /// Time up to which events are too old.
+    pub until: TrustedTime,
     /// Bytes of blocks beyond which the oldest ones are removed.
     pub max_bytes: u64,
 }
@@ -39,12 +40,12 @@ pub struct EventRetention {
 
 impl EventLimit {
     const NOTHING: Self = Self {
-        until_ms: i64::MAX,
+        until: TrustedTime::END,
         max_bytes: 0,
     };
 
     fn keeps(self, time_ms: i64, bytes: u64) -> bool {
-        time_ms > self.until_ms && bytes <= self.max_bytes
+        time_ms > self.until.earliest_ms() && bytes <= self.max_bytes
     }
 }
 
@@ -91,7 +92,7 @@ impl Committer {
         });
         if let Some(&(stream, extent)) = expired.min_by_key(|(_, extent)| extent.oldest_ms) {
             let count = self.remove_block(view, stream, extent, &mut rows)?;
-            if extent.oldest_ms > retention.history.until_ms {
+            if extent.oldest_ms > retention.history.until.earliest_ms() {
                 metrics::mine().history_dropped.add(count);
                 // A history that stays full drops a block for each new one.
                 if self.event_state.borrow_mut().full.insert(association) {
@@ -102,8 +103,9 @@ impl Committer {
             // Only blocks expire, so no event may stay in the tail for long.
             let due_ms = retention
                 .history
-                .until_ms
-                .min(consumers.until_ms)
+                .until
+                .earliest_ms()
+                .min(consumers.until.earliest_ms())
                 .max(retention.now_ms - DAY_MS);
             for (stream, extent) in streams {
                 if is_due(view, (stream, &extent), due_ms)? {

@@ -9,8 +9,9 @@ use foldhash::HashMap;
 use super::Committer;
 use super::apply::{note, read_row};
 use crate::StoreError;
-use crate::blob::blob_path;
+use crate::blob::{blob_path, directory_of};
 use crate::kv::{KvBatch, KvError};
+use crate::limits::BATCH_TARGET_BYTES;
 use crate::log::{SegmentInfo, WritePriority};
 
 /// Reported as the bytes kept for the tree's copy when the disk is nearly full.
@@ -25,6 +26,8 @@ const REMOVING_MAX: Duration = Duration::from_millis(200);
 ///
 /// Overwrites produce garbage faster than one segment per second.
 const COMPACTED_MAX_COUNT: usize = 32;
+/// Divisor for the part of a segment that must be garbage for a compaction while space is short.
+const GAIN_MIN_PART: u64 = 8;
 /// Purge steps of one run. Clients' changes are committed in between.
 const PURGE_STEPS_MAX_COUNT: usize = 8;
 /// Number of runs after which segments are recycled: once a second.
@@ -52,9 +55,20 @@ pub async fn collect_garbage(committer: &Rc<Committer>, run: u64) -> Result<(), 
     }
     committer.retry_segments();
     match committer.reclaim().await {
-        Err(StoreError::Full) => Ok(()),
+        Err(StoreError::Full) => {
+            committer.space.has_garbage.set(false);
+            Ok(())
+        }
         done => done,
     }
+}
+
+/// Returns the garbage from which a segment of `bytes` is compacted while space is short.
+fn gain_min_bytes(bytes: u64) -> u64 {
+    // Copies leave padding and the end of their segment unused, so a smaller gain would repeat for ever.
+    (bytes / GAIN_MIN_PART)
+        .max(2 * BATCH_TARGET_BYTES as u64)
+        .min(bytes / 2)
 }
 
 impl Committer {
@@ -89,7 +103,8 @@ impl Committer {
         if garbage.is_empty() || self.log.sync().await.is_err() {
             return;
         }
-        let mut failed = None;
+        let (mut failed, blobs) = (None, self.blobs_directory());
+        let directories = self.all_pins.directories(self.number);
         let end = clock::monotonic() + REMOVING_MAX;
         for blob in garbage {
             // Other background jobs must not wait for a slow disk.
@@ -97,13 +112,16 @@ impl Committer {
                 self.dead.borrow_mut().push(blob);
                 continue;
             }
-            let path = blob_path(&self.blobs_directory(), blob);
+            let path = blob_path(&blobs, blob);
             match self.disk.remove(&path).await {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     self.dead.borrow_mut().push(blob);
                     failed = Some((path, error));
                 }
-                _ => self.all_pins.forget_writes(blob),
+                _ => {
+                    self.all_pins.forget_writes(blob);
+                    directories.remove_if_empty(self.disk.as_ref(), &blobs, directory_of(self.number, blob));
+                }
             }
         }
         let had_failed = self.cannot_remove.replace(failed.is_some());
@@ -123,6 +141,7 @@ impl Committer {
         self.check_writable(WritePriority::Reclaim)?;
         self.repair_records().await?;
         if !self.recheck_segments.replace(false) {
+            self.space.has_garbage.set(false);
             return Ok(());
         }
         // Without changes the stored position does not move, and all segments after it would be kept for the
@@ -131,6 +150,7 @@ impl Committer {
             self.note_position()?;
         }
         let (free, mut sparse) = self.find_garbage();
+        self.space.has_garbage.set(!free.is_empty() || sparse.is_some());
         if !free.is_empty() {
             self.release(&free).await?;
         }
@@ -139,7 +159,7 @@ impl Committer {
             // There may be more sparse segments, and this one becomes free.
             self.recheck_segments.set(true);
             self.compact(&segment).await?;
-            if !self.is_mostly_garbage() {
+            if !self.is_mostly_garbage() && !self.log.is_space_short() {
                 break;
             }
             // Copies need room, and on a full disk only recycled segments provide it.
@@ -161,20 +181,38 @@ impl Committer {
         all > 2 * self.live.borrow().values().sum::<u64>()
     }
 
+    /// Returns the live bytes below which a segment is compacted: half of it, or most if space is short.
+    fn live_max_bytes(&self, segment: &SegmentInfo) -> u64 {
+        let bytes = u64::from(segment.bytes);
+        // The reserve of the log has room only for copies of half a segment.
+        if !self.log.is_space_short() || self.log.ready_bytes() < 2 * bytes {
+            return bytes / 2;
+        }
+        bytes - gain_min_bytes(bytes)
+    }
+
     /// Returns the segments that can be recycled, and the one that compaction should empty.
     ///
-    /// That one is completely applied and less than half live, and has the fewest live bytes.
+    /// That one is completely applied and [worth it](Self::live_max_bytes), and has the fewest live bytes.
     fn find_garbage(&self) -> (Vec<SegmentInfo>, Option<SegmentInfo>) {
         let applied = self.applied.get().generation;
         let (needs_from, mut held) = (self.rows.first_needed_generation(self.number), 0);
         let (live, compacted) = (self.live.borrow(), self.compacted.borrow());
         let pinned = self.check_pins();
-        let mut free = Vec::new();
+        let (mut free, mut garbage_bytes) = (Vec::new(), 0);
         let mut sparse: Option<(u64, SegmentInfo)> = None;
         self.log.each_sealed(&mut |segment| {
             let bytes = live.get(&segment.segment).copied().unwrap_or(0);
+            let gain = u64::from(segment.bytes).saturating_sub(bytes);
+            if gain > gain_min_bytes(segment.bytes.into())
+                && segment.generation < applied
+                && (bytes == 0 || !compacted.contains(&segment.generation))
+                && self.shipping.has(self.log.last_sequence(&segment))
+            {
+                garbage_bytes += gain;
+            }
             let better =
-                sparse.is_none_or(|(least, _)| bytes < least) && bytes < u64::from(segment.bytes) / 2;
+                sparse.is_none_or(|(least, _)| bytes < least) && bytes < self.live_max_bytes(&segment);
             if segment.generation >= applied || !better && bytes > 0 {
                 return;
             }
@@ -192,11 +230,12 @@ impl Committer {
                 sparse = Some((bytes, segment));
             }
         });
+        self.space.garbage_bytes.set(garbage_bytes);
         if held > 0 {
             self.recheck_segments.set(true);
         }
         // A full disk needs all of this space.
-        let is_urgent = held > 0 && self.low_on_space.get();
+        let is_urgent = held > 0 && (self.space.is_low.get() || self.log.is_space_short());
         self.rows
             .report_held_bytes(self.number, if is_urgent { HELD_URGENT_BYTES } else { held });
         (free, sparse.map(|(_, segment)| segment))
@@ -225,6 +264,9 @@ impl Committer {
         for segment in free {
             self.compacted.borrow_mut().remove(&segment.generation);
             self.log.release(segment);
+            self.space
+                .garbage_bytes
+                .update(|bytes| bytes.saturating_sub(segment.bytes.into()));
         }
         Ok(())
     }

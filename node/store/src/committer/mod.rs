@@ -30,6 +30,7 @@ mod references;
 mod residence;
 mod resumable;
 mod shares;
+mod space;
 mod upload_resource;
 
 use std::cell::{Cell, RefCell};
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use filegrid_tree::{
     AssociationId, BinPolicy, BlobId, Condition, FileDigests, IdGenerator, Origin, Overlay, Protocol,
@@ -53,6 +55,7 @@ use self::lost_entries::LostEntries;
 use self::offload::OffloadedBlobs;
 use self::queue::Queued;
 use self::residence::Residences;
+use self::space::SpaceState;
 use super::event_log::EventSignal;
 use super::kv::KvStore;
 use super::log::{Log, Position, RecordLocation};
@@ -237,7 +240,7 @@ pub struct Committer {
     pinned: RefCell<HashMap<u64, u32>>,
     fenced: Cell<bool>,
     closing: Cell<bool>,
-    low_on_space: Cell<bool>,
+    space: SpaceState,
     shipping: ShippingState,
     /// Number of files that were added to the index for checksums.
     unhashed: Cell<u64>,
@@ -293,9 +296,10 @@ impl Committer {
         self.unhashed.get()
     }
 
-    /// Refuses uploads while `low` is true: the disk is below its low-water mark.
-    pub fn set_low_on_space(&self, low: bool) {
-        self.low_on_space.set(low);
+    /// Returns the time for which the log has waited for its oldest unfinished write.
+    #[must_use]
+    pub fn write_age(&self) -> Duration {
+        self.log.write_age()
     }
 
     /// Retries to make segments after a failure.

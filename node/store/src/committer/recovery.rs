@@ -19,6 +19,7 @@ use super::moved_rows::MovedRow;
 use super::offload::OffloadedBlobs;
 use super::references::index_existing;
 use super::residence::{Residence, Residences};
+use super::space::SpaceState;
 use crate::disk::Disk;
 use crate::event_log::EventSignal;
 use crate::kv::{KvStore, read_decoded};
@@ -163,7 +164,7 @@ impl Committer {
             pinned: RefCell::default(),
             fenced: Cell::new(false),
             closing: Cell::new(false),
-            low_on_space: Cell::new(false),
+            space: SpaceState::default(),
             shipping: ShippingState::new(replay.shipped, end.sequence),
             unhashed: Cell::new(0),
             detached: Cell::new(true),

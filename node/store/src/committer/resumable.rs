@@ -3,7 +3,7 @@
 //! The committer validates in log order what an upload builds on. A blob is removed with its last reference, so
 //! nothing may be published or kept that refers to an upload which is about to end.
 
-use filegrid_base::clock;
+use filegrid_base::trusted_clock;
 use filegrid_tree::{
     AssociationId, Command, FileContent, Id, Precondition, Protocol, Row, TreeError, TreePath, keys, lookup,
 };
@@ -230,7 +230,7 @@ impl Committer {
             id: self.ids.borrow_mut().next_id()?,
             association,
             base,
-            row: resumable::content_row(protocol, content, clock::now_ms()),
+            row: resumable::content_row(protocol, content, trusted_clock::stamp_ms()),
         })
     }
 

@@ -13,6 +13,7 @@
 //! a crash interrupts stays counted.
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock;
 use filegrid_tree::{AssociationId, Command, View};
 use serde::{Deserialize, Serialize};
 
@@ -226,7 +227,7 @@ impl Committer {
             total = total.saturating_add(known.bytes);
         }
         let fits = |count: usize, total: u64| count < SHARE_UPLOADS_MAX_COUNT && total <= limits.max_bytes;
-        let idle_since_ms = clock::now_ms() - SHARE_UPLOAD_IDLE_MS;
+        let idle_since_ms = trusted_clock::now().minus_ms(SHARE_UPLOAD_IDLE_MS).earliest_ms();
         let mut ended = Vec::new();
         for (other, known) in others {
             if fits(count, total) || known.kept_at > idle_since_ms {

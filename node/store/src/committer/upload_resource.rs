@@ -12,6 +12,7 @@
 use std::ops::ControlFlow;
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock;
 use filegrid_tree::{AssociationId, Command, FileContent, Id, NewFile, Precondition, TreeError, TreePath};
 
 use super::commit::ChangePins;
@@ -103,7 +104,7 @@ impl Committer {
         }
         match op {
             UploadOp::Store { info, content } => {
-                let now_ms = clock::now_ms();
+                let now_ms = trusted_clock::stamp_ms();
                 let bytes = match length {
                     // There must be room for the whole file before its first byte.
                     None => info.length.unwrap_or(content.size),
@@ -251,7 +252,8 @@ impl Committer {
         let has_link_ended = |facts: &ResourceFacts| match (&facts.link, facts.signed_until_ms) {
             (Some(link), Some(until_ms)) => {
                 let checked = check_link(self.rows.snapshot().as_ref(), facts.association, link);
-                until_ms <= clock::now_ms() || matches!(checked, Err(StoreError::LinkEnded))
+                until_ms <= trusted_clock::now().earliest_ms()
+                    || matches!(checked, Err(StoreError::LinkEnded))
             }
             _ => false,
         };

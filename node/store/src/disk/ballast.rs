@@ -16,18 +16,26 @@ use std::time::Duration;
 
 use filegrid_common::threads;
 
-use super::DiskSpace;
-use crate::limits::{BALLAST_DISK_PART, BALLAST_MAX_BYTES, BALLAST_MIN_BYTES, BALLAST_TREE_FACTOR};
+use super::{DiskSpace, btrfs};
+use crate::limits::{
+    BALLAST_DISK_PART, BALLAST_MAX_BYTES, BALLAST_MIN_BYTES, BALLAST_TREE_FACTOR, INODES_RESERVE_MAX_COUNT,
+    INODES_RESERVE_PART,
+};
 
 /// Interval of checks of the free space. A fast disk writes about 50 MB in it.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of these checks after which the size of the tree is measured: once a second.
 const MEASURE_EVERY: u64 = 20;
 
+/// Subvolume of `DATA` that has the ballast on btrfs.
+const SUBVOLUME: &str = "reserve";
+
 /// The ballast of a node.
 #[derive(Debug)]
 pub struct Ballast {
     data: PathBuf,
+    /// Directory of the file.
+    directory: PathBuf,
     /// Length for a large tree.
     max_bytes: u64,
     /// Length of the file; 0 where the filesystem cannot reserve space.
@@ -48,8 +56,16 @@ impl Ballast {
         let part = space(data)?.total_bytes / BALLAST_DISK_PART;
         let max_bytes = BALLAST_MAX_BYTES.min(low_water_bytes).min(part);
         let bytes = wanted_bytes(occupied_bytes(&data.join("tree")), max_bytes);
+        // The removal of a file frees nothing while a snapshot has it.
+        let directory = if btrfs::make_subvolume(data, SUBVOLUME, "ballast").is_ok() {
+            let _ = std::fs::remove_file(data.join("ballast"));
+            data.join(SUBVOLUME)
+        } else {
+            data.to_owned()
+        };
         let ballast = Self {
             data: data.to_owned(),
+            directory,
             max_bytes,
             bytes: AtomicU64::new(bytes),
             missing_bytes: AtomicU64::new(0),
@@ -116,7 +132,7 @@ impl Ballast {
         self.missing_bytes.store(bytes, Ordering::Release);
         let removed = std::fs::remove_file(self.path());
         // Some filesystems free the space only when the removal is durable.
-        match removed.and_then(|()| File::open(&self.data)?.sync_all()) {
+        match removed.and_then(|()| File::open(&self.directory)?.sync_all()) {
             Ok(()) => tracing::warn!(
                 free_bytes,
                 released_bytes = bytes,
@@ -147,7 +163,7 @@ impl Ballast {
     }
 
     fn path(&self) -> PathBuf {
-        self.data.join("ballast")
+        self.directory.join("ballast")
     }
 }
 
@@ -196,6 +212,9 @@ pub(super) fn space(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace {
         total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
         free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        fuller_backup: None,
+        // A filesystem without a limit reports no inodes at all.
+        lacks_inodes: disk.f_favail < INODES_RESERVE_MAX_COUNT.min(disk.f_files / INODES_RESERVE_PART),
     })
 }
 
@@ -241,6 +260,6 @@ mod tests {
         File::create(&path).unwrap().set_len(1 << 20).unwrap();
         let ballast = Ballast::open(data.path(), 1 << 20).unwrap();
         assert_eq!(ballast.missing_bytes(), 0);
-        assert!(std::fs::metadata(path).unwrap().blocks() >= 2048);
+        assert!(std::fs::metadata(ballast.path()).unwrap().blocks() >= 2048);
     }
 }

@@ -1,6 +1,7 @@
 //! File access behind a trait, so that the store also runs on a simulated disk.
 
 mod ballast;
+mod btrfs;
 mod real;
 #[cfg(any(test, feature = "simulation"))]
 pub mod sim;
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
 
 pub use self::ballast::Ballast;
-pub use self::real::RealDisk;
+pub use self::real::{RealDisk, allocate};
 
 /// A boxed future. An operation writes a batch or 1 MiB of a blob, so the box costs nothing.
 pub type Fut<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -74,8 +75,12 @@ pub use filegrid_journal::sim::DirEntry;
 pub struct DiskSpace {
     /// Size in bytes.
     pub total_bytes: u64,
-    /// Number of bytes that the node can still write.
+    /// Number of bytes that the node can still write. A backup replica may have fewer than this disk.
     pub free_bytes: u64,
+    /// Node of that backup replica, with the free bytes of this disk.
+    pub fuller_backup: Option<(u64, u64)>,
+    /// True if the filesystem has room for only a few more files.
+    pub lacks_inodes: bool,
 }
 
 /// The disk as a shard uses it.
@@ -94,6 +99,11 @@ pub trait Disk {
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>>;
     /// Returns the space of the filesystem of a path.
     fn space<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<DiskSpace>>;
+
+    /// Removes a directory if it is empty, and returns true then. Blocks. The default keeps it.
+    fn remove_empty_dir(&self, _path: &Path) -> bool {
+        false
+    }
 
     /// Returns true if other nodes have replicas, in sync or not.
     fn has_replicas(&self) -> bool {
@@ -124,12 +134,16 @@ pub trait DiskFile {
     fn write_at(&self, buffer: AlignedBuf, offset: u64) -> Fut<'_, (io::Result<()>, AlignedBuf)>;
     /// Makes written data durable, with the file length that it needs.
     fn sync_data(&self) -> Fut<'_, io::Result<()>>;
-    /// Allocates space for the file in advance.
+    /// Allocates space for the file in advance, where the filesystem can.
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>>;
     /// Sets the length of the file.
     fn truncate(&self, length: u64) -> Fut<'_, io::Result<()>>;
     /// Reads only from the page cache; returns `None` if any byte would need the disk.
     fn try_read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<usize>;
+    /// Returns true if no directory has a name for the file.
+    fn is_removed(&self) -> bool {
+        false
+    }
     /// Returns the descriptor for `sendfile`; `None` on a simulated disk.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
     /// Returns the length in bytes.

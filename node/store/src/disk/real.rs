@@ -10,7 +10,7 @@ use std::sync::Arc;
 use filegrid_base::uring::{self, AlignedBuf};
 
 use super::ballast::{self, Ballast};
-use super::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow};
+use super::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow, btrfs};
 
 /// Files of the operating system, accessed through the runtime of this shard.
 #[derive(Debug, Clone, Default)]
@@ -69,6 +69,10 @@ impl Disk for RealDisk {
         Box::pin(uring::unlink(path.to_owned()))
     }
 
+    fn remove_empty_dir(&self, path: &Path) -> bool {
+        std::fs::remove_dir(path).is_ok()
+    }
+
     fn list<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<Vec<DirEntry>>> {
         Box::pin(async move {
             let mut entries = Vec::new();
@@ -110,6 +114,22 @@ fn flags(how: OpenHow, direct: bool) -> i32 {
     let direct = if direct { libc::O_DIRECT } else { 0 };
     let dsync = if how.dsync { libc::O_DSYNC } else { 0 };
     direct | dsync
+}
+
+/// Allocates a range of a file. Where that is impossible or harmful, writes allocate the space.
+///
+/// # Errors
+///
+/// If the disk fails or is full.
+pub fn allocate(file: BorrowedFd<'_>, offset: u64, length: u64) -> io::Result<()> {
+    // btrfs keeps a whole allocation while any part of it is used, also after a truncation.
+    if length == 0 || btrfs::contains(file) {
+        return Ok(());
+    }
+    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), offset, length) {
+        Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
+        done => Ok(done?),
+    }
 }
 
 struct RealFile(uring::File);
@@ -166,14 +186,11 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>> {
-        Box::pin(async move {
-            let flags = rustix::fs::FallocateFlags::empty();
-            match rustix::fs::fallocate(&self.0, flags, offset, length) {
-                // Without `fallocate`, writes allocate the space.
-                Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-                done => Ok(done?),
-            }
-        })
+        Box::pin(async move { allocate(self.0.as_fd(), offset, length) })
+    }
+
+    fn is_removed(&self) -> bool {
+        rustix::fs::fstat(&self.0).is_ok_and(|status| status.st_nlink == 0)
     }
 
     fn truncate(&self, length: u64) -> Fut<'_, io::Result<()>> {

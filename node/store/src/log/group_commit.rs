@@ -1,6 +1,7 @@
 //! Group commit: gathers records into batches and writes these.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
@@ -9,11 +10,12 @@ use filegrid_journal::codec::record_header;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::segments::Segment;
+use super::segments::{Segment, segment_name};
 use super::{
     Appended, BATCH_HEADER_BYTES, BatchHeader, Durability, Log, LogError, NewRecord, Position,
     RecordLocation, State, WritePriority, record_bytes,
 };
+use crate::disk::OpenHow;
 
 /// Number of batches over which their length is averaged, roughly.
 const MEAN_BATCHES_COUNT: usize = 32;
@@ -129,6 +131,8 @@ impl Log {
                 && let Some(batch) = self.seal_next()
             {
                 writes.push(write(batch));
+                self.writing_since
+                    .update(|since| since.or_else(|| Some(clock::monotonic())));
             }
             let done = if writes.len() < 2 * self.options.in_flight {
                 let in_flight = writes.len();
@@ -148,10 +152,30 @@ impl Log {
                 continue;
             };
             match done {
+                Ok(batch) if self.is_lost(&batch.segment).await => {
+                    return self.fence(&std::io::Error::other("the directory was removed"));
+                }
                 Ok(batch) => self.written(batch),
                 Err(error) => return self.fence(&error),
             }
         }
+    }
+
+    /// Returns true if the only copy of a segment was removed. Writes to the open file still succeed.
+    async fn is_lost(&self, segment: &Segment) -> bool {
+        if !segment.file.is_removed() || self.disk.has_replicas() {
+            return false;
+        }
+        // Some filesystems count no links at all.
+        let path = self.directory.join(segment_name(segment.number));
+        let opened = self.disk.open(&path, OpenHow::READ).await;
+        opened.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+    }
+
+    /// Returns the time for which the log has waited for its oldest unfinished write.
+    pub(crate) fn write_age(&self) -> Duration {
+        let since = self.writing_since.get();
+        since.map_or(Duration::ZERO, |since| clock::monotonic() - since)
     }
 
     /// Returns true if another batch may be written while `in_flight` others are.
@@ -221,6 +245,8 @@ impl Log {
         while let Some(next) = state.early.iter().position(|number| *number == state.front + 1) {
             state.early.swap_remove(next);
             state.front += 1;
+            let has_more = state.positions.contains_key(&(state.front + 1));
+            self.writing_since.set(has_more.then(clock::monotonic));
         }
         drop(state);
         self.moved.notify();

@@ -19,6 +19,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::time::Instant;
 
 use self::group_commit::UnsealedBatch;
 use self::segments::Segment;
@@ -169,6 +170,10 @@ pub struct Log {
     lacking: Notify,
     /// False after a failed attempt to make a segment.
     making: Cell<bool>,
+    /// True while the disk is so full that the log keeps no spare segments.
+    is_space_short: Cell<bool>,
+    /// Time since which the oldest unfinished write has waited.
+    writing_since: Cell<Option<Instant>>,
     /// Notified when a segment is ready or cannot be made.
     made: Notify,
     /// Notified when `front` rises or the log is fenced.

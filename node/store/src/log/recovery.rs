@@ -245,6 +245,8 @@ impl Recovered {
             work: Notify::default(),
             lacking: Notify::default(),
             making: Cell::new(false),
+            is_space_short: Cell::new(false),
+            writing_since: Cell::new(None),
             made: Notify::default(),
             moved: Notify::default(),
         })

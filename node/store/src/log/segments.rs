@@ -253,8 +253,48 @@ impl Log {
     }
 
     fn has_too_many_ready(&self) -> bool {
-        let max_count = self.options.ready_segments + READY_SPARE_SEGMENTS;
+        let spare_count = if self.is_space_short() {
+            0
+        } else {
+            READY_SPARE_SEGMENTS
+        };
+        let max_count = self.options.ready_segments + spare_count;
         self.state.borrow().ready.len() > max_count && !self.is_fenced()
+    }
+
+    /// Returns true while the disk is short of space.
+    pub(crate) fn is_space_short(&self) -> bool {
+        self.is_space_short.get()
+    }
+
+    /// Makes the log return its spare segments, or keep some again.
+    pub(crate) fn set_space_short(&self, is_short: bool) {
+        self.is_space_short.set(is_short);
+        self.lacking.notify();
+    }
+
+    /// Returns the length of all ready segments.
+    pub(crate) fn ready_bytes(&self) -> u64 {
+        let state = self.state.borrow();
+        state.ready.iter().map(|segment| u64::from(segment.bytes)).sum()
+    }
+
+    /// Returns the length of the ready segments that the log removes when space is short.
+    pub(crate) fn surplus_bytes(&self) -> u64 {
+        let state = self.state.borrow();
+        let mut lengths: Vec<_> = state
+            .ready
+            .iter()
+            .map(|segment| u64::from(segment.bytes))
+            .collect();
+        lengths.sort_unstable();
+        lengths.iter().rev().skip(self.options.ready_segments).sum()
+    }
+
+    /// Returns the length of all ready segments, and of the rest of the active one.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        let state = self.state.borrow();
+        self.ready_bytes() + u64::from(state.active.bytes.saturating_sub(state.end))
     }
 
     /// Calls `with` for each full segment, oldest first.

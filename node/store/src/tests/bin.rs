@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_tree::{BinPolicy, Command, Protocol, TreePath};
 
 use super::client::publish;
@@ -78,7 +79,7 @@ fn entries_that_release_no_bytes_stay_until_they_expire() {
         assert!(store.is_purging().unwrap());
         assert_eq!(store.purge_bin(key, i64::MAX, u64::MAX).await.unwrap(), 200);
         assert_eq!(store.list_bin(key, None, 1000).unwrap().len(), 301);
-        store.expire_bin(key, i64::MAX).await.unwrap();
+        store.expire_bin(key, TrustedTime::END).await.unwrap();
         assert_eq!(store.usage(key).unwrap().bin.entries, 0);
     });
     // One call purges the 303 directories, and the next one finds nothing.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_tree::{AssociationId, Command, EventKind, Protocol, TreePath, keys};
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -165,7 +166,7 @@ impl Consumer {
 /// Packs all events of an association, and removes the oldest blocks beyond a size.
 pub(super) fn tidy(committer: &Committer, association: AssociationId, max_bytes: u64) {
     let limit = EventLimit {
-        until_ms: 0,
+        until: TrustedTime::simulated(0),
         max_bytes,
     };
     let retention = EventRetention {

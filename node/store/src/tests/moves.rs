@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_tree::{AssociationId, Command, Protocol, Row, TreePath, root_name};
 use futures::channel::{mpsc, oneshot};
@@ -50,7 +51,7 @@ impl Machine {
     fn on(disk: SimDisk, rows: MemoryStore) -> Self {
         let mut life = Life::open(&disk, &rows).unwrap();
         life.pool
-            .run_until(sweep(&life.shared, &life.disk, 0, 0))
+            .run_until(sweep(&life.shared, &life.disk, 0, TrustedTime::simulated(0)))
             .unwrap();
         Self { disk, rows, life }
     }

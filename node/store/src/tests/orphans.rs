@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::uring::AlignedBuf;
 
 use super::client::publish;
@@ -21,7 +22,12 @@ fn count(disk: &SimDisk, directory: &str) -> usize {
 }
 
 fn swept(life: &mut Life, now_s: u64) -> SweepStats {
-    let done = sweep(&life.shared, &life.disk, LOG, now_s);
+    let done = sweep(
+        &life.shared,
+        &life.disk,
+        LOG,
+        TrustedTime::simulated(now_s.cast_signed() * 1000),
+    );
     life.pool.run_until(done).unwrap()
 }
 

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_tree::{Command, Extent, FileContent, NewFile, Precondition, Protocol, TreePath};
 use futures::FutureExt;
 
@@ -93,7 +94,7 @@ fn a_sweep_keeps_pinned_blobs_of_deleted_files() {
     let held = store.pin_file(key, &TreePath::parse("/a").unwrap()).unwrap();
     let gone = store.commit(key, Protocol::Api, delete("/a"), Vec::new(), Vec::new());
     life.pool.run_until(gone).unwrap();
-    let swept = sweep(&life.shared, &life.disk, LOG, 1000);
+    let swept = sweep(&life.shared, &life.disk, LOG, TrustedTime::simulated(1_000_000));
     assert_eq!(life.pool.run_until(swept).unwrap(), SweepStats::default());
     life.pool.run_until(committer.remove_dead_blobs());
     let content = store.read_pinned(key, &held);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_journal::sim::{play_all, seeds};
 use filegrid_tree::{Command, FileContent, NewFile, Precondition, Protocol, RemoveKind, TreePath};
@@ -306,7 +307,7 @@ fn play(seed: u64) {
             model,
             "seed {seed}, at a start"
         );
-        let swept = sweep(&life.shared, &life.disk, LOG, 0);
+        let swept = sweep(&life.shared, &life.disk, LOG, TrustedTime::simulated(0));
         life.pool.run_until(swept).unwrap();
         audit_uploads(&rows);
         let mut next = None;

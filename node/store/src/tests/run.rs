@@ -4,6 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use filegrid_base::trusted_clock::TrustedTime;
 use filegrid_tree::{Command, Protocol, TreePath};
 
 use super::archive::{Archiver, SimTarget};
@@ -280,7 +281,7 @@ impl Run {
             life.spawn(async move {
                 turns(late).await;
                 // The next start repeats a failed sweep.
-                let _ = sweep(&shared, &disk, log, 0).await;
+                let _ = sweep(&shared, &disk, log, TrustedTime::simulated(0)).await;
             });
         }
         if trouble == Trouble::Failing {

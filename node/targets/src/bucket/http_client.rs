@@ -21,11 +21,12 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 use object_store::path::Path;
-use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use tokio::time::{Sleep, sleep, sleep_until};
 
 use super::refusal::{Refusal, RequestKind};
+use super::role_service::RoleService;
 use super::upload_checksum::check_upload;
 use crate::error::TargetError;
 use crate::upload_rate::{CHUNK_MAX_BYTES, reserve};
@@ -63,6 +64,8 @@ pub(crate) struct ObjectClient {
     http: HttpClient,
     /// Repetitions of a failed request.
     max_retries: usize,
+    /// Opens its connections.
+    connector: Connector,
 }
 
 impl ObjectClient {
@@ -74,21 +77,22 @@ impl ObjectClient {
             .pool_max_idle_per_host(IDLE_MAX_COUNT)
             .build(connector.clone());
         let service = ObjectService {
-            connector,
+            connector: connector.clone(),
             client,
             limit,
         };
         Self {
             http: HttpClient::new(service),
             max_retries: RETRIES_MAX_COUNT,
+            connector,
         }
     }
 
     /// Returns a client with the same connections that sends each request once.
     pub(crate) fn without_retries(&self) -> Self {
         Self {
-            http: self.http.clone(),
             max_retries: 0,
+            ..self.clone()
         }
     }
 
@@ -96,7 +100,21 @@ impl ObjectClient {
     pub(crate) fn without_replacing(&self) -> Self {
         Self {
             http: HttpClient::new(ConditionalCompletion(self.http.clone())),
-            max_retries: self.max_retries,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the clients for a store, whose builder must not allow HTTP. It may lack credentials.
+    ///
+    /// `variables` are those that would provide them.
+    pub(crate) fn for_store(&self, lacks_credentials: bool, variables: &'static str) -> StoreClients {
+        let role = lacks_credentials.then(|| {
+            let direct = Self::new(self.connector.for_nearby(), None).http;
+            HttpClient::new(RoleService { direct, variables })
+        });
+        StoreClients {
+            store: self.http.clone(),
+            role,
         }
     }
 
@@ -158,9 +176,24 @@ pub(crate) fn expect_success(
     })
 }
 
-impl HttpConnector for ObjectClient {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(self.http.clone())
+/// Clients that `object_store` gets for one store.
+#[derive(Debug)]
+pub(crate) struct StoreClients {
+    store: HttpClient,
+    /// `None` for a target with credentials.
+    role: Option<HttpClient>,
+}
+
+impl HttpConnector for StoreClients {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        // The crate allows HTTP by itself only for the services of machines and containers.
+        let is_for_role = options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true");
+        Ok(self
+            .role
+            .as_ref()
+            .filter(|_| is_for_role)
+            .unwrap_or(&self.store)
+            .clone())
     }
 }
 
@@ -182,16 +215,11 @@ impl HttpService for ConditionalCompletion {
     }
 }
 
+#[derive(Debug)]
 struct ObjectService {
     connector: Connector,
     client: Client<Connector, UploadBody>,
     limit: Option<Arc<RateLimit>>,
-}
-
-impl std::fmt::Debug for ObjectService {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("ObjectService").finish_non_exhaustive()
-    }
 }
 
 #[async_trait]

@@ -5,6 +5,7 @@ pub(crate) mod google;
 pub(crate) mod http_client;
 mod listing;
 pub(crate) mod refusal;
+mod role_service;
 pub(crate) mod s3;
 mod upload_checksum;
 

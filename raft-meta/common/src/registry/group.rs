@@ -100,6 +100,12 @@ impl Group {
             .unwrap_or_else(|| settings.unwrap_or_default().replicas)
     }
 
+    /// Returns true if the operator has left it fewer replicas than the settings demand.
+    #[must_use]
+    pub fn is_reduced(&self, settings: Option<Replication>) -> bool {
+        self.wanted(settings) < settings.unwrap_or_default().replicas
+    }
+
     /// Returns true if nodes may obey the row: it is not that of a restored cluster.
     #[must_use]
     pub fn is_confirmed(&self) -> bool {

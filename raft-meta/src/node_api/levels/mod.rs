@@ -34,6 +34,8 @@ struct MemberReport {
     version: Level,
     /// Level of each node, and the age of its report. Nodes that only report get none.
     nodes: BTreeMap<u64, (Level, Duration)>,
+    /// Wall clock of the member in Unix milliseconds.
+    time_ms: Option<i64>,
 }
 
 /// Last report of each node, with its time.
@@ -72,23 +74,28 @@ impl NodeService {
             level: Level::OWN,
             version: self.store().registry().cluster_version(),
             nodes,
+            time_ms: Some(filegrid_common::clock::now_ms()),
         })
     }
 }
 
 /// Reports the level of this node to all members. Never returns.
-pub async fn report_level(client: &Client) {
+///
+/// After each round, `note_clocks` gets the milliseconds by which the clock of each member is ahead, if it has replied.
+pub async fn report_level(client: &Client, note_clocks: impl Fn(&[Option<i64>])) {
     let level = write_json(&Level::OWN).unwrap_or_default();
     loop {
         let members = client.members();
         let reports = members.iter().map(|member| {
-            timeout(
-                LEVEL_REPORT_INTERVAL,
-                client.call_member(member, LEVELS, level.clone()),
-            )
+            let reply = client.call_member(member, LEVELS, level.clone());
+            async {
+                let report = read_json::<MemberReport>(LEVEL_REPORT_INTERVAL, reply).await?;
+                Some(report.time_ms?.saturating_sub(filegrid_common::clock::now_ms()))
+            }
         });
+        let round = async { note_clocks(&join_all(reports).await) };
         // Older members refuse the report, and a stopped one gets the next.
-        let _ = tokio::join!(biased; join_all(reports), sleep(LEVEL_REPORT_INTERVAL));
+        tokio::join!(biased; round, sleep(LEVEL_REPORT_INTERVAL));
     }
 }
 
@@ -111,6 +118,7 @@ async fn probe(carrier: &dyn Transport, member: &Destination, patience: Duration
             level,
             version: Level::BASE,
             nodes: BTreeMap::new(),
+            time_ms: None,
         })
     };
     timeout(patience, report).await.ok()?

@@ -66,6 +66,7 @@ impl Releases {
                     .or(self.last_report)
                     .map(|time| (7, (Level::OWN, time.elapsed())));
                 write_json(&MemberReport {
+                    time_ms: None,
                     level,
                     version: Level::BASE,
                     nodes: report.into_iter().collect(),

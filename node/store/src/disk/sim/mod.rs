@@ -217,6 +217,8 @@ impl Disk for SimDisk {
             Ok(DiskSpace {
                 total_bytes: self.used_bytes().saturating_add(free_bytes),
                 free_bytes,
+                fuller_backup: None,
+                lacks_inodes: false,
             })
         })
     }

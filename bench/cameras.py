@@ -1,0 +1,279 @@
+#!/usr/bin/env python3
+"""Lets cameras write twenty times the size of a small volume, on ext4, XFS and btrfs. Needs root.
+
+Exits with 1 if an upload is refused, a file differs, or the node's split of the disk is more than 5 % off.
+"""
+
+import argparse
+import ftplib
+import http.client
+import io
+import json
+import os
+import random
+import re
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.parse
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+MIB = 1 << 20
+LOW_WATER_MIB = 32
+CAMERAS = 4
+# Part of the usable space that live files may take.
+LIVE_PART = 0.7
+# Number of times that the volume is written between two kills.
+VOLUMES_PER_KILL = 4
+SPLIT_ERROR_MAX = 0.05
+CONTENT = random.Random(1).randbytes(16 * MIB)
+
+
+@contextmanager
+def volume(kind: str, mib: int) -> Iterator[Path]:
+    """Mounts a new filesystem from a file."""
+    with tempfile.TemporaryDirectory(prefix="filegrid-cameras-") as directory:
+        image, mounted = Path(directory, "image"), Path(directory, "volume")
+        mounted.mkdir()
+        with image.open("wb") as file:
+            file.truncate(mib * MIB)
+        subprocess.run([f"mkfs.{kind}", "-q", image], check=True, capture_output=True)
+        subprocess.run(["mount", "-o", "loop", image, mounted], check=True)
+        try:
+            yield mounted
+        finally:
+            subprocess.run(["umount", "--lazy", mounted], check=True)
+
+
+class Node:
+    """A `filegrid` whose `DATA` is on the volume, with an account for the cameras and no bin."""
+
+    def __init__(self, program: Path, mounted: Path) -> None:
+        self.data, self.log = mounted / "data", mounted.parent / "log"
+        self.command = [str(program.resolve()), "--data", str(self.data)]
+        for listener in ("listen", "listen-tls", "ftp", "ftps", "sftp", "admin", "metrics"):
+            self.command += [f"--{listener}", "127.0.0.1:0"]
+        self.start()
+        self.keys = dict(re.findall(r"^(\w+Key|OperatorToken): (\S+)$", self.log.read_text(), re.MULTILINE))
+        association = f"/admin/associations/{self.keys['AssociationKey']}"
+        self.admin("PATCH", association, {"binDays": 0})
+        account = {"username": "camera", "password": "a long password", "accessRights": "RW", "chroot": "/"}
+        self.admin("POST", f"{association}/accounts", account)
+        form = urllib.parse.urlencode({name: value for name, value in self.keys.items() if name.endswith("Key")})
+        self.token = self.send("http", "POST", "/apiaccess/auth", "", form.encode())["token"]
+
+    def start(self) -> None:
+        ports = self.data / "ports.json"
+        ports.unlink(missing_ok=True)
+        settings = {"SHARDS": "2", "LOG_SEGMENT_MIB": "8", "LOW_WATER_MIB": str(LOW_WATER_MIB)}
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("FILEGRID")}
+        environment |= {f"FILEGRID_{name}": value for name, value in settings.items()}
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(self.command, env=environment, stdout=log, stderr=log)
+        while not ports.exists():
+            if self.process.poll() is not None:
+                raise RuntimeError(f"cannot start the node: {self.log.read_text()[-2000:]}")
+            time.sleep(0.05)
+        self.ports: dict[str, int] = json.loads(ports.read_text())
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def send(self, listener: str, method: str, path: str, token: str, body: bytes) -> Any:
+        connection = http.client.HTTPConnection("127.0.0.1", self.ports[listener], timeout=60)
+        kind = "application/json" if token else "application/x-www-form-urlencoded"
+        connection.request(method, path, body, {"Authorization": f"Bearer {token}", "Content-Type": kind})
+        response = connection.getresponse()
+        text = response.read()
+        if response.status >= 300:
+            raise RuntimeError(f"{method} {path}: {response.status} {text!r}")
+        return json.loads(text or "null")
+
+    def api(self, method: str, path: str, body: object = None) -> Any:
+        return self.send("http", method, path, self.token, b"" if body is None else json.dumps(body).encode())
+
+    def admin(self, method: str, path: str, body: object = None) -> Any:
+        text = b"" if body is None else json.dumps(body).encode()
+        return self.send("admin", method, path, self.keys["OperatorToken"], text)
+
+    def ftp(self) -> ftplib.FTP:
+        client = ftplib.FTP(timeout=60)
+        client.connect("127.0.0.1", self.ports["ftp"])
+        client.login("camera", "a long password")
+        return client
+
+
+@dataclass
+class Camera:
+    """Writes pictures, clips and a log by FTP, and deletes random files to stay within its share."""
+
+    name: str
+    share_bytes: int
+    chance: random.Random
+    # Each file is a range of CONTENT: its offset and its length.
+    files: dict[str, tuple[int, int]] = field(default_factory=dict)
+    written_bytes: int = 0
+    uploads: int = 0
+    refusals: list[str] = field(default_factory=list)
+    longest_s: float = 0.0
+    # File whose change got no reply before a kill.
+    unsure: str | None = None
+
+    def next_upload(self) -> tuple[str, str, int, int]:
+        """Returns command, path, offset and length."""
+        log = f"{self.name}/log"
+        end = self.files.get(log, (0, 0))[1]
+        kind = self.chance.random()
+        if kind < 0.15 and end < len(CONTENT) // 2:
+            return "APPE", log, end, self.chance.randint(80, 20_000)
+        if kind < 0.97:
+            length = self.chance.randint(20_000, 120_000) if kind < 0.9 else self.chance.randint(150_000, 400_000)
+            path = f"{self.name}/{self.uploads}.jpg"
+        else:
+            length, path = self.chance.randint(MIB, 4 * MIB), f"clips/{self.name}-{self.uploads}.mp4"
+        return "STOR", path, self.chance.randrange(len(CONTENT) - length), length
+
+    def step(self, client: ftplib.FTP) -> None:
+        command, path, offset, length = self.next_upload()
+        while sum(size for _, size in self.files.values()) + length > self.share_bytes:
+            self.unsure = self.chance.choice([name for name in self.files if name != path])
+            del self.files[self.unsure]
+            client.delete(self.unsure)
+        self.unsure, begun = path, time.monotonic()
+        self.uploads += 1
+        try:
+            client.storbinary(f"{command} {path}", io.BytesIO(CONTENT[offset : offset + length]), MIB)
+        except (ftplib.error_temp, ftplib.error_perm) as refusal:
+            self.refusals.append(str(refusal))
+            raise
+        self.files[path] = (0, offset + length) if command == "APPE" else (offset, length)
+        self.unsure, self.longest_s = None, max(self.longest_s, time.monotonic() - begun)
+        self.written_bytes += length
+
+    def run(self, node: Node, until_bytes: int, is_killed: threading.Event) -> None:
+        while self.written_bytes < until_bytes and not is_killed.is_set():
+            try:
+                with node.ftp() as client:
+                    self.forget_unsure(client)
+                    while self.written_bytes < until_bytes:
+                        self.step(client)
+            except (OSError, EOFError, ftplib.Error) as error:
+                if not is_killed.wait(1) and not isinstance(error, ftplib.Error):
+                    self.refusals.append(repr(error))
+
+    def forget_unsure(self, client: ftplib.FTP) -> None:
+        if self.unsure:
+            self.files.pop(self.unsure, None)
+            try:
+                client.delete(self.unsure)
+            except ftplib.error_perm:
+                pass  # The change has happened, or not.
+            self.unsure = None
+
+    def count_differing(self, node: Node) -> int:
+        differing = 0
+        with node.ftp() as client:
+            self.forget_unsure(client)
+            for path, (offset, length) in self.files.items():
+                received = io.BytesIO()
+                client.retrbinary(f"RETR {path}", received.write, MIB)
+                differing += received.getvalue() != CONTENT[offset : offset + length]
+        return differing
+
+
+def write(node: Node, cameras: list[Camera], more_bytes: int, kills: bool) -> None:
+    """Lets the cameras write their parts of `more_bytes`. A kill comes while they all still write."""
+    is_killed, begun = threading.Event(), sum(camera.written_bytes for camera in cameras)
+    share = more_bytes if kills else more_bytes // len(cameras)
+    arguments = [(node, camera.written_bytes + share, is_killed) for camera in cameras]
+    threads = [threading.Thread(target=one.run, args=args) for one, args in zip(cameras, arguments, strict=True)]
+    for thread in threads:
+        thread.start()
+    if kills:
+        while sum(camera.written_bytes for camera in cameras) < begun + more_bytes:
+            time.sleep(0.01)
+        is_killed.set()
+        node.kill()
+    for thread in threads:
+        thread.join()
+    if kills:
+        node.start()
+
+
+def run_retention(node: Node, rule: str, cameras: list[Camera]) -> None:
+    run = node.api("POST", f"/retention/{rule}/run")["id"]
+    while not node.api("GET", f"/retention/{rule}/runs/{run}")["endedAt"]:
+        time.sleep(0.1)
+    for camera in cameras:
+        camera.files = {path: file for path, file in camera.files.items() if not path.startswith("clips/")}
+
+
+def split_error(node: Node, empty_bytes: int) -> float:
+    """Returns the difference between the owners in the status and the filesystem, once the disk rests."""
+    time.sleep(15)
+    os.sync()
+    time.sleep(10)
+    owners = node.admin("GET", "/admin/status")["items"][0]["usedBytes"]
+    owned_bytes: int = sum(size for owner, size in owners.items() if owner != "other")
+    return abs(owned_bytes / (shutil.disk_usage(node.data).used - empty_bytes) - 1)
+
+
+def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
+    with volume(kind, mib) as mounted:
+        empty_bytes = shutil.disk_usage(mounted).used
+        node = Node(program, mounted)
+        try:
+            time.sleep(3)
+            usable_bytes = shutil.disk_usage(mounted).free - LOW_WATER_MIB * MIB
+            share_bytes = int(usable_bytes * LIVE_PART / CAMERAS)
+            cameras = [Camera(f"camera-{seed}", share_bytes, random.Random(seed)) for seed in range(CAMERAS)]
+            for name in ["clips", *(camera.name for camera in cameras)]:
+                node.api("POST", "/api/mkdir", {"Params": f"/{name}"})
+            rule = node.api("POST", "/retention", {"path": "/clips", "action": "delete", "olderThanDays": 0})["id"]
+            errors = []
+            for number in range(1, volumes + 1):
+                kills = number % VOLUMES_PER_KILL == 0
+                write(node, cameras, mib * MIB, kills)
+                if kills:
+                    errors.append(split_error(node, empty_bytes))
+                elif number % VOLUMES_PER_KILL == 2:
+                    run_retention(node, rule, cameras)
+            differing = sum(camera.count_differing(node) for camera in cameras)
+        finally:
+            node.kill()
+    refusals = [refusal for camera in cameras for refusal in camera.refusals]
+    print(
+        f"| {kind} | {usable_bytes // MIB} | {sum(camera.uploads for camera in cameras):,} | {len(refusals)} "
+        f"| {max(camera.longest_s for camera in cameras):.1f} | {differing} "
+        f"| {statistics.median(errors):.1%} ({min(errors):.1%}–{max(errors):.1%}) |",
+        flush=True,
+    )
+    for refusal in sorted(set(refusals)):
+        print(f"{kind}: {refusal}", file=sys.stderr)
+    return not refusals and not differing and max(errors) <= SPLIT_ERROR_MAX
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the program filegrid")
+    parser.add_argument("--filesystems", default="ext4,xfs,btrfs")
+    parser.add_argument("--mib", type=int, default=320, help="size of the volume")
+    parser.add_argument("--volumes", type=int, default=20, help=f"times that it is written, from {VOLUMES_PER_KILL}")
+    options = parser.parse_args()
+    print("| filesystem | usable MiB | uploads | refused | longest upload, s | differing files | error of the split |")
+    print("|---|---:|---:|---:|---:|---:|---:|", flush=True)
+    results = [measure(options.program, kind, options.mib, options.volumes) for kind in options.filesystems.split(",")]
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

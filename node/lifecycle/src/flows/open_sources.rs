@@ -1,0 +1,71 @@
+//! Local files that a flow has not finished with. Retention leaves them where they are.
+
+use filegrid_base::error::Error;
+use filegrid_common::registry::{Registry, ResourceKind};
+use filegrid_jobs::JobKey;
+use filegrid_store::StoreError;
+use filegrid_tree::{AssociationId, Row, TreePath, View, lookup};
+
+use super::job::{JOB_ROW, JobId, TAKEN_ROW};
+use super::plan::FlowPlan;
+
+/// The flows of an association, each with its plan if it is enabled and takes local files.
+pub(crate) struct OpenSources(Vec<(JobKey, Option<FlowPlan>)>);
+
+impl OpenSources {
+    pub(crate) fn of(registry: &Registry, association: AssociationId) -> Self {
+        let flows = registry
+            .resources_of(association, ResourceKind::Flow)
+            .map(|flow| {
+                let plan = flow.enabled.then(|| FlowPlan::of(flow).ok()).flatten();
+                (JobKey::of(flow), plan.filter(|plan| !plan.is_fetching()))
+            });
+        Self(flows.collect())
+    }
+
+    /// Returns true if a version of a file is the source of an unfinished job or will be, or is its marker.
+    pub(crate) fn contains(&self, view: &dyn View, path: &TreePath, version: u64) -> Result<bool, Error> {
+        for (flow, plan) in &self.0 {
+            if is_source(view, (*flow, plan.as_ref()), path, version)? {
+                return Ok(true);
+            }
+            let suffix = plan
+                .as_ref()
+                .and_then(|plan| plan.settings.from.marker.as_deref());
+            if let Some(source) = suffix.and_then(|suffix| path.as_str().strip_suffix(suffix))
+                && let Ok(source) = TreePath::parse(source)
+                && let Some(Row::File(file)) = lookup(view, flow.association, &source)?
+                && is_source(view, (*flow, plan.as_ref()), &source, file.version)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Returns true if a flow has a job for a version of a file, or will have one.
+///
+/// A flow stores a job only at its first attempt, and holds a limited number of jobs.
+fn is_source(
+    view: &dyn View,
+    (flow, plan): (JobKey, Option<&FlowPlan>),
+    path: &TreePath,
+    version: u64,
+) -> Result<bool, Error> {
+    let id = JobId::of_version(flow, version);
+    let has = |kind| {
+        view.get(&id.row(flow, kind), &mut |_| {})
+            .map_err(StoreError::from)
+    };
+    let takes = |plan: &&FlowPlan| {
+        let below = path.strip_prefix(&plan.from);
+        below.is_some_and(|below| plan.takes(&below.to_string(), false))
+    };
+    let is_ready = match plan.filter(takes).map(|plan| plan.marker_of(path)) {
+        Some(Some(marker)) => lookup(view, flow.association, &marker)?.is_some(),
+        Some(None) => true,
+        None => false,
+    };
+    Ok(has(JOB_ROW)? || (is_ready && !has(TAKEN_ROW)?))
+}

@@ -1,0 +1,92 @@
+//! The two directories above a large blob: made for their first file, and removed with the last.
+//!
+//! Each takes an inode and a block, which a small disk would run out of. All shards create files in them, and the
+//! committer of the log removes them.
+
+use std::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+
+use crate::StoreError;
+use crate::disk::Disk;
+
+/// Number of a log, and the names of the outer and the inner directory.
+pub(crate) type DirectoryKey = (u8, u8, u8);
+
+/// State of the directories that all shards share.
+#[derive(Debug, Default)]
+pub(crate) struct BlobDirectories(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Directories that this start has synced.
+    ///
+    /// A directory that exists is not enough: a killed process may have created it without syncing it.
+    durable: HashSet<DirectoryKey>,
+    /// One entry for each [`HeldDirectory`].
+    held: Vec<DirectoryKey>,
+}
+
+/// Keeps a directory while it may be empty.
+pub(crate) struct HeldDirectory<'a> {
+    all: &'a BlobDirectories,
+    key: DirectoryKey,
+}
+
+fn paths_of(blobs: &Path, (_, outer, inner): DirectoryKey) -> (PathBuf, PathBuf) {
+    let outer = blobs.join(format!("{outer:02x}"));
+    let inner = outer.join(format!("{inner:02x}"));
+    (outer, inner)
+}
+
+impl BlobDirectories {
+    /// Creates both directories below `blobs`, and syncs each into its parent.
+    ///
+    /// Keep the result until they have a file.
+    pub(crate) async fn make(
+        &self,
+        disk: &dyn Disk,
+        blobs: &Path,
+        key: DirectoryKey,
+    ) -> Result<HeldDirectory<'_>, StoreError> {
+        let (held, is_durable) = {
+            let mut known = self.0.lock();
+            known.held.push(key);
+            (HeldDirectory { all: self, key }, known.durable.contains(&key))
+        };
+        if !is_durable {
+            let (outer, inner) = paths_of(blobs, key);
+            for (directory, above) in [(&outer, blobs), (&inner, outer.as_path())] {
+                let failed = |error: io::Error| StoreError::disk("create", directory, &error);
+                disk.create_dir(directory).await.map_err(failed)?;
+                disk.sync_dir(above).await.map_err(failed)?;
+            }
+            self.0.lock().durable.insert(key);
+        }
+        Ok(held)
+    }
+
+    /// Removes the empty directories of a key, unless somebody is about to create a file there.
+    pub(crate) fn remove_if_empty(&self, disk: &dyn Disk, blobs: &Path, key: DirectoryKey) {
+        let (outer, inner) = paths_of(blobs, key);
+        let mut known = self.0.lock();
+        if known.held.contains(&key) || !disk.remove_empty_dir(&inner) {
+            return;
+        }
+        known.durable.remove(&key);
+        if !known.held.iter().any(|held| (held.0, held.1) == (key.0, key.1)) {
+            disk.remove_empty_dir(&outer);
+        }
+    }
+}
+
+impl Drop for HeldDirectory<'_> {
+    fn drop(&mut self) {
+        let held = &mut self.all.0.lock().held;
+        if let Some(index) = held.iter().position(|key| *key == self.key) {
+            held.swap_remove(index);
+        }
+    }
+}

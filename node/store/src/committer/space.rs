@@ -1,0 +1,59 @@
+//! What a committer does about the free space of its disk, and what it reports about its own.
+
+use std::cell::Cell;
+
+use super::Committer;
+
+/// Facts about space that the node's check and the garbage collection exchange.
+#[derive(Default)]
+pub(super) struct SpaceState {
+    /// True while the disk has too little space for uploads.
+    pub(super) is_low: Cell<bool>,
+    /// True if uploads wait meanwhile, because the logs return enough.
+    pub(super) is_awaited: Cell<bool>,
+    /// True if the last check has found a segment to recycle or to compact.
+    pub(super) has_garbage: Cell<bool>,
+    /// Bytes of full segments that compaction would return while space is short, as of that check.
+    pub(super) garbage_bytes: Cell<u64>,
+}
+
+impl Committer {
+    /// Refuses uploads while `low` is true: the disk is below its low-water mark.
+    pub fn set_low_on_space(&self, low: bool) {
+        self.space.is_low.set(low);
+    }
+
+    /// Makes uploads wait while space is low, where they would be refused. Each call lets them check again.
+    pub fn set_awaits_space(&self, awaits: bool) {
+        if self.space.is_awaited.replace(awaits) {
+            self.log.wake();
+        }
+    }
+
+    /// Returns the bytes that the log would give back to the filesystem if space were short.
+    #[must_use]
+    pub fn returnable_bytes(&self) -> u64 {
+        self.space.garbage_bytes.get() + self.log.surplus_bytes()
+    }
+
+    /// Returns the bytes of the log that rows refer to, and those that wait for records.
+    #[must_use]
+    pub fn live_and_spare_bytes(&self) -> (u64, u64) {
+        (self.live.borrow().values().sum(), self.log.unwritten_bytes())
+    }
+
+    /// Returns all space that nobody needs while `is_short` is true: the disk nears its low-water mark.
+    pub fn set_space_short(&self, is_short: bool) {
+        if is_short != self.log.is_space_short() {
+            self.log.set_space_short(is_short);
+            self.recheck_segments.set(true);
+            self.space.has_garbage.set(true);
+        }
+    }
+
+    /// Returns true while space is short, and segments may have some to return.
+    #[must_use]
+    pub fn is_returning_space(&self) -> bool {
+        self.log.is_space_short() && self.space.has_garbage.get()
+    }
+}

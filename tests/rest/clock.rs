@@ -1,0 +1,117 @@
+//! Tests of a node whose wall clock leaps.
+
+use std::path::PathBuf;
+
+use filegrid_common::calendar::DAY_MS;
+use filegrid_harness::{Server, poll_eq, poll_for};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// A node with a wall clock of its own, and a rule that deletes files after 30 days.
+struct Site {
+    server: Server,
+    clock: TempDir,
+    rule: String,
+}
+
+fn faketime_library() -> PathBuf {
+    let directories = std::fs::read_dir("/usr/lib").unwrap().flatten();
+    let mut paths = directories.map(|directory| directory.path().join("faketime/libfaketimeMT.so.1"));
+    paths.find(|path| path.exists()).unwrap()
+}
+
+impl Site {
+    fn start() -> Self {
+        let clock = tempfile::tempdir().unwrap();
+        std::fs::write(clock.path().join("offset"), "+0d\n").unwrap();
+        let mut server = Server::start_by(&[], |command| {
+            command.env("LD_PRELOAD", faketime_library());
+            command.env("FAKETIME_TIMESTAMP_FILE", clock.path().join("offset"));
+            for name in [
+                "FAKETIME_CACHE_DURATION",
+                "FAKETIME_DONT_FAKE_MONOTONIC",
+                "NO_FAKE_STAT",
+            ] {
+                command.env(name, "1");
+            }
+            command.env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
+        });
+        server.expect_log("the last trusted time");
+        let rule = json!({"path": "/", "action": "delete", "olderThanDays": 30});
+        let rule = server.json(&server.token, "/retention", &rule).json();
+        let rule = format!("/retention/{}", rule["id"].as_str().unwrap());
+        Self { server, clock, rule }
+    }
+
+    /// Sets the clock, and waits until the node has noticed that.
+    fn set_clock(&mut self, offset_days: i64) {
+        let fresh = self.clock.path().join("fresh");
+        std::fs::write(&fresh, format!("{offset_days:+}d\n")).unwrap();
+        std::fs::rename(fresh, self.clock.path().join("offset")).unwrap();
+        let text = if offset_days == 0 {
+            "trusted again"
+        } else {
+            "the last trusted time"
+        };
+        self.server.wait_for_log(text);
+        self.server.token = self.server.login(self.server.keys());
+    }
+
+    fn read(&self, target: &str) -> Value {
+        self.server
+            .ask(&self.server.token, "GET", target, &Value::Null)
+            .json()
+    }
+
+    /// Runs the rule to its end, unless the leap has just made it run.
+    fn run_rule(&self) {
+        let (server, target) = (&self.server, format!("{}/run", self.rule));
+        let request = || server.ask(&server.token, "POST", &target, &Value::Null);
+        let run = poll_for(request, |reply| reply.status < 300).json();
+        let record = format!("{}/runs/{}", self.rule, run["id"].as_str().unwrap());
+        poll_eq!(self.read(&record)["endedAt"].is_null(), false);
+    }
+
+    fn bin_count(&self) -> usize {
+        self.read("/bin")["items"].as_array().unwrap().len()
+    }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_leap_ahead_removes_nothing_until_the_operator_confirms_it() {
+    let mut site = Site::start();
+    site.server.put("/kept", b"1");
+    site.server.put("/deleted", b"1");
+    site.server.call("/api/delete", json!({"Filelist": ["/deleted"]}));
+    site.set_clock(365);
+    site.run_rule();
+    let server = &site.server;
+    assert_eq!(server.get("/kept").status, 200);
+    let admin = |method, target| server.ask_admin(server.operator_token(), method, target, &Value::Null);
+    assert!(
+        admin("GET", "/admin/status")
+            .text()
+            .contains("FilegridClockDoubted")
+    );
+
+    assert_eq!(admin("POST", "/admin/clock/confirm").status, 200);
+    assert!(server.metric("filegrid_clock_doubted") < 1.0);
+    site.run_rule();
+    assert_eq!(server.get("/kept").status, 404);
+    poll_eq!(site.bin_count(), 0);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn files_that_arrive_while_the_clock_is_behind_are_not_old() {
+    let mut site = Site::start();
+    let begun_ms = filegrid_base::clock::now_ms();
+    site.set_clock(-400);
+    site.server.put("/f", b"1");
+    site.set_clock(0);
+    site.run_rule();
+    assert_eq!(site.server.get("/f").status, 200);
+    let stored = std::fs::read_to_string(site.server.data().join("clock")).unwrap();
+    assert!(stored.split_whitespace().next().unwrap().parse::<i64>().unwrap() > begun_ms - DAY_MS);
+}
