@@ -34,6 +34,8 @@ LIVE_PART = 0.7
 # Number of times that the volume is written between two kills.
 VOLUMES_PER_KILL = 4
 SPLIT_ERROR_MAX = 0.05
+# Refusals after which a camera gives up.
+REFUSALS_MAX = 10
 CONTENT = random.Random(1).randbytes(16 * MIB)
 
 
@@ -160,7 +162,7 @@ class Camera:
         self.written_bytes += length
 
     def run(self, node: Node, until_bytes: int, is_killed: threading.Event) -> None:
-        while self.written_bytes < until_bytes and not is_killed.is_set():
+        while self.written_bytes < until_bytes and not is_killed.is_set() and len(self.refusals) < REFUSALS_MAX:
             try:
                 with node.ftp() as client:
                     self.forget_unsure(client)
@@ -200,6 +202,8 @@ def write(node: Node, cameras: list[Camera], more_bytes: int, kills: bool) -> No
         thread.start()
     if kills:
         while sum(camera.written_bytes for camera in cameras) < begun + more_bytes:
+            if not any(thread.is_alive() for thread in threads):
+                break
             time.sleep(0.01)
         is_killed.set()
         node.kill()
@@ -241,12 +245,15 @@ def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
             rule = node.api("POST", "/retention", {"path": "/clips", "action": "delete", "olderThanDays": 0})["id"]
             errors = []
             for number in range(1, volumes + 1):
-                kills = number % VOLUMES_PER_KILL == 0
+                has_given_up = all(len(camera.refusals) >= REFUSALS_MAX for camera in cameras)
+                kills = has_given_up or number % VOLUMES_PER_KILL == 0
                 write(node, cameras, mib * MIB, kills)
                 if kills:
                     errors.append(split_error(node, empty_bytes))
                 elif number % VOLUMES_PER_KILL == 2:
                     run_retention(node, rule, cameras)
+                if has_given_up:
+                    break
             differing = sum(camera.count_differing(node) for camera in cameras)
         finally:
             node.kill()
