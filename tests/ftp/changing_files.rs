@@ -5,7 +5,7 @@ use std::io::Write as _;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use filegrid_harness::ftp::{Ftp, server};
-use filegrid_harness::sftp::{OK, Sftp};
+use filegrid_harness::sftp::{APPEND, CREATE, FAILURE, OK, Sftp, WRITE};
 use filegrid_harness::{Server, blobs, poll, poll_eq, random_bytes};
 use filegrid_sftp::field_reader::{put_string, put_u32};
 use serde_json::json;
@@ -46,6 +46,34 @@ fn two_clients_append_without_a_copy_of_the_file() {
     wait_for_checksum(&server, &expected);
     assert!(server.get("/log").body == expected);
     assert_eq!(blobs(server.data()), first_blob);
+}
+
+#[test]
+fn two_sftp_clients_append_without_a_copy_of_the_file() {
+    let (server, mut expected) = (server(), random_bytes(1 << 20, 1));
+    server.put("/log", &expected);
+    let first_blob = blobs(server.data());
+    let (mut first, mut second) = (Sftp::start(&server), Sftp::start(&server));
+    let mut append_both = |path| {
+        let opened = [&mut first, &mut second].map(|sftp| sftp.open(path, WRITE | APPEND | CREATE));
+        assert_eq!(first.write(&opened[0], 0, b"first\n"), OK);
+        assert_eq!(second.write(&opened[1], 0, b"second\n"), OK);
+        assert_eq!((second.close(&opened[1]), first.close(&opened[0])), (OK, OK));
+    };
+    for _ in 0..140 {
+        append_both("/log");
+        expected.extend(b"second\nfirst\n");
+    }
+    assert!(server.get("/log").body == expected);
+    assert_eq!(blobs(server.data()), first_blob);
+    append_both("/new");
+    assert_eq!(server.get("/new").text(), "second\nfirst\n");
+
+    // The rest of an upload does not belong behind another file.
+    let resumed = first.open("/new", WRITE | APPEND);
+    assert_eq!(first.write(&resumed, 0, b"rest"), OK);
+    server.put("/new", b"another and longer file");
+    assert_eq!(first.close(&resumed), FAILURE);
 }
 
 #[test]

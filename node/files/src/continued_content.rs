@@ -2,16 +2,20 @@
 
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
+use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
+use filegrid_base::uring;
 use filegrid_store::{FileReader, OpenFile, PinSet};
-use filegrid_tree::{Extent, FileContent};
+use filegrid_tree::{Extent, FileContent, FileRow, Precondition, TreeError};
 
+use crate::limits::APPEND_TRIES_MAX_COUNT;
 use crate::receive_file::receive;
 use crate::send_file::send;
 use crate::{
-    Ahead, NewContent, ReceivedFile, Sink, Source, StoredFile, UploadRoom, UserFiles, content_of_extents,
+    Ahead, CommitError, NewContent, ReceivedFile, Sink, Source, StoredFile, UploadRoom, UploadTarget,
+    UserFiles, content_of_extents,
 };
 
 /// Extents that are joined at least, which leaves room for about as many appends.
@@ -50,11 +54,7 @@ impl UserFiles {
     /// Returns the content of a local file followed by `added`. Keep the result until it is published.
     ///
     /// If the file has too many extents, its short ones at the end are joined.
-    ///
-    /// # Errors
-    ///
-    /// If the disk fails or is full.
-    pub async fn append_to(&self, opened: &OpenFile, added: &NewContent) -> Result<StoredFile, Error> {
+    async fn append_to(&self, opened: &OpenFile, added: &NewContent) -> Result<StoredFile, Error> {
         let mut stored = if opened.must_be_copied() {
             self.join_tail(opened).await?
         } else {
@@ -87,6 +87,77 @@ impl UserFiles {
         broken.map_or(Ok(()), Err)?;
         stored.content = concat(content_of_extents(head), &stored.content);
         Ok(stored)
+    }
+}
+
+impl UploadTarget {
+    /// Appends to the current version of the file, again if another client changes it at the same time.
+    ///
+    /// With `seen`, the file must still begin with the bytes of that version.
+    ///
+    /// # Errors
+    ///
+    /// If it does not, if `is_revoked` returns true, and as for [`UploadTarget::publish`].
+    pub async fn append(
+        &self,
+        added: &NewContent,
+        seen: Option<&FileRow>,
+        mtime: Option<i64>,
+        is_revoked: impl Fn() -> bool,
+    ) -> Result<(), Error> {
+        for turn in 0..APPEND_TRIES_MAX_COUNT {
+            if is_revoked() {
+                return Err(Error::Disconnected);
+            }
+            // The open file pins its blobs until the new version refers to them.
+            let opened = match self.files.open(&self.path) {
+                Ok(opened) if opened.row.is_remote() => return Err(archived_meanwhile()),
+                Ok(opened) => Some(opened),
+                Err(Error::NotFound(_)) => None,
+                Err(error) => return Err(error),
+            };
+            if let Some(seen) = seen
+                && !begins_with(opened.as_ref(), seen).await?
+            {
+                return Err(TreeError::Stale(self.path.to_string()).into());
+            }
+            // This pins the blob of joined extents.
+            let appended;
+            let (new, base) = match &opened {
+                Some(opened) => {
+                    appended = self.files.append_to(opened, added).await?;
+                    let new = NewContent {
+                        content: appended.content.clone(),
+                        inline_blobs: appended.inline_blobs.clone(),
+                    };
+                    (new, Precondition::Version(opened.row.version))
+                }
+                None => (added.clone(), Precondition::Absent),
+            };
+            match self.publish(new, base, mtime).await {
+                // The other change is decided, but cannot be read before it is durable.
+                Err(CommitError::Tree(TreeError::Stale(_) | TreeError::Exists(_))) => {
+                    uring::sleep(Duration::from_millis(1 + turn / 8)).await;
+                }
+                published => return published.map_err(Error::from),
+            }
+        }
+        Err(Error::Conflict("the file changes all the time".to_owned()))
+    }
+}
+
+fn archived_meanwhile() -> Error {
+    Error::Unavailable {
+        detail: "the file was archived during the upload: send the data again".to_owned(),
+        retry_after: Duration::ZERO,
+    }
+}
+
+/// Returns true if a file exists, and begins with the bytes of an earlier version.
+async fn begins_with(opened: Option<&OpenFile>, seen: &FileRow) -> Result<bool, Error> {
+    match opened.filter(|opened| opened.row.size >= seen.size) {
+        Some(opened) => Ok(prefix_of(opened, seen.size).await?.crc32 == seen.crc32),
+        None => Ok(false),
     }
 }
 

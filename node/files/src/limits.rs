@@ -5,6 +5,8 @@ use std::time::Duration;
 /// Longest name in a directory, part of the API contract (`NAME_MAX` of common filesystems).
 pub const NAME_MAX_BYTES: usize = 255;
 
+/// Attempts to append to a file while other clients append to it too.
+pub(crate) const APPEND_TRIES_MAX_COUNT: u64 = 200;
 /// Longest frame of a relayed session: joined SFTP replies fit.
 pub const RELAY_FRAME_MAX_BYTES: usize = 512 << 10;
 /// Bytes of a running request after which an upload resource stores its progress.

@@ -10,8 +10,6 @@ pub const FTP_LINE_MAX_BYTES: usize = PATH_MAX_BYTES + 1024;
 pub(crate) const FTP_LINE_DROPPED_MAX_BYTES: usize = 64 << 10;
 /// Lines of an FTP control connection that are read ahead during a transfer.
 pub(crate) const FTP_PIPELINE_MAX_COUNT: usize = 16;
-/// Attempts to append to a file while other clients append to it too.
-pub(crate) const FTP_APPEND_TRIES_MAX_COUNT: u64 = 200;
 /// Passive ports tried in one attempt before all count as used.
 pub(crate) const FTP_PORTS_SOUGHT_MAX_COUNT: usize = 2048;
 /// Maximum bytes of a relayed FTP reply that are buffered.

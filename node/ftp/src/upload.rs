@@ -2,10 +2,7 @@
 //!
 //! Only FTP has restart offsets (REST), APPE, unique names (STOU), and data without a length.
 
-use std::time::Duration;
-
 use filegrid_base::error::Error;
-use filegrid_base::uring;
 use filegrid_files::{
     CommitError, ContinuedUpload, NewContent, OpenFile, ReceivedFile, UploadRoom, UploadTarget,
     log_unless_kept,
@@ -16,7 +13,7 @@ use super::abort::Abort;
 use super::data_connection::DataConnection;
 use super::reply::FtpReply;
 use super::session::CommandResult;
-use crate::limits::{FTP_APPEND_TRIES_MAX_COUNT, FTP_UNIQUE_TRIES_MAX_COUNT};
+use crate::limits::FTP_UNIQUE_TRIES_MAX_COUNT;
 
 /// Upload of one file.
 pub(super) struct Upload {
@@ -159,7 +156,10 @@ impl Upload {
                     self.target.publish(new, version, None).await
                 }
             },
-            UploadBase::End => return self.append(&new, abort).await,
+            UploadBase::End => {
+                let is_revoked = || abort.is_revoked();
+                return self.target.append(&new, None, None, is_revoked).await;
+            }
         };
         published.map_err(Error::from)
     }
@@ -183,43 +183,6 @@ impl Upload {
         published.await.map(drop)
     }
 
-    /// Appends to the current version of the file, again if another client changes it at the same time.
-    async fn append(&self, added: &NewContent, abort: &Abort) -> Result<(), Error> {
-        for turn in 0..FTP_APPEND_TRIES_MAX_COUNT {
-            if abort.is_revoked() {
-                return Err(Error::Disconnected);
-            }
-            // The open file pins its blobs until the new version refers to them.
-            let opened = match self.target.files.open(&self.target.path) {
-                Ok(opened) if opened.row.is_remote() => return Err(archived_meanwhile()),
-                Ok(opened) => Some(opened),
-                Err(Error::NotFound(_)) => None,
-                Err(error) => return Err(error),
-            };
-            // This pins the blob of joined extents.
-            let appended;
-            let (new, base) = match &opened {
-                Some(opened) => {
-                    appended = self.target.files.append_to(opened, added).await?;
-                    let new = NewContent {
-                        content: appended.content.clone(),
-                        inline_blobs: appended.inline_blobs.clone(),
-                    };
-                    (new, Precondition::Version(opened.row.version))
-                }
-                None => (added.clone(), Precondition::Absent),
-            };
-            match self.target.publish(new, base, None).await {
-                // The other change is decided, but cannot be read before it is durable.
-                Err(CommitError::Tree(TreeError::Stale(_) | TreeError::Exists(_))) => {
-                    uring::sleep(Duration::from_millis(1 + turn / 8)).await;
-                }
-                published => return published.map_err(Error::from),
-            }
-        }
-        Err(Error::Conflict("the file changes all the time".to_owned()))
-    }
-
     /// Keeps the received content if the account can resume the upload.
     async fn keep(&self, received: NewContent, base: &UploadBase) {
         let (replaced, continued) = match base {
@@ -235,13 +198,6 @@ impl Upload {
             let kept = self.target.keep(received, replaced, continued).await;
             log_unless_kept(&self.target.path, kept);
         }
-    }
-}
-
-fn archived_meanwhile() -> Error {
-    Error::Unavailable {
-        detail: "the file was archived during the upload: send the data again".to_owned(),
-        retry_after: Duration::ZERO,
     }
 }
 

@@ -89,6 +89,8 @@ pub(crate) const SSH_IDENTIFICATION_MAX_BYTES: usize = 255;
 pub(crate) const SFTP_AUTH_TRIES_MAX_COUNT: usize = 20;
 /// Unanswered SSH keep-alive messages after which a client counts as gone.
 pub(crate) const SFTP_KEEPALIVES_MAX_COUNT: usize = 3;
+/// Bytes that a client may append behind those of another: lines, but not the rest of an upload.
+pub(crate) const SHARED_APPEND_MAX_BYTES: u64 = 128 << 10;
 
 /// Longest line of SCP: a name and some numbers.
 pub(crate) const SCP_LINE_MAX_BYTES: usize = NAME_MAX_BYTES + 1024;

@@ -11,6 +11,7 @@ use filegrid_tree::{Command, FileContent, Precondition, Row, TreeError, TreePath
 
 use super::attributes::AttrChanges;
 use super::queued_request::QueuedRequest;
+use crate::limits::SHARED_APPEND_MAX_BYTES;
 
 type FileWriter = filegrid_files::FileWriter<QueuedRequest>;
 
@@ -319,6 +320,33 @@ impl Upload {
         let Some(mut writer) = self.writer.take() else {
             return Ok(());
         };
+        let appended = if self.may_append() {
+            writer.appended().await?
+        } else {
+            None
+        };
+        // A long tail is the rest of a resumed upload, which must not follow another copy of itself.
+        let is_unchanged =
+            self.base().is_some() && self.target.version().is_ok_and(|version| version == self.base());
+        if let Some((added, old)) =
+            appended.filter(|(added, _)| is_unchanged || added.content.size <= SHARED_APPEND_MAX_BYTES)
+        {
+            if !may_publish() {
+                return Err(Error::Disconnected);
+            }
+            return match self
+                .target
+                .append(&added, old.as_ref(), self.mtime, || false)
+                .await
+            {
+                Err(Error::Unavailable { .. })
+                    if self.is_archived() && self.copy_if_archived(&mut writer).await? =>
+                {
+                    self.publish(writer.build_content().await?).await
+                }
+                appended => appended,
+            };
+        }
         let new = writer.build_content().await?;
         if !may_publish() {
             return Err(Error::Disconnected);
@@ -331,6 +359,23 @@ impl Upload {
             return self.publish(new).await;
         }
         published
+    }
+
+    /// Returns true if the written bytes belong behind those that others have appended meanwhile.
+    fn may_append(&self) -> bool {
+        let WriteMode {
+            appends,
+            truncates,
+            is_exclusive,
+            ..
+        } = self.mode;
+        // A write-only account cannot read the file, and so only creates it.
+        let can_read = !self.target.files.is_write_only();
+        appends && !truncates && !is_exclusive && self.continued.is_none() && can_read
+    }
+
+    fn is_archived(&self) -> bool {
+        matches!(self.target.files.row(&self.target.path), Ok(Some(Row::File(row))) if row.is_remote())
     }
 
     /// Copies the old content if the file still has its version, and returns true if so.

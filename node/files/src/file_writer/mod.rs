@@ -16,7 +16,7 @@ use filegrid_base::limits::COLD_READ_BYTES;
 use filegrid_base::uring;
 use filegrid_store::limits::FILE_EXTENTS_MAX_COUNT;
 use filegrid_store::{FileReader, InlineBlob, OpenFile};
-use filegrid_tree::{Extent, FileContent};
+use filegrid_tree::{Extent, FileContent, FileRow};
 use futures::channel::oneshot;
 
 use self::extent_map::MappedRange;
@@ -309,6 +309,37 @@ impl<P: AsRef<[u8]> + 'static> FileWriter<P> {
             content,
             inline_blobs,
         })
+    }
+
+    /// Returns the new bytes if they only follow the old content, with the row of that content.
+    ///
+    /// # Errors
+    ///
+    /// The disk has failed.
+    pub async fn appended(&mut self) -> Result<Option<(NewContent, Option<FileRow>)>, Error> {
+        self.finish().await?;
+        let (old, [Stream { stored, .. }]) = (self.old.as_ref().map(|old| &old.row), self.streams.as_slice())
+        else {
+            return Ok(None);
+        };
+        let (old_bytes, new_bytes) = (old.map_or(0, |old| old.size), stored.content.size);
+        let whole = [
+            (ByteSource::Old, 0, old_bytes),
+            (ByteSource::New(0), 0, new_bytes),
+        ];
+        let whole = whole.into_iter().filter(|(_, _, length)| *length > 0);
+        let pieces = self
+            .pieces
+            .iter()
+            .map(|piece| (piece.origin, piece.from, piece.length));
+        let is_appended = pieces.eq(whole) && !old.is_some_and(FileRow::is_remote);
+        Ok(is_appended.then(|| {
+            let new = NewContent {
+                content: stored.content.clone(),
+                inline_blobs: stored.inline_blobs.clone(),
+            };
+            (new, old.cloned())
+        }))
     }
 
     /// Returns true if the extents leave most bytes of their blobs unused.
