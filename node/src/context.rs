@@ -93,8 +93,6 @@ pub(crate) struct NodeContext {
     pub drained: AtomicUsize,
     /// Set by each shard once a second, to show that its tasks run.
     pub heartbeats: Arc<[AtomicBool]>,
-    /// Set by each shard while it returns space that nobody needs. The bins wait for that.
-    pub returning_space: Box<[AtomicBool]>,
     /// Number of shards whose scrub is in a round.
     pub scrubbing: AtomicU64,
 }

@@ -411,6 +411,10 @@ impl Runner for Nodes {
         Box::pin(async { started.await.unwrap_or_default() })
     }
 
+    fn bin_bytes(&self) -> u64 {
+        self.front.lock().as_ref().map_or(0, Node::bin_bytes)
+    }
+
     fn fail(&self, error: String) {
         self.failure.lock().get_or_insert(error);
         let _ = self.changed.send(());

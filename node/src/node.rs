@@ -109,6 +109,11 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Returns the bytes in the bins of its associations.
+    pub(crate) fn bin_bytes(&self) -> u64 {
+        self.context.health.usage().bin_bytes
+    }
+
     /// Recovers the data and starts to serve clients.
     ///
     /// `show` gets the credentials of a first start before anything else can fail: they cannot be shown again.

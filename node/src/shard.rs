@@ -77,7 +77,12 @@ pub(crate) fn run(
         // The process of a node with a role outlives it.
         match context.role {
             Role::Alone => live.await,
-            Role::Own(_) | Role::Guest(_) | Role::Standby => uring::task_scope(live).await,
+            Role::Own(_) | Role::Guest(_) | Role::Standby => {
+                let ended = uring::task_scope(live).await;
+                // No system call of a cancelled task may reach the directory once another role has it.
+                let _ = uring::call_blocking(|| Ok(())).await;
+                ended
+            }
         }
     };
     let ended = core.and_then(|core| uring::run(core, run));
@@ -126,7 +131,7 @@ async fn live(
         committers: Rc::clone(&committers),
         store: store.clone(),
         disk,
-        low_since: None.into(),
+        space_wait: None.into(),
         tasks: RefCell::default(),
     });
     background.measure_space().await;

@@ -12,6 +12,7 @@ use filegrid_common::rpc::{Credentials, Destination, Identity, Security, TlsFile
 use serde::{Deserialize, Serialize};
 
 use crate::limits::CLUSTER_NAME_MAX_BYTES;
+use crate::limits::EMBEDDED_LOG_TARGET_BYTES;
 use crate::raft::{Retention, Timing};
 
 /// Start of the names of environment variables.
@@ -167,6 +168,7 @@ impl Config {
             retention: Retention {
                 keep_entries: 0,
                 keep_bytes: 0,
+                disk_target_bytes: EMBEDDED_LOG_TARGET_BYTES,
                 ..Retention::default()
             },
         }

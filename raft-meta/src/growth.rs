@@ -58,7 +58,7 @@ pub(crate) async fn enable_groups(nodes: NodeService, dialer: Dialer, replicas: 
         sleep(PAUSE).await;
         let status = nodes.member().status();
         // Only the leader has an overview.
-        let Ok(overview) = nodes.overview(&Identity::member(status.id)).await else {
+        let Ok(overview) = nodes.overview(&Identity::member(status.id), &[]).await else {
             continue;
         };
         let mut others = status.destinations();

@@ -74,6 +74,8 @@ const _: () =
 
 /// Length of a segment of the Raft log: created in some 10 ms, and holds 100 of the largest entries.
 pub(crate) const LOG_SEGMENT_BYTES: u32 = 8 << 20;
+/// Size from which the member inside a node purges its Raft log. It shares a disk that may be small.
+pub(crate) const EMBEDDED_LOG_TARGET_BYTES: u64 = 3 * LOG_SEGMENT_BYTES as u64;
 /// Length of a batch of the log at which it takes no further record: one disk write of some 0.4 ms.
 pub(crate) const LOG_BATCH_MAX_BYTES: usize = 1 << 20;
 /// Payloads of entries kept in memory, for followers and for the state machine.

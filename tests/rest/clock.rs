@@ -1,41 +1,21 @@
 //! Tests of a node whose wall clock leaps.
 
-use std::path::PathBuf;
-
 use filegrid_common::calendar::DAY_MS;
+use filegrid_harness::machine::WallClock;
 use filegrid_harness::{Server, poll_eq, poll_for};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 /// A node with a wall clock of its own, and a rule that deletes files after 30 days.
 struct Site {
     server: Server,
-    clock: TempDir,
+    clock: WallClock,
     rule: String,
-}
-
-fn faketime_library() -> PathBuf {
-    let directories = std::fs::read_dir("/usr/lib").unwrap().flatten();
-    let mut paths = directories.map(|directory| directory.path().join("faketime/libfaketimeMT.so.1"));
-    paths.find(|path| path.exists()).unwrap()
 }
 
 impl Site {
     fn start() -> Self {
-        let clock = tempfile::tempdir().unwrap();
-        std::fs::write(clock.path().join("offset"), "+0d\n").unwrap();
-        let mut server = Server::start_by(&[], |command| {
-            command.env("LD_PRELOAD", faketime_library());
-            command.env("FAKETIME_TIMESTAMP_FILE", clock.path().join("offset"));
-            for name in [
-                "FAKETIME_CACHE_DURATION",
-                "FAKETIME_DONT_FAKE_MONOTONIC",
-                "NO_FAKE_STAT",
-            ] {
-                command.env(name, "1");
-            }
-            command.env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
-        });
+        let clock = WallClock::with_offset(0);
+        let mut server = Server::start_by(&[], |command| clock.apply(command));
         server.expect_log("the last trusted time");
         let rule = json!({"path": "/", "action": "delete", "olderThanDays": 30});
         let rule = server.json(&server.token, "/retention", &rule).json();
@@ -45,9 +25,7 @@ impl Site {
 
     /// Sets the clock, and waits until the node has noticed that.
     fn set_clock(&mut self, offset_days: i64) {
-        let fresh = self.clock.path().join("fresh");
-        std::fs::write(&fresh, format!("{offset_days:+}d\n")).unwrap();
-        std::fs::rename(fresh, self.clock.path().join("offset")).unwrap();
+        self.clock.set_offset(offset_days);
         let text = if offset_days == 0 {
             "trusted again"
         } else {

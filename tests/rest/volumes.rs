@@ -4,44 +4,22 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 
+use filegrid_harness::machine::Volume;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{Patience, Server, blobs, form, poll, poll_for, random_bytes, request, tus, until};
 use serde_json::{Value, json};
 
 /// A node whose `DATA` is a filesystem of 400 MiB.
 struct Site {
+    volume: Volume,
     server: Server,
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        let data = self.server.data().to_owned();
-        let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&data).output();
-        Server::kill_together([&mut self.server]);
-        // The kernel closes the files of a killed process's rings a moment later.
-        let _ = Command::new("umount").arg("--lazy").arg(&data).status();
-    }
 }
 
 impl Site {
     fn start(mkfs: &str, options: &[&str]) -> Self {
         let mut server = Server::start_with(&[("log_segment_mib", "8"), ("low_water_mib", "32")]);
-        server.stop_in_order();
-        let data = server.data().to_owned();
-        let (image, old) = (data.with_extension("image"), data.with_extension("old"));
-        std::fs::rename(&data, &old).unwrap();
-        std::fs::create_dir(&data).unwrap();
-        File::create(&image).unwrap().set_len(400 << 20).unwrap();
-        assert_success(&run(Command::new(mkfs).arg("-q").args(options).arg(&image)));
-        assert_success(&run(Command::new("mount")
-            .args(["-o", "loop"])
-            .args([&image, &data])));
-        let mut site = Self { server };
-        let _ = std::fs::remove_file(old.join("ballast"));
-        assert_success(&run(Command::new("cp").arg("-a").args([old.join("."), data])));
-        site.server.allow_log("refusing uploads");
-        site.server.start_again();
-        site
+        let volume = Volume::move_node(&mut server, mkfs, options);
+        Self { volume, server }
     }
 
     fn status(&self) -> Value {
@@ -130,18 +108,39 @@ fn an_upload_waits_for_the_space_of_deleted_small_files() {
     server.empty_bin();
     poll(|| site.used_mib("garbage") >= 55);
     // Another program leaves 10 MiB above the level at which space is short.
-    let free_bytes = usize::try_from(site.status()["freeBytes"].as_u64().unwrap()).unwrap();
-    let foreign = File::create(server.data().join("foreign")).unwrap();
-    let length = (free_bytes - (50 << 20)) as u64;
-    rustix::fs::fallocate(&foreign, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
+    site.volume.leave_free(50);
     // The node finds new garbage within some seconds, and compacts it only for an upload that waits.
     let (length, name) = ((25 << 20).to_string(), tus::pair("filename", "large"));
     let fields = [
         ("Upload-Length", length.as_str()),
         ("Upload-Metadata", name.as_str()),
     ];
-    until(201, || tus::send(server, "POST", tus::ROUTE, &fields, b""));
+    let url = tus::url_of(&until(201, || {
+        tus::send(server, "POST", tus::ROUTE, &fields, b"")
+    }));
+    assert_eq!(
+        tus::append(server, &url, 0, &random_bytes(25 << 20, 2)).status,
+        204
+    );
     assert!((0..300).all(|round| server.get(&format!("/4/{round}")).body == bytes));
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+fn bins_give_way_to_bytes_that_arrive_and_not_to_announced_ones() {
+    let site = Site::start("mkfs.ext4", &[]);
+    let (server, bytes) = (&site.server, random_bytes(2 << 20, 1));
+    for number in 0..40 {
+        server.put(&format!("/{number}"), &bytes);
+        server.call("/api/delete", json!({"Filelist": [format!("/{number}")]}));
+    }
+    poll(|| site.used_mib("bins") == 80);
+    site.volume.leave_free(45);
+    let (url, large) = (tus::create(server, "large", 40 << 20), random_bytes(40 << 20, 2));
+    assert_eq!(site.used_mib("bins"), 80);
+    assert_eq!(tus::append(server, &url, 0, &large).status, 204);
+    assert!(server.get("/large").body == large);
+    poll_for(|| site.used_mib("bins"), |mib| (1..80).contains(mib));
 }
 
 #[test]
@@ -159,12 +158,7 @@ fn on_btrfs_a_full_disk_with_a_snapshot_serves_reads_and_deletes() {
     assert!(!server.data().join("snapshot/reserve/ballast").exists());
     server.expect_log("released the ballast");
     server.allow_log("cannot make a segment");
-    let disk = rustix::fs::statvfs(server.data()).unwrap();
-    let foreign = File::create(server.data().join("foreign")).unwrap();
-    // The last MiB of btrfs can be allocated or not, and other programs need time too.
-    for offset in (0..disk.f_bavail * disk.f_frsize - (2 << 20)).step_by(1 << 20) {
-        rustix::fs::fallocate(&foreign, rustix::fs::FallocateFlags::empty(), offset, 1 << 20).unwrap();
-    }
+    site.volume.leave_free(2);
     server.wait_for_log("released the ballast");
     assert!((0..20).all(|_| server.get("/a").body == bytes));
     server.call("/api/delete", json!({"Filelist": ["/b"]}));
@@ -175,22 +169,33 @@ fn on_btrfs_a_full_disk_with_a_snapshot_serves_reads_and_deletes() {
 
 #[test]
 #[ignore = "needs fsfreeze, loop, mkfs.ext4, root"]
-fn a_node_whose_disk_hangs_is_not_ready() {
+fn a_node_whose_log_hangs_is_not_ready() {
+    assert_hang_is_reported(b"2");
+}
+
+#[test]
+#[ignore = "needs fsfreeze, loop, mkfs.ext4, root"]
+fn a_large_upload_that_hangs_blocks_no_shard() {
+    assert_hang_is_reported(&random_bytes(200_000, 1));
+}
+
+fn assert_hang_is_reported(upload: &[u8]) {
     let site = Site::start("mkfs.ext4", &[]);
     let server = &site.server;
     server.put("/a", b"1");
-    let freeze = |option| assert_success(&run(Command::new("fsfreeze").arg(option).arg(server.data())));
+    let freeze = |option| assert_success(&run(Command::new("fsfreeze").arg(option).arg(site.volume.path())));
     freeze("--freeze");
     let (mut connection, fields) = (
         server.connect(),
         [("Content-Type", "multipart/form-data; boundary=b0")],
     );
-    let body = form(&[("f", "b", b"2")], None);
+    let body = form(&[("f", "b", upload)], None);
     connection.send(&request(&server.token, "POST", "/api/upload", &fields, &body));
     Patience::CLUSTER.poll(|| {
         let text = server.probe("/readyz").text();
         text.contains("has hung").then_some(()).ok_or(text)
     });
+    assert!((0..8).all(|_| server.get("/a").body == b"1"));
     freeze("--unfreeze");
     assert_eq!(connection.reply("POST").status, 200);
     until(200, || server.probe("/readyz"));

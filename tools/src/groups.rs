@@ -1,8 +1,10 @@
 //! Groups: lists them, enables them, and changes their replicas.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use filegrid_common::calendar;
 use filegrid_common::registry::{Group, GroupChange, RegistryCommand, Replication};
 use filegrid_meta::node_api::{GROUPS, Overview, member_without_groups};
 use serde_json::{Value, json};
@@ -140,7 +142,9 @@ impl OperatorClient {
                  and its newer changes would be lost; stop that node first if its replica is the wrong one"
             ));
         }
-        self.change_group(id, GroupChange::ForcePrimary(node)).await
+        let mut output = self.change_group(id, GroupChange::ForcePrimary(node)).await?;
+        output.text += &describe_age(&overview, id, node);
+        Ok(output)
     }
 
     /// Makes the replicas of a node primary in all groups that have no running replica in sync.
@@ -149,7 +153,7 @@ impl OperatorClient {
     ///
     /// As for [`OperatorClient::change_group`].
     pub async fn force_all_primaries(&self, node: u64) -> Result<CommandOutput, String> {
-        let overview = self.settled_overview().await?;
+        let (overview, mut ages) = (self.settled_overview().await?, String::new());
         for group in overview
             .groups
             .values()
@@ -157,8 +161,11 @@ impl OperatorClient {
         {
             self.change_group(group.id, GroupChange::ForcePrimary(node))
                 .await?;
+            ages += &describe_age(&overview, group.id, node);
         }
-        self.list_groups().await
+        let mut output = self.list_groups().await?;
+        output.text += &ages;
+        Ok(output)
     }
 
     /// Drains a node, and waits for `patience` until its replicas have moved to other nodes.
@@ -209,6 +216,23 @@ impl OperatorClient {
 fn running_in_sync(overview: &Overview, group: &Group) -> Option<u64> {
     let mut in_sync = group.in_sync.keys().copied().filter(|_| group.is_confirmed());
     in_sync.find(|node| overview.running.contains(node))
+}
+
+/// Returns the time of the last change that a running learner has.
+fn last_change(overview: &Overview, group: u64, node: u64) -> Option<String> {
+    let is_learner = overview.groups.get(&group)?.learners.contains(&node);
+    let time_ms = (*overview.learners.get(&node)?.get(&group)?).filter(|_| is_learner)?;
+    Some(calendar::in_seconds(time_ms))
+}
+
+/// Returns a line about the age of a learner; empty if that is unknown.
+fn describe_age(overview: &Overview, group: u64, node: u64) -> String {
+    let describe = |time| {
+        format!("  the replica of group {group:016x} on node {node:016x} has no changes after {time}\n")
+    };
+    last_change(overview, group, node)
+        .map(describe)
+        .unwrap_or_default()
 }
 
 fn name(id: u64) -> String {
@@ -271,10 +295,18 @@ fn show(overview: &Overview) -> CommandOutput {
         } else {
             "; waits for its replicas after a restore\n"
         });
+        text.extend(
+            learners
+                .iter()
+                .map(|node| describe_age(overview, group.id, *node)),
+        );
+        let changed = |node: &u64| Some((name(*node), last_change(overview, group.id, *node)?));
+        let changed: BTreeMap<_, _> = learners.iter().filter_map(changed).collect();
         let names = |nodes: &[u64]| nodes.iter().copied().map(name).collect::<Vec<_>>();
         groups.push(json!({
             "id": name(group.id), "epoch": group.epoch, "primary": name(group.primary), "backups": names(&backups),
             "learners": names(&learners), "in_sync": in_sync, "wanted": wanted, "confirmed": group.is_confirmed(),
+            "learners_changed_at": changed,
         }));
     }
     let moves = overview

@@ -23,6 +23,7 @@ use crate::frame::{FileOp, Frame, Request, check_path, invalid, read_rows};
 use crate::hand_over::{self, SealSlot};
 use crate::limits::UNAPPLIED_MAX_BYTES;
 use crate::position::{NewerAlarm, read_position};
+use crate::room::Room;
 use crate::staging::{self, Distrusted, Staging};
 use crate::system;
 use crate::system::fs::{self, Tree};
@@ -44,8 +45,7 @@ pub(crate) struct Greeting {
 /// State of a connection, shared by the threads on its disk. The directory is in use while it exists.
 pub(crate) struct Session {
     pub root: PathBuf,
-    /// Free bytes that a catch-up must leave on the disk.
-    spare_bytes: u64,
+    room: Room,
     pub staging: Staging,
     seal: SealSlot,
     newer: NewerAlarm,
@@ -95,13 +95,13 @@ pub(crate) enum Ended {
 impl Session {
     pub(crate) fn new(
         root: &Path,
-        spare_bytes: u64,
+        room: Room,
         distrusted: Distrusted,
         (seal, newer): (SealSlot, NewerAlarm),
     ) -> Arc<Self> {
         Arc::new(Self {
             root: root.to_owned(),
-            spare_bytes,
+            room,
             staging: Staging::new(root, distrusted),
             seal,
             newer,
@@ -259,7 +259,7 @@ impl Session {
                 executed.map_err(|error| io::Error::new(error.kind(), format!("{op:?}: {error}")))?;
             }
             (Some(Request::Stage { path, size, is_whole }), Stage::CatchingUp) => {
-                staging.stage(check_path(path)?, (*size, *is_whole), self.spare_bytes)?;
+                staging.stage(check_path(path)?, (*size, *is_whole), &self.room)?;
             }
             (Some(Request::Rescue), Stage::CatchingUp) => staging.rescue()?,
             (Some(Request::Settle(path)), Stage::CatchingUp) => staging.settle(check_path(path)?)?,

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::Overview;
+use filegrid_meta::node_api::{LearnerTimes, Overview};
 use tokio::sync::{Mutex, Notify};
 
 use crate::limits::{MEMBER_TIMEOUT, OVERVIEW_AGE_MAX, TICK};
@@ -22,6 +22,8 @@ pub(crate) struct ClusterClient {
     heard: Cell<Option<Instant>>,
     /// Held during a request for the overview, so that no older one replaces a newer one.
     turn: Mutex<()>,
+    /// Learners of this node, which each request reports.
+    pub learners: RefCell<LearnerTimes>,
     /// Wakes the replicas after a change of the overview, or of a link.
     pub changed: Notify,
 }
@@ -34,6 +36,7 @@ impl ClusterClient {
             overview: RefCell::default(),
             heard: Cell::new(None),
             turn: Mutex::default(),
+            learners: RefCell::default(),
             changed: Notify::new(),
         }
     }
@@ -59,7 +62,8 @@ impl ClusterClient {
     pub(crate) async fn refresh(&self) {
         let request = async {
             let _turn = self.turn.lock().await;
-            let overview = self.network.overview().await?;
+            let learners = self.learners.borrow().clone();
+            let overview = self.network.overview(&learners).await?;
             self.heard.set(Some(system::now()));
             if self.overview().as_deref() != Some(&overview) {
                 self.overview.replace(Some(Rc::new(overview)));

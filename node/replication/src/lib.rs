@@ -33,6 +33,7 @@ mod replica_file;
 mod replicated_store;
 mod replicator;
 mod rescue;
+mod room;
 mod rules;
 mod scrub;
 #[cfg(test)]
@@ -96,6 +97,9 @@ pub trait Runner: Send + Sync {
 
     /// Serves clients although this node is not the primary of its own group.
     fn stand_by(self: Arc<Self>) -> LocalBoxFuture<'static, ()>;
+
+    /// Returns the bytes in the bins of the associations whose files are in `DATA`.
+    fn bin_bytes(&self) -> u64;
 
     /// Ends the process with an error.
     fn fail(&self, error: String);

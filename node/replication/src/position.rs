@@ -1,6 +1,7 @@
 //! Keeps a primary that has returned from a snapshot from overwriting newer replicas.
 //!
-//! - A primary that starts again asks the replicas in sync for their positions, and gives way to one that is ahead.
+//! - A primary that starts again, or replaces a silent one, asks the replicas in sync for their positions. It gives
+//!   way to one that is ahead.
 //! - A learner refuses the catch-up if it has confirmed changes that the primary lacks. The file `newer` in its
 //!   directory then has its position as JSON, and keeps it from being removed.
 //!
@@ -10,6 +11,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use filegrid_base::clock;
 use filegrid_base::metrics::{RaisedFault, ReplicaFault};
 use filegrid_store::{Lineage, LogTail, NodeState, ReplicaPosition, log_directory};
 use filegrid_tree::View;
@@ -115,6 +117,17 @@ pub(crate) fn read_position(root: &Path) -> io::Result<Option<ReplicaPosition>> 
         sequences: read_tails(root, state.logs).iter().map(|tail| tail.end).collect(),
         lineage: state.lineage,
     }))
+}
+
+/// Returns the Unix time in milliseconds of the last write to a log of a replica; `None` without logs.
+pub(crate) fn last_change_ms(root: &Path) -> Option<i64> {
+    let logs = (0..read_state(root).ok()??.logs).map(|log| log_directory(root, log).join("log"));
+    let segments = logs.flat_map(|log| {
+        let names = list(&log).unwrap_or_default().0.into_iter();
+        names.map(move |name| log.join(name))
+    });
+    let age = segments.filter_map(|segment| fs::age(&segment).ok()).min()?;
+    Some(clock::now_ms() - i64::try_from(age.as_millis()).ok()?)
 }
 
 /// Returns `None` for a new replica, and for one whose state is damaged: no start could open it.

@@ -59,6 +59,7 @@ pub(crate) struct Lead {
     pub is_serving: Cell<bool>,
     pub heirs: Heirs,
     start: u64,
+    claim: Claim,
     /// ID of the replica at the start. It changes if the directory is lost.
     id: u64,
     /// True once the cluster has given the epoch to this start.
@@ -82,7 +83,9 @@ pub(crate) enum Claim {
     None,
     /// It was the primary before.
     Restart,
-    /// It follows another primary.
+    /// It replaces the silent primary on this node.
+    Failover(u64),
+    /// Another primary has passed the role to it.
     Succession,
 }
 
@@ -115,11 +118,19 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
         replicator: Replicator::new(&replica.directory(), &replica.shared.options),
         is_serving: Cell::new(false),
         start,
+        claim,
         id: replica.id(),
         is_claimed: Cell::new(is_claimed),
         is_deposed: Cell::new(false),
         has_failed_disk: Cell::new(false),
-        is_comparing: Cell::new(claim == Claim::Restart),
+        is_comparing: Cell::new(match claim {
+            Claim::Restart => true,
+            Claim::Failover(silent) => group
+                .iter()
+                .flat_map(Group::nodes)
+                .any(|other| other != silent && is_in_sync(&other)),
+            Claim::None | Claim::Succession => false,
+        }),
         newer_backup: Cell::new(None),
         progress: Arc::default(),
         opener: RefCell::new(Some(opener)),
@@ -339,6 +350,8 @@ impl Lead {
                         return Some(*node);
                     }
                     Some(_) => {}
+                    None if self.claim == Claim::Failover(*node) => {}
+                    None if self.claim != Claim::Restart => is_complete &= since(begun) >= HAND_OVER_TIMEOUT,
                     None if overview.running.contains(node) => {
                         is_complete &= since(begun) >= RUNNING_POSITION_TIMEOUT
                     }

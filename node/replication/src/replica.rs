@@ -15,9 +15,10 @@ use tokio::task::{JoinHandle, spawn_local};
 use crate::backup::{Ended, Greeting, Session};
 use crate::hand_over::SealSlot;
 use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX, REMOVED_KEEP};
-use crate::position::{NewerAlarm, NewerChanges};
+use crate::position::{NewerAlarm, NewerChanges, last_change_ms};
 use crate::primary::{self, Claim, ReturnDelay};
 use crate::replica_file::ReplicaFile;
+use crate::room::Room;
 use crate::rules::Rule;
 use crate::staging::Distrusted;
 use crate::system::{blocking, fs, is_broken, random_id};
@@ -290,6 +291,9 @@ impl Replica {
                 following.stop();
             }
             let node = shared.options.node;
+            if let Some(group) = &group {
+                self.report_age(group.learners.contains(&node)).await;
+            }
             let mut is_claiming = false;
             match group {
                 Some(group) if group.primary == node && group.start == start => {
@@ -302,7 +306,9 @@ impl Replica {
                 Some(group) if self.may_claim(&group, heard.get()) => {
                     (is_claiming, was_silent) = (!has_claimed, group.primary != node);
                     // A role that was passed on has no start yet.
-                    claim = if was_silent || group.start == 0 {
+                    claim = if was_silent {
+                        Claim::Failover(group.primary)
+                    } else if group.start == 0 {
                         Claim::Succession
                     } else {
                         Claim::Restart
@@ -335,6 +341,20 @@ impl Replica {
         }
         following.stop();
         None
+    }
+
+    /// Tells the members when a learner has last changed, so that the operator can choose among replicas.
+    async fn report_age(&self, is_learner: bool) {
+        let learners = &self.shared.cluster.learners;
+        if !is_learner {
+            learners.borrow_mut().remove(&self.group);
+        } else if !learners.borrow().contains_key(&self.group) {
+            let directory = self.directory();
+            let changed_ms = blocking(move || Ok(last_change_ms(&directory))).await;
+            learners
+                .borrow_mut()
+                .insert(self.group, changed_ms.unwrap_or_default());
+        }
     }
 
     /// Returns true if this replica should request to become primary.
@@ -386,12 +406,11 @@ impl Replica {
             return;
         };
         let (distrusted, seal) = (Arc::clone(&self.distrusted), Arc::clone(&self.seal));
-        let session = Session::new(
-            &self.directory(),
+        let room = Room::new(
             self.shared.options.low_water_bytes,
-            distrusted,
-            (seal, self.newer.clone()),
+            self.shared.options.runner.bin_bytes(),
         );
+        let session = Session::new(&self.directory(), room, distrusted, (seal, self.newer.clone()));
         following.session = Arc::downgrade(&session);
         let (replica, heard, id) = (Rc::clone(self), Rc::clone(heard), self.id());
         let task = spawn_local(async move {

@@ -16,7 +16,6 @@ use std::sync::{Arc, Weak};
 
 use filegrid_store::Fingerprints;
 use filegrid_store::kv::KvStore as _;
-use filegrid_store::limits::short_space_bytes;
 use filegrid_tree::View;
 use parking_lot::Mutex;
 
@@ -24,6 +23,7 @@ use crate::catch_up::is_published;
 use crate::file_ops::{Files, create_directories, ignore_missing, list, sync_parent};
 use crate::frame::{Listed, check_path};
 use crate::rescue::{OldSegment, is_intact_blob, rescue_extents, rescue_records};
+use crate::room::Room;
 use crate::system::fs::{self, File, Tree};
 
 const NEXT: &str = "next";
@@ -78,7 +78,7 @@ impl Staging {
                 Err(_) => {}
             }
         }
-        let old_rows = self.old_tree.lock().as_ref().map(Tree::snapshot);
+        let old_rows = self.old_view();
         check(old_rows.as_deref().map(|rows| rows as &dyn View))?;
         create_directories(&self.root.join(FILES))?;
         let tree = Arc::new(fs::create_tree(&self.root.join(NEXT_TREE))?);
@@ -107,10 +107,7 @@ impl Staging {
         let distrusted: HashSet<_> = distrusted
             .filter_map(|((name, _), is_copied)| (!is_copied).then_some(name))
             .collect();
-        let (old, new) = (
-            self.old_tree.lock().as_ref().map(Tree::snapshot),
-            self.new_view()?,
-        );
+        let (old, new) = (self.old_view(), self.new_view()?);
         // Without fingerprints everything is copied.
         let own = old
             .as_ref()
@@ -126,7 +123,13 @@ impl Staging {
         Ok(indexes.map(|(index, _)| index).collect())
     }
 
-    fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
+    /// Returns the rows of the old state, if it has any.
+    pub(crate) fn old_view(&self) -> Option<Box<dyn View + Send>> {
+        self.old_tree.lock().as_ref().map(Tree::snapshot)
+    }
+
+    /// Returns the rows of the new state.
+    pub(crate) fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
         let tree = self.new_tree.lock().upgrade();
         Ok(tree
             .ok_or_else(|| io::Error::other("the tree is closed"))?
@@ -154,34 +157,12 @@ impl Staging {
         Ok(())
     }
 
-    /// Checks that `spare_bytes` stay free beside a file of `size` bytes.
-    ///
-    /// Nobody knows if a first copy fits in the end, so it also stays above the level at which bins give way.
-    fn check_room(&self, size: u64, spare_bytes: u64) -> io::Result<()> {
-        let left = fs::free_bytes(&self.root)?.checked_sub(size);
-        let is_left = |bytes: u64| left.is_some_and(|left| left >= bytes);
-        if is_left(short_space_bytes(spare_bytes))
-            || (is_left(spare_bytes) && fs::exists(&self.root.join("state"))?)
-        {
-            return Ok(());
-        }
-        Err(io::Error::new(
-            io::ErrorKind::StorageFull,
-            "the disk has no room for the replica; free some space, for example in the bins",
-        ))
-    }
-
-    /// Prepares a staged file for writes. Returns an error unless `spare_bytes` stay free on the disk.
-    pub(crate) fn stage(
-        &self,
-        path: &Path,
-        (size, is_whole): (u64, bool),
-        spare_bytes: u64,
-    ) -> io::Result<()> {
+    /// Prepares a staged file for writes, if the disk has room.
+    pub(crate) fn stage(&self, path: &Path, (size, is_whole): (u64, bool), room: &Room) -> io::Result<()> {
         let (own, staged) = (self.root.join(path), self.staged(path));
         let is_staged = fs::exists(&staged)?;
         if !is_staged {
-            self.check_room(size, spare_bytes)?;
+            room.check(self, &self.root, size)?;
         }
         let was_discarded = self.discarded.lock().remove(path);
         if !is_whole && !is_staged {
@@ -204,7 +185,7 @@ impl Staging {
         if fs::exists(&own)? {
             rescue_extents(self.new_view()?.as_ref(), &own, &self.staged(path))?;
         }
-        let view = self.old_tree.lock().as_ref().map(Tree::snapshot);
+        let view = self.old_view();
         if view.is_some_and(|view| is_published(view.as_ref(), &own)) {
             return Ok(());
         }

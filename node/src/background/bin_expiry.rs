@@ -2,7 +2,6 @@
 //!
 //! Ends also the resumable uploads to deleted directories.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use filegrid_auth::RegistryCache;
@@ -27,6 +26,10 @@ const BUSY_MAX: Duration = Duration::from_secs(600);
 ///
 /// Uploads are refused only below the mark.
 const RESERVE_PART: u64 = 8;
+/// Part of the disk that the bins free at most in advance, for uploads that outpace them.
+const ADVANCE_MAX_PART: u64 = 16;
+/// Time without a release after which the next one is small again.
+const ADVANCE_MEMORY: Duration = Duration::from_secs(30);
 /// Steps in which the bins of all associations lose their oldest entries together.
 const AGE_STEPS: i64 = 16;
 
@@ -36,7 +39,6 @@ pub(super) async fn remove_entries(shard: &Background) -> Result<(), Error> {
         context: &shard.context,
         store: &shard.store,
         registry: &shard.context.registry,
-        shards: u64::from(shard.context.config.shards).max(1),
         pace: ReleasePace::default(),
     };
     let mut next_expiry = clock::monotonic();
@@ -59,8 +61,6 @@ struct BinExpiry<'a> {
     context: &'a NodeContext,
     store: &'a Store,
     registry: &'a RegistryCache,
-    /// Number of shards, which share the disk.
-    shards: u64,
     pace: ReleasePace,
 }
 
@@ -75,6 +75,8 @@ struct ReleasePace {
     has_waited: bool,
     /// Free bytes of the disk at the last check.
     free_bytes: Option<u64>,
+    /// Time of the last release, and the bytes that it has freed in advance.
+    advance: Option<(Instant, u64)>,
 }
 
 impl ReleasePace {
@@ -83,6 +85,22 @@ impl ReleasePace {
         self.free_bytes
             .replace(free_bytes)
             .is_some_and(|before| before < free_bytes)
+    }
+
+    /// Returns the bytes that a release frees in advance. They double while uploads outpace the releases.
+    fn next_advance(&mut self, now: Instant, is_starved: bool, (min_bytes, max_bytes): (u64, u64)) -> u64 {
+        let recent = self
+            .advance
+            .filter(|(released, _)| now - *released < ADVANCE_MEMORY);
+        let last_bytes = recent.map_or(0, |(_, bytes)| bytes);
+        let bytes = if is_starved {
+            last_bytes.saturating_mul(2)
+        } else {
+            last_bytes / 2
+        };
+        let bytes = bytes.min(max_bytes).max(min_bytes);
+        self.advance = Some((now, bytes));
+        bytes
     }
 
     /// Notes that no space is missing, or that the bins have none to release.
@@ -138,45 +156,50 @@ impl BinExpiry<'_> {
         let Some(disk) = self.store.disk_space().await else {
             return Ok(());
         };
-        let low_water_bytes = self.store.low_water_bytes();
-        let wanted = low_water_bytes.saturating_add(low_water_bytes / RESERVE_PART);
-        let can_help = disk
-            .free_bytes
-            .saturating_add(self.context.health.usage().bin_bytes)
-            >= low_water_bytes;
-        let missing = if can_help {
-            wanted.saturating_sub(disk.free_bytes) / self.shards
-        } else {
-            0
-        };
+        let (low_water_bytes, returnable) = (self.store.low_water_bytes(), &self.context.shared.returnable);
+        let (logs, bin_bytes) = (returnable.of_logs(), self.context.health.usage().bin_bytes);
+        let needed = returnable.wanted_bytes().unwrap_or(low_water_bytes);
+        let (reserve, reachable) = (
+            low_water_bytes / RESERVE_PART,
+            disk.free_bytes.saturating_add(logs.bytes),
+        );
+        let can_help = reachable.saturating_add(bin_bytes) >= needed;
+        let is_short = disk.free_bytes < needed.max(low_water_bytes.saturating_add(reserve));
         let is_growing = self.pace.is_growing(disk.free_bytes);
-        let (mut associations, mut oldest_ms) = (Vec::new(), None);
-        for association in if missing > 0 {
+        let (mut associations, mut oldest_ms, mut own_bytes) = (Vec::new(), None, 0_u64);
+        for association in if is_short && can_help {
             self.associations()
         } else {
             Vec::new()
         } {
             Slice::begin(Party::Association(association)).await;
-            if self.store.usage(association)?.bin.bytes > 0 {
+            let bytes = self.store.usage(association)?.bin.bytes;
+            if bytes > 0 {
                 let time_ms = self.store.oldest_deletion(association)?;
                 oldest_ms = time_ms.into_iter().chain(oldest_ms).min();
                 associations.push(association);
+                own_bytes = own_bytes.saturating_add(bytes);
             }
         }
         let Some(oldest_ms) = oldest_ms else {
             self.pace.rest();
             return Ok(());
         };
-        // The shards share the disk, so the work of each one counts.
-        let is_returning = self
-            .context
-            .returning_space
-            .iter()
-            .any(|shard| shard.load(Ordering::Relaxed));
-        let is_busy = is_growing || is_returning || self.store.is_purging()?;
+        // Uploads wait, and the garbage will not let them continue.
+        let is_starved = reachable < needed;
+        let is_compacting = (is_growing || logs.is_returning) && !is_starved;
+        let is_busy = is_compacting || logs.is_removing || self.store.is_purging()?;
         if !self.pace.may_release(clock::monotonic(), is_busy) {
             return Ok(());
         }
+        let limits = (reserve, disk.total_bytes / ADVANCE_MAX_PART);
+        let advance = self
+            .pace
+            .next_advance(clock::monotonic(), disk.free_bytes < needed, limits);
+        let wanted = needed.max(low_water_bytes.saturating_add(advance));
+        // The shards share the disk, and each frees as much as its part of the bins.
+        let missing = u128::from(wanted.saturating_sub(disk.free_bytes)) * u128::from(own_bytes);
+        let missing = u64::try_from(missing / u128::from(bin_bytes.max(own_bytes))).unwrap_or(u64::MAX);
         let (age_ms, mut released) = ((trusted_clock::stamp_ms() - oldest_ms).max(0), 0_u64);
         for step in 1..=AGE_STEPS {
             let until_ms = oldest_ms + age_ms * step / AGE_STEPS;
@@ -213,6 +236,22 @@ mod tests {
         assert_eq!(releases(12, |_| false), [0, 5, 10]);
         assert_eq!(releases(32, |at| (1..24).contains(&at)), [0, 29]);
         assert_eq!(releases(10, |at| at < 3), [8]);
+    }
+
+    #[test]
+    fn the_advance_follows_the_uploads() {
+        let (mut pace, start) = (ReleasePace::default(), clock::monotonic());
+        let releases = [
+            (0, true),
+            (5, true),
+            (10, true),
+            (15, true),
+            (20, false),
+            (90, true),
+        ];
+        let advance =
+            |(at, is_starved)| pace.next_advance(start + Duration::from_secs(at), is_starved, (10, 50));
+        assert_eq!(releases.map(advance), [10, 20, 40, 50, 25, 10]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Computes the SHA-256 of files that got none during the upload, while clients leave time for it.
 
+use std::time::Duration;
+
 use filegrid_base::error::Error;
 use filegrid_base::{metrics, uring};
 use filegrid_store::ChecksumJob;
@@ -14,6 +16,10 @@ const BUSY_CHANGES: u64 = 100;
 const BUSY_BYTES: u64 = 16 << 20;
 /// Runs in a row that may yield to clients: half a minute.
 const POSTPONED_MAX_COUNT: u32 = 120;
+/// Ratio of the pause after a search that has found few files to its duration.
+const SEARCH_PAUSE_FACTOR: u32 = 20;
+/// Longest such pause. Some requests wait for a checksum.
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Computes missing checksums of files whose committers run on this shard.
 pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
@@ -27,7 +33,11 @@ pub(super) async fn compute(shard: &Background) -> Result<(), Error> {
         }
         postponed = 0;
         while shard.store.hash_some_files(&mut job).await? {
-            uring::yield_now().await;
+            // A steady trickle of uploads would otherwise keep the shard searching.
+            match (SEARCH_PAUSE_FACTOR * job.take_idle_search_time()).min(SEARCH_PAUSE_MAX) {
+                pause if pause < Duration::from_millis(10) => uring::yield_now().await,
+                pause => uring::sleep(pause).await,
+            }
             if load.is_high() {
                 break;
             }

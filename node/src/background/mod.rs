@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::uring;
@@ -64,8 +64,8 @@ pub(crate) struct Background {
     pub committers: Committers,
     pub store: Store,
     pub disk: Rc<dyn Disk>,
-    /// Time since which uploads have lacked space.
-    pub low_since: Cell<Option<Instant>>,
+    /// Wait of the uploads while the disk is below its low-water mark.
+    pub space_wait: Cell<Option<filegrid_store::SpaceWait>>,
     /// Running tasks that may be aborted at any time, by a number of their own.
     pub tasks: RefCell<BTreeMap<u64, AbortHandle>>,
 }

@@ -1,14 +1,12 @@
 //! Checks the free space of the disk and the health of the logs.
 
-use std::sync::atomic::Ordering;
-
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{GroupHealth, LogHealth, Shortage};
 use filegrid_common::registry::{Group, Registry};
-use filegrid_store::Committer;
-use filegrid_store::disk::DiskSpace;
-use filegrid_store::limits::{SPACE_WAIT_MAX, short_space_bytes};
+use filegrid_store::disk::{DiskSpace, stall_time};
+use filegrid_store::limits::short_space_bytes;
+use filegrid_store::{Committer, SpaceWait};
 
 use super::{Background, SHORT_PAUSE};
 use crate::context::NodeContext;
@@ -57,29 +55,20 @@ impl Background {
             shortage,
         );
         for (log, committer) in self.committers.iter() {
-            returnable.note(*log, committer.returnable_bytes());
+            returnable.note_log(*log, committer.returnable_space());
         }
-        let now = clock::monotonic();
-        let is_low = disk.is_some_and(|disk| disk.free_bytes < low_water_bytes);
-        self.low_since
-            .update(|since| is_low.then(|| since.unwrap_or(now)));
-        let can_recover =
-            |disk: DiskSpace| disk.free_bytes.saturating_add(returnable.bytes()) >= low_water_bytes;
-        let is_recent = self
-            .low_since
-            .get()
-            .is_some_and(|since| now - since < SPACE_WAIT_MAX);
-        let is_short =
-            returnable.is_wanted() || disk.is_some_and(|disk| disk.free_bytes < self.short_bytes());
-        let mut is_returning = false;
+        returnable.note_bins(health.usage().bin_bytes);
+        let (now, free_bytes) = (clock::monotonic(), disk.map_or(u64::MAX, |disk| disk.free_bytes));
+        let is_low = free_bytes < low_water_bytes;
+        let mut wait = is_low.then(|| self.space_wait.get().unwrap_or_else(|| SpaceWait::begin(now)));
+        let is_hopeful = returnable.may_reach(free_bytes, low_water_bytes);
+        let is_awaited = wait.as_mut().is_some_and(|wait| wait.continues(now, is_hopeful));
+        self.space_wait.set(wait);
+        let is_short = returnable.wanted_bytes().is_some() || free_bytes < self.short_bytes();
         for (_, committer) in self.committers.iter() {
             committer.set_low_on_space(is_low);
-            committer.set_awaits_space(is_recent && disk.is_some_and(can_recover));
+            committer.set_awaits_space(is_awaited);
             committer.set_space_short(is_short);
-            is_returning |= committer.is_returning_space();
-        }
-        if let Some(own) = self.context.returning_space.get(usize::from(self.number)) {
-            own.store(is_returning, Ordering::Relaxed);
         }
     }
 
@@ -124,7 +113,7 @@ fn health_of(context: &NodeContext, committer: &Committer) -> LogHealth {
         unshipped_bytes,
         unshipped_changes: progress.applied().saturating_sub(progress.shipped()),
         lag_ms,
-        write_age_ms: u64::try_from(committer.write_age().as_millis()).unwrap_or(u64::MAX),
+        write_age_ms: u64::try_from(committer.write_age().max(stall_time()).as_millis()).unwrap_or(u64::MAX),
         live_bytes,
         spare_bytes,
     }

@@ -145,7 +145,6 @@ pub(super) fn create_context(
         drain: OnceLock::new(),
         drained: AtomicUsize::new(0),
         scrubbing: 0.into(),
-        returning_space: (0..config.shards).map(|_| AtomicBool::new(false)).collect(),
         heartbeats: (0..config.shards).map(|_| AtomicBool::new(false)).collect(),
         config,
     };

@@ -65,8 +65,8 @@ impl BlobFiles {
         }
     }
 
-    /// Returns the bytes that uploads may still write. Waits for `needed` ones that the logs can return.
-    pub(super) async fn room(&self, path: &Path, needed: u64) -> io::Result<u64> {
+    /// Returns the bytes that uploads may still write. Waits for `needed` ones that can be returned.
+    async fn room(&self, path: &Path, needed: u64) -> io::Result<u64> {
         let wanted = self.low_water_bytes.saturating_add(needed);
         let free_bytes = self
             .returnable
@@ -151,7 +151,9 @@ impl BlobWriter {
         }
         // A killed process may have left bytes behind, and direct writes that are still in progress. `ftruncate` waits
         // for these and removes both.
+        pin.begin_write(blob);
         file.truncate(end).await.map_err(failed)?;
+        pin.end_write(blob);
         Ok(Self {
             start: end,
             end,
@@ -276,7 +278,7 @@ impl BlobWriter {
 
     /// Allocates the `needed` bytes, or those that are `wanted` if they are more and the disk has room.
     async fn allocate(&mut self, needed: u64, wanted: u64) -> Result<(), StoreError> {
-        // `fallocate` would wait for them, and block the shard meanwhile.
+        // `fallocate` would wait for them, and delay the calls of other uploads meanwhile.
         self.settle().await?;
         // The log and the tree need the rest, however long this upload is.
         let room = self.files.room(&self.path, needed).await;
@@ -310,10 +312,12 @@ impl BlobWriter {
         }
         let padded = self.end.next_multiple_of(BLOCK_BYTES as u64);
         if padded < self.allocated {
+            self.pin.begin_write(self.blob);
             self.file
                 .truncate(padded)
                 .await
                 .map_err(|error| self.failed("truncate", &error))?;
+            self.pin.end_write(self.blob);
         }
         let (is_new, extent) = (!self.was_synced, self.sync().await?);
         if is_new {

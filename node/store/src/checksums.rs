@@ -11,8 +11,10 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use aws_lc_rs::digest;
+use filegrid_base::clock;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_tree::{AssociationId, Command, DirId, Extent, FileChecksum, FileRow, Protocol, Row, keys};
@@ -47,6 +49,17 @@ pub struct ChecksumJob {
     searched_at: Option<u64>,
     queues: BTreeMap<AssociationId, AssociationQueue>,
     known: KnownSums,
+    /// Time of the searches that have found few files.
+    idle_search_time: Duration,
+}
+
+impl ChecksumJob {
+    /// Returns the time since the last call in which searches have passed little but removed rows.
+    ///
+    /// Each hashed file leaves such a row until the tree is compacted.
+    pub fn take_idle_search_time(&mut self) -> Duration {
+        std::mem::take(&mut self.idle_search_time)
+    }
 }
 
 /// Work that need not be repeated, by the [`content_keys`] of the files.
@@ -187,7 +200,7 @@ impl Store {
                 return Ok(());
             }
         }
-        let mut looked_at = 0;
+        let (mut looked_at, begun) = (0, clock::monotonic());
         self.view().scan(&from, &to, &mut |key, value| {
             if let (Some((directory, name)), Some((version, association))) =
                 (keys::split(key), value.split_first_chunk::<8>())
@@ -213,6 +226,9 @@ impl Store {
                 ControlFlow::Break(())
             }
         })?;
+        if looked_at < CHECKSUMS_PER_CHANGE_MAX_COUNT {
+            job.idle_search_time += clock::monotonic() - begun;
+        }
         job.searched_at = searched_at;
         Ok(())
     }

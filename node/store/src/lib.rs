@@ -130,7 +130,7 @@ pub use self::resumable::{
     OpenUpload, PublishedUpload, ResourceFacts, ResumableUpload, UploadInfo, UploadLock, UploadLocks,
     UploadResource, UploadState,
 };
-pub use self::returnable_space::ReturnableSpace;
+pub use self::returnable_space::{LogSpace, ReturnableSpace, SpaceWait};
 pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
@@ -361,10 +361,18 @@ impl Store {
         self.0.disk.space(&self.0.shared.data).await.ok()
     }
 
-    /// Returns false if an upload of `bytes` would leave too little space, also after a wait for it.
+    /// Returns false if an upload of `bytes` would not fit, even if garbage and bins gave way.
+    ///
+    /// They do so only as the upload proceeds, since a client can announce any number.
     pub async fn has_room_for(&self, bytes: u64) -> bool {
-        let room = self.0.files.room(&self.0.shared.data, bytes.max(1)).await;
-        !room.is_ok_and(|room| room < bytes.max(1))
+        let (shared, wanted) = (
+            &self.0.shared,
+            self.low_water_bytes().saturating_add(bytes.max(1)),
+        );
+        let Some(disk) = self.disk_space().await else {
+            return true;
+        };
+        !disk.lacks_inodes && disk.free_bytes.saturating_add(shared.returnable.bytes()) >= wanted
     }
 
     /// Returns the free space that uploads must leave on the disk.

@@ -36,10 +36,12 @@ pub(crate) const BALLAST_DISK_PART: u64 = 16;
 pub(crate) const INODES_RESERVE_MAX_COUNT: u64 = 1024;
 /// Divisor that limits this reserve on small disks: at most 1/8 of all inodes.
 pub(crate) const INODES_RESERVE_PART: u64 = 8;
-/// Longest wait of an upload for space that the logs return. Most clients wait 30 s or more.
-pub const SPACE_WAIT_MAX: Duration = Duration::from_secs(15);
+/// Longest wait of an upload for space that logs and bins return. Most clients wait 30 s or more.
+pub(crate) const SPACE_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Time for which it keeps waiting while too little seems returnable. A compaction first needs space.
 pub(crate) const SPACE_DIP_MAX: Duration = Duration::from_secs(2);
+/// Time after the removal of blobs in which it expects their space. btrfs frees that later.
+pub(crate) const SPACE_FREEING_MAX: Duration = Duration::from_secs(5);
 /// Interval at which it checks the free space.
 pub(crate) const SPACE_POLL: Duration = Duration::from_millis(100);
 

@@ -1,61 +1,136 @@
-//! Lets an upload wait for the space that the logs can return, where it would be refused otherwise.
+//! Lets an upload wait for the space that logs and bins can return, instead of being refused.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use filegrid_base::{clock, uring};
 use parking_lot::Mutex;
 
 use crate::disk::Disk;
-use crate::limits::{SPACE_DIP_MAX, SPACE_POLL, SPACE_WAIT_MAX};
+use crate::limits::{SPACE_DIP_MAX, SPACE_FREEING_MAX, SPACE_POLL, SPACE_WAIT_MAX};
 
-/// Space in the logs of a node that nobody needs.
+/// Space on the disk of a node that uploads can get.
 #[derive(Debug, Default)]
-pub struct ReturnableSpace {
-    by_log: Mutex<BTreeMap<u8, u64>>,
-    /// Number of uploads that wait for it.
-    waiting: AtomicUsize,
+pub struct ReturnableSpace(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    by_log: BTreeMap<u8, LogSpace>,
+    bin_bytes: u64,
+    /// Last time at which a log was removing blobs.
+    removed_at: Option<Instant>,
+    /// Free bytes that each waiting upload wants.
+    waiting: Vec<u64>,
 }
 
-/// Counts a waiting upload until it is dropped.
-struct Waiting<'a>(&'a AtomicUsize);
+/// Space that one log can return.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LogSpace {
+    /// Garbage and spare segments.
+    pub bytes: u64,
+    /// True while it returns them, because space is short.
+    pub is_returning: bool,
+    /// True while it removes the blobs of deleted files, whose lengths it does not know.
+    pub is_removing: bool,
+}
+
+/// Wait for space, which ends early if too little can be returned.
+#[derive(Debug, Clone, Copy)]
+pub struct SpaceWait {
+    begun: Instant,
+    /// Last time at which enough could be returned.
+    hopeful_at: Instant,
+}
+
+impl SpaceWait {
+    /// Begins a wait.
+    #[must_use]
+    pub fn begin(now: Instant) -> Self {
+        Self {
+            begun: now,
+            hopeful_at: now,
+        }
+    }
+
+    /// Returns true if the wait goes on.
+    pub fn continues(&mut self, now: Instant, is_hopeful: bool) -> bool {
+        if is_hopeful {
+            self.hopeful_at = now;
+        }
+        now - self.begun < SPACE_WAIT_MAX && now - self.hopeful_at < SPACE_DIP_MAX
+    }
+}
+
+/// Lists a waiting upload until it is dropped.
+struct Waiting<'a>(&'a ReturnableSpace, u64);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        let waiting = &mut self.0.0.lock().waiting;
+        if let Some(index) = waiting.iter().position(|entry| *entry == self.1) {
+            waiting.swap_remove(index);
+        }
     }
 }
 
 impl ReturnableSpace {
-    /// Sets the bytes that a log can return.
-    pub fn note(&self, log: u8, bytes: u64) {
-        self.by_log.lock().insert(log, bytes);
+    /// Sets the space that a log can return.
+    pub fn note_log(&self, log: u8, space: LogSpace) {
+        let mut known = self.0.lock();
+        known.by_log.insert(log, space);
+        if space.is_removing {
+            known.removed_at = Some(clock::monotonic());
+        }
     }
 
-    /// Returns the bytes that all logs can return.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.by_log.lock().values().sum()
+    /// Sets the bytes of all bins.
+    pub fn note_bins(&self, bytes: u64) {
+        self.0.lock().bin_bytes = bytes;
     }
 
-    /// Returns true while an upload waits for these bytes.
+    /// Returns the space that all logs together can return.
     #[must_use]
-    pub fn is_wanted(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+    pub fn of_logs(&self) -> LogSpace {
+        let add = |sum: LogSpace, log: &LogSpace| LogSpace {
+            bytes: sum.bytes + log.bytes,
+            is_returning: sum.is_returning || log.is_returning,
+            is_removing: sum.is_removing || log.is_removing,
+        };
+        self.0.lock().by_log.values().fold(LogSpace::default(), add)
+    }
+
+    /// Returns the bytes that logs and bins can return.
+    pub(crate) fn bytes(&self) -> u64 {
+        let log_bytes = self.of_logs().bytes;
+        log_bytes.saturating_add(self.0.lock().bin_bytes)
+    }
+
+    /// Returns true if the free space may soon grow to `wanted_bytes`.
+    #[must_use]
+    pub fn may_reach(&self, free_bytes: u64, wanted_bytes: u64) -> bool {
+        let removed_at = self.0.lock().removed_at;
+        removed_at.is_some_and(|at| clock::monotonic() - at < SPACE_FREEING_MAX)
+            || free_bytes.saturating_add(self.bytes()) >= wanted_bytes
+    }
+
+    /// Returns the most free bytes that a waiting upload wants; `None` if none waits.
+    #[must_use]
+    pub fn wanted_bytes(&self) -> Option<u64> {
+        self.0.lock().waiting.iter().copied().max()
     }
 
     /// Returns the bytes that a large blob can take on the disk of a path.
     ///
-    /// Waits for `wanted_bytes` if the logs can return what is missing.
+    /// Waits for `wanted_bytes` if what is missing can be returned.
     pub(crate) async fn free_bytes(
         &self,
         disk: &dyn Disk,
         path: &Path,
         wanted_bytes: u64,
     ) -> io::Result<u64> {
-        let (mut waiting, mut until) = (None, None);
+        let mut waiting = None;
         loop {
             let space = disk.space(path).await?;
             if space.lacks_inodes {
@@ -64,15 +139,15 @@ impl ReturnableSpace {
             if space.free_bytes >= wanted_bytes {
                 return Ok(space.free_bytes);
             }
-            let now = clock::monotonic();
-            if space.free_bytes.saturating_add(self.bytes()) >= wanted_bytes {
-                let (deadline, _) = waiting.get_or_insert_with(|| {
-                    self.waiting.fetch_add(1, Ordering::Relaxed);
-                    (now + SPACE_WAIT_MAX, Waiting(&self.waiting))
-                });
-                until = Some((now + SPACE_DIP_MAX).min(*deadline));
+            let (now, is_hopeful) = (clock::monotonic(), self.may_reach(space.free_bytes, wanted_bytes));
+            if is_hopeful && waiting.is_none() {
+                self.0.lock().waiting.push(wanted_bytes);
+                waiting = Some((SpaceWait::begin(now), Waiting(self, wanted_bytes)));
             }
-            if until.is_none_or(|until| now >= until) {
+            if !waiting
+                .as_mut()
+                .is_some_and(|(wait, _)| wait.continues(now, is_hopeful))
+            {
                 return Ok(space.free_bytes);
             }
             uring::sleep(SPACE_POLL).await;

@@ -34,6 +34,6 @@ pub use self::apply::{MetadataStore, RegistryDelta};
 pub use self::command::{Batch, Registered, Reply, ShippedChange, StoreCommand};
 pub use self::database::TreeView;
 pub use self::lost_entries::{LostEntry, LostMark, LostPage, LostReport};
-pub(crate) use self::producer::restored_row;
+pub use self::producer::restored_row;
 pub use self::producer::{CompareResult, Producer, ProducerInfo, Start, Verdict};
 pub use self::rejected::{RejectedChange, RejectedPage};

@@ -110,7 +110,11 @@ const EPOCHS_PER_RESTORE: u64 = 1 << 32;
 ///
 /// It raises the epochs, so that starts admitted after the backup have lower epochs than those that the
 /// restored cluster admits. The replicas of each group must confirm its row.
-pub(crate) fn restored_row(key: Vec<u8>, value: Vec<u8>) -> Result<(Vec<u8>, Vec<u8>), MachineError> {
+///
+/// # Errors
+///
+/// If the row is damaged.
+pub fn restored_row(key: Vec<u8>, value: Vec<u8>) -> Result<(Vec<u8>, Vec<u8>), MachineError> {
     let unreadable = |error: serde_json::Error| MachineError::Damaged(format!("a row: {error}"));
     if key.starts_with(&[keys::REGISTRY, keys::GROUP])
         && let Row::Group(group) = serde_json::from_slice(&value).map_err(unreadable)?

@@ -20,6 +20,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Time for a member to show that it knows groups.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Learners of a node by group, each with the Unix time in milliseconds of its last change, if any.
+pub type LearnerTimes = BTreeMap<u64, Option<i64>>;
+
 /// Groups and nodes, at least as new as any member had them before the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
@@ -34,6 +37,9 @@ pub struct Overview {
     /// Associations that are moving. Only operators get them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<(AssociationId, AssociationMove)>,
+    /// Learners of each running node. Only operators get them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub learners: BTreeMap<u64, LearnerTimes>,
 }
 
 impl Overview {
@@ -55,6 +61,7 @@ impl Overview {
             nodes: registry.taken_over().map(|id| (id, node(id))).collect(),
             running,
             moves: Vec::new(),
+            learners: BTreeMap::new(),
         }
     }
 
@@ -78,19 +85,22 @@ pub async fn member_without_groups(client: &Client, members: &[Destination]) -> 
     None
 }
 
-/// Time of the last request of each node.
+/// Time and content of the last request of each node.
 #[derive(Default)]
-pub(super) struct Requests(Mutex<BTreeMap<u64, Instant>>);
+pub(super) struct Requests(Mutex<BTreeMap<u64, (Instant, LearnerTimes)>>);
 
 impl NodeService {
     /// Returns the overview, if this member leads.
-    pub(crate) async fn overview(&self, from: &Identity) -> Result<Overview, RpcError> {
+    pub(crate) async fn overview(&self, from: &Identity, request: &[u8]) -> Result<Overview, RpcError> {
         self.member().check_leader().map_err(RpcError::NotLeader)?;
         self.catch_up().await?;
         let registry = self.store().registry();
         let mut requests = self.requests.0.lock();
-        requests.retain(|_, time| time.elapsed() < SILENCE_MAX);
-        requests.extend(from.node_id().map(|node| (node, Instant::now())));
+        requests.retain(|_, (time, _)| time.elapsed() < SILENCE_MAX);
+        // The request of a node before 0.4 is empty.
+        let mut learners: LearnerTimes = serde_json::from_slice(request).unwrap_or_default();
+        learners.retain(|group, _| registry.group(*group).is_some());
+        requests.extend(from.node_id().map(|node| (node, (Instant::now(), learners))));
         let has_groups = registry.replication().is_some() || registry.groups().next().is_some();
         if from.node_id().is_some() && !has_groups {
             return Ok(Overview {
@@ -103,6 +113,10 @@ impl NodeService {
             let all = registry.associations().map(|state| state.association());
             overview.moves = all
                 .filter_map(|row| Some((row.key, row.moving.clone()?)))
+                .collect();
+            let reports = requests.iter().filter(|(_, (_, learners))| !learners.is_empty());
+            overview.learners = reports
+                .map(|(node, (_, learners))| (*node, learners.clone()))
                 .collect();
         }
         Ok(overview)

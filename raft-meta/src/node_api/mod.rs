@@ -19,7 +19,7 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
-pub use self::groups::{Overview, member_without_groups};
+pub use self::groups::{LearnerTimes, Overview, member_without_groups};
 pub(crate) use self::levels::member_level;
 pub use self::levels::{ClusterLevels, ProcessLevel, check_raise, check_version, report_level};
 pub use self::login_throttle::LoginReports;
@@ -55,7 +55,9 @@ pub const REGISTRY: Method = Method(Method::APPLICATION.0 + 1);
 ///
 /// Only the leader replies.
 pub const LOGIN_REPORTS: Method = Method(Method::APPLICATION.0 + 32);
-/// Returns the [`Overview`] of the groups as JSON, for an empty request. Only the leader replies.
+/// Returns the [`Overview`] of the groups as JSON. Only the leader replies.
+///
+/// The request is empty, or has the [`LearnerTimes`] of a node as JSON.
 pub const GROUPS: Method = Method(Method::APPLICATION.0 + 49);
 /// Returns the protocol levels that a member knows, as JSON.
 ///

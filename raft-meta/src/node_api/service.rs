@@ -276,7 +276,7 @@ impl Service for NodeService {
                     let told = nodes.board.exchange(&from.name, &guesses, Instant::now());
                     Ok(told.write())
                 }
-                super::GROUPS => write_json(&nodes.overview(&from).await?),
+                super::GROUPS => write_json(&nodes.overview(&from, &body).await?),
                 super::LEVELS => nodes.exchange_levels(&from, &body),
                 NODE_LIST => write_json(&nodes.node_list().await?),
                 other => Err(unknown(other)),

@@ -4,6 +4,7 @@ mod damage;
 mod failover;
 mod history;
 mod lists;
+mod machines;
 mod moves;
 mod operations;
 mod partners;

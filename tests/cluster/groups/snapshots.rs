@@ -5,7 +5,7 @@ use std::process::Command;
 use filegrid_common::registry::GroupChange;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::signal::SuspendedProcess;
-use filegrid_harness::{failed_start, node_command_with, poll, poll_eq, ports, until};
+use filegrid_harness::{Patience, failed_start, node_command_with, poll, poll_eq, ports, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -98,6 +98,9 @@ fn replicas_that_have_parted_are_both_kept_until_the_operator_chooses() {
     assert_eq!(cluster.group().unwrap().in_sync.len(), 1);
 
     let (group, learner) = (cluster.ids[0], cluster.ids[1]);
+    let age = format!("group {group:016x} on node {learner:016x} has no changes after 20");
+    let operator = cluster.member.operator();
+    poll(|| cluster.member.wait(operator.list_groups()).text.contains(&age));
     let force = |cluster: &Cluster| {
         let operator = cluster.member.operator();
         cluster
@@ -107,7 +110,8 @@ fn replicas_that_have_parted_are_both_kept_until_the_operator_chooses() {
     assert!(force(&cluster).unwrap_err().contains("runs and is in sync"));
     cluster.nodes.iter_mut().for_each(|node| node.allow_log("lost"));
     cluster.kill(0);
-    poll(|| force(&cluster).is_ok());
+    let forced = Patience::USUAL.poll(|| force(&cluster)).text;
+    assert!(forced.contains(&age), "{forced}");
     assert_eq!(until(200, || cluster.nodes[1].get("/newer")).text(), "newer");
     cluster.nodes[0].start_again();
     cluster.wait_for_primary(0);

@@ -15,6 +15,7 @@ pub mod ftp;
 pub mod identity_provider;
 pub mod limits;
 pub mod long_line;
+pub mod machine;
 pub mod partner;
 mod payload;
 pub mod ports;

@@ -138,6 +138,12 @@ impl Judge {
             .is_some_and(|at| self.last.at.duration_since(at) < CLOCK_LEAP_WAIT)
     }
 
+    /// Returns true if the clock is far ahead, and no downtime explains that.
+    pub(super) fn is_refuted_ahead(&self) -> bool {
+        let is_ahead = self.last.wall_ms > self.trusted_ms().saturating_add_unsigned(CLOCK_LEAP_MAX_MS);
+        is_ahead && (self.has_just_leaped() || self.do_members_disagree)
+    }
+
     /// Notes that the kernel reports a synchronized clock.
     pub(super) fn hear_kernel(&mut self, now: Reading) {
         self.observe(now);

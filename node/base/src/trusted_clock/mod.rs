@@ -135,6 +135,17 @@ pub fn stamp_ms() -> i64 {
     clock::now_ms().max(STAMP_MIN_MS.load(Ordering::Relaxed))
 }
 
+/// Returns the trusted Unix time in milliseconds while the wall clock is known to be far ahead.
+///
+/// Values that never decrease must use it, or they would stay in the future after the clock is corrected.
+#[must_use]
+pub fn corrected_ms() -> Option<i64> {
+    with_judge(|judge| {
+        judge.observe(read());
+        judge.is_refuted_ahead().then(|| judge.trusted_ms())
+    })?
+}
+
 /// Returns the reason why the wall clock is not trusted; `None` if it is.
 #[must_use]
 pub fn doubt() -> Option<ClockDoubt> {

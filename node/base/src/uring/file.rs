@@ -78,7 +78,7 @@ impl File {
 
     /// Returns the file for plain system calls such as `fstat`.
     #[must_use]
-    pub fn plain(&self) -> &std::fs::File {
+    pub fn plain(&self) -> &Arc<std::fs::File> {
         &self.plain
     }
 

@@ -11,6 +11,7 @@
 //! - A pending operation owns its buffer, so sockets only poll, and an idle socket holds no buffer.
 
 mod aligned_buf;
+mod blocking_calls;
 mod driver;
 mod epoll;
 mod file;
@@ -25,9 +26,9 @@ mod simulated;
 mod socket;
 mod sockopt;
 mod task_scope;
-mod unlink;
 
 pub use aligned_buf::AlignedBuf;
+pub use blocking_calls::{call_blocking, unlink};
 pub use driver::{Driver, driver};
 pub use file::File;
 pub use huge_page::{HUGE_PAGE_BYTES, fill_with_huge_page};
@@ -41,7 +42,6 @@ pub use sockopt::{LastPacket, has_lost_peer, tick};
 pub use task_scope::task_scope;
 #[cfg(not(feature = "simulation"))]
 pub use tokio::task::spawn_blocking;
-pub use unlink::unlink;
 
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filegrid_base::{clock, uring};
+use filegrid_base::{clock, trusted_clock, uring};
 use filegrid_store::{BatchLimit, Committer, Store, StoreError, TailCursor, TailRead, forgotten_uses_row};
 use filegrid_tree::Change;
 
@@ -235,7 +235,7 @@ impl LogShipper {
 
     /// Ships the next batch, with changes up to `up_to` or with none, until it is acknowledged.
     async fn ship(&mut self, up_to: Option<u64>) -> Result<(), StopReason> {
-        let now_ms = clock::now_ms();
+        let (now_ms, corrected_ms) = (clock::now_ms(), trusted_clock::corrected_ms());
         let last = self.committer.progress().applied();
         let changes = match up_to {
             Some(up_to) => self.next(up_to).await?,
@@ -251,7 +251,8 @@ impl LogShipper {
         let batch = Batch {
             log: self.log,
             first: self.shipped + 1,
-            as_of_ms,
+            // The members keep the latest time, and a recovery searches the mirrors from it on.
+            as_of_ms: as_of_ms.map(|wall_ms| corrected_ms.unwrap_or(wall_ms)),
             changes: Arc::new(changes),
         };
         let begun = clock::monotonic();

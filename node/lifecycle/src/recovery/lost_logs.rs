@@ -16,6 +16,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_cluster::limits::{JOIN_TIMEOUT_S, LOST_CHANGES_GAP};
 use filegrid_cluster::metadata::MetadataClient;
+use filegrid_common::calendar::DAY_MS;
 use filegrid_common::registry::Registry;
 use filegrid_meta::node_api::TreeRowsRequest;
 use filegrid_store::kv::{KvBatch, KvStore};
@@ -130,7 +131,12 @@ pub async fn continue_lost_logs(
         };
         let tree = LostTree {
             last_event: last.event + if last.event > 0 { LOST_CHANGES_GAP } else { 0 },
-            known_until_ms: last.as_of_ms,
+            // A time in the future is that of a wrong clock, and says nothing.
+            known_until_ms: if last.as_of_ms > clock::now_ms() + DAY_MS {
+                0
+            } else {
+                last.as_of_ms
+            },
             lost_at_ms: clock::now_ms(),
             has_directories: false,
         };

@@ -45,7 +45,8 @@ impl Run {
     /// Takes a random action. Returns the ending if that is the end of the node's life.
     pub(super) async fn act(&mut self, node: &Node) -> Option<Ending> {
         match self.random.below(100) {
-            0..=24 => self.upload(node).await,
+            0 => self.leap_clock(node).await,
+            1..=24 => self.upload(node).await,
             25..=34 => self.move_file(node).await,
             35..=38 => self.move_directory(node).await,
             39..=46 => self.delete(node).await,
@@ -117,14 +118,17 @@ impl Run {
             .random
             .one_in(4)
             .then(|| 1_500_000_000_000 + i64::from(self.next_number()) * 60_000);
+        self.upload_to(node, &path, &bytes, mtime).await;
+    }
+
+    pub(super) async fn upload_to(&mut self, node: &Node, path: &str, bytes: &Bytes, mtime: Option<i64>) {
         let old = if mtime.is_some() { " with an old time" } else { "" };
-        self.trace
-            .add(format_args!("upload {path} {}{old}", show(&bytes)));
-        self.oracle.add_content(&bytes);
-        node.upload(&path, &bytes, mtime, self.bin).await;
-        self.oracle.note_removal(&path);
-        self.oracle.note_change(node, &[&path]);
-        assert_eq!(self.oracle.files[&path].bytes, bytes, "kept: {path}");
+        self.trace.add(format_args!("upload {path} {}{old}", show(bytes)));
+        self.oracle.add_content(bytes);
+        node.upload(path, bytes, mtime, self.bin).await;
+        self.oracle.note_removal(path);
+        self.oracle.note_change(node, &[path]);
+        assert_eq!(self.oracle.files[path].bytes, *bytes, "kept: {path}");
     }
 
     async fn move_file(&mut self, node: &Node) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use filegrid_base::clock;
 use filegrid_store::disk::sim::Random;
 use filegrid_targets::{TargetKind, TargetSettings, refusal};
 use object_store::{Attributes, Result};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
+use super::clock_leaps::true_ms;
 use super::trace::Trace;
 
 /// Longest time of an ordinary request on its way to the store, and of its response.
@@ -168,7 +168,7 @@ impl BucketState {
     }
 
     fn finish_copies(&mut self) {
-        let now_ms = clock::now_ms();
+        let now_ms = true_ms();
         let is_due = |object: &Object| object.pending.as_ref().is_some_and(|copy| copy.end_ms <= now_ms);
         while let Some((address, _)) = self.objects.iter().find(|(_, object)| is_due(object)) {
             let address = address.clone();

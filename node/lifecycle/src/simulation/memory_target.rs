@@ -5,7 +5,6 @@ use std::fmt;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::DateTime;
-use filegrid_base::clock;
 use filegrid_targets::{MTIME_ATTRIBUTE, SimulatedStore, TargetKind, TargetSettings, refusal};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -18,6 +17,7 @@ use object_store::{
 };
 
 use super::buckets::{BucketState, Buckets, Fault, Object, PendingCopy, host_of, join};
+use super::clock_leaps::true_ms;
 use super::trace::show;
 
 /// Objects on a page of a listing. Few, so that objects change during a listing.
@@ -49,7 +49,7 @@ impl MemoryTarget {
     }
 
     fn new_object(&self, bytes: Bytes, attributes: Attributes) -> Object {
-        let written_ms = clock::now_ms();
+        let written_ms = true_ms();
         let mtime = attributes.get(&Attribute::Metadata(MTIME_ATTRIBUTE.into()));
         let mtime = mtime.filter(|_| !self.has_metadata);
         Object {
@@ -106,7 +106,7 @@ fn find<'s>(state: &'s BucketState, address: &str) -> Result<&'s Object> {
 
 fn find_readable<'s>(state: &'s BucketState, address: &str) -> Result<&'s Object> {
     let object = find(state, address)?;
-    if object.readable_ms > clock::now_ms() {
+    if object.readable_ms > true_ms() {
         return Err(refusal(403, "InvalidObjectState"));
     }
     Ok(object)
@@ -271,7 +271,7 @@ impl ObjectStore for MemoryTarget {
         let (from, to) = (self.address(from), self.address(to));
         let rename = |state: &mut BucketState, _| {
             let object = Object {
-                written_ms: clock::now_ms(),
+                written_ms: true_ms(),
                 ..find(state, &from)?.clone()
             };
             let text = show(&object.bytes);
@@ -310,9 +310,7 @@ impl SimulatedStore for MemoryTarget {
     async fn restore(&self, location: &Path) -> Result<()> {
         let address = self.address(location);
         let restore = |state: &mut BucketState, _| {
-            let readable_ms = find(state, &address)?
-                .readable_ms
-                .min(clock::now_ms() + RESTORE_MS);
+            let readable_ms = find(state, &address)?.readable_ms.min(true_ms() + RESTORE_MS);
             state.objects.get_mut(&address).unwrap().readable_ms = readable_ms;
             Ok(((), "ok".to_owned()))
         };

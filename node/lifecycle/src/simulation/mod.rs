@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `run`, `trace` | lives of the node and the passing of time; the record of a run |
 //! | `actions`, `settings` | changes of files and faults; changes of targets, mirrors and rules |
+//! | `clock_leaps` | a wall clock that is wrong for a while |
 //! | `oracle`, `places` | the rules; addresses of objects |
 //! | `node`, `data` | a running node; its `DATA`, with copies and losses |
 //! | `buckets`, `memory_target` | stores with their faults; a target at one of them |
@@ -14,6 +15,7 @@
 
 mod actions;
 mod buckets;
+mod clock_leaps;
 mod data;
 pub(crate) mod fixture;
 mod memory_target;
@@ -62,6 +64,19 @@ fn the_first_seeds_cost_no_byte() {
 #[ignore = "slow"]
 fn targets_never_cost_a_byte() {
     play_all(seeds(440), |seed| drop(play(seed)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_rules_that_trust_the_wall_clock() {
+    let is_noticed = |seed| {
+        let mut run = Run::new(seed, Trace::default());
+        run.trusts_clock = true;
+        let panic = catch_unwind(AssertUnwindSafe(|| run.play())).err();
+        let rule = panic.and_then(|panic| panic.downcast::<String>().ok());
+        rule.is_some_and(|rule| rule.contains("kept: /aged/"))
+    };
+    assert!((0..100).any(is_noticed));
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! One run: the lives of a node, the time between its actions, and the final checks.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::clock;
+use filegrid_base::trusted_clock::SimulatedClock;
 use filegrid_base::uring::run_simulated;
 use filegrid_common::registry::{Resource, ResourceKind};
 use filegrid_store::disk::sim::Random;
@@ -53,6 +55,10 @@ pub(super) struct Run {
     pub(super) data: Data,
     pub(super) copy: Option<DataCopy>,
     pub(super) bin: BinPolicy,
+    /// Wall clock of the present life.
+    pub(super) clock: Option<Rc<SimulatedClock>>,
+    /// True if the node trusts every time, which the rules must notice.
+    pub(super) trusts_clock: bool,
     /// Last number of a content, a resource or a host.
     number: u32,
     actions_left: u32,
@@ -77,6 +83,8 @@ impl Run {
             random,
             trace,
             buckets,
+            clock: None,
+            trusts_clock: false,
             number: 0,
             actions_left: ACTIONS_COUNT,
         }
@@ -87,7 +95,9 @@ impl Run {
         let (mut now_ms, mut ending) = (BEGIN_MS, None);
         loop {
             (now_ms, ending) = run_simulated(now_ms, async {
+                self.start_clock();
                 let ending = self.live(ending).await;
+                SimulatedClock::select(None);
                 (clock::now_ms(), ending)
             });
             if ending.is_none() {

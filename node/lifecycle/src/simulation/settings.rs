@@ -181,7 +181,7 @@ impl Run {
         self.submit(node, Some(resource), Some(toggled)).await;
     }
 
-    fn new_resource(&mut self, kind: ResourceKind, settings: &Value) -> Resource {
+    pub(super) fn new_resource(&mut self, kind: ResourceKind, settings: &Value) -> Resource {
         let resource = Resource {
             id: self.next_id(),
             ..fixture::resource(kind, settings)
@@ -190,7 +190,7 @@ impl Run {
     }
 
     /// Creates, changes or deletes a resource, unless the node refuses that.
-    async fn submit(&mut self, node: &Node, old: Option<&Resource>, new: Option<Resource>) {
+    pub(super) async fn submit(&mut self, node: &Node, old: Option<&Resource>, new: Option<Resource>) {
         let line = match (old, &new) {
             (_, Some(new)) => {
                 let verb = if old.is_some() { "change" } else { "create" };

@@ -4,8 +4,9 @@ use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 
-use filegrid_base::clock;
 use parking_lot::{Mutex, MutexGuard};
+
+use super::clock_leaps::true_ms;
 
 /// Time at which each run begins, in Unix milliseconds.
 pub(super) const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -17,7 +18,7 @@ pub(super) struct Trace(Arc<Mutex<Vec<String>>>);
 impl Trace {
     /// Adds a line with the seconds since the run began.
     pub(super) fn add(&self, line: impl Display) {
-        let ms = clock::now_ms() - BEGIN_MS;
+        let ms = true_ms() - BEGIN_MS;
         self.lines()
             .push(format!("{:>7}.{:03} {line}", ms / 1000, ms % 1000));
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use filegrid_base::trusted_clock;
 use filegrid_common::calendar::DAY_MS;
-use filegrid_common::registry::{GroupChange, RegistryCommand};
+use filegrid_common::registry::{Group, GroupChange, RegistryCommand};
+use filegrid_meta::cluster_state::restored_row;
 use filegrid_meta::state_machine::{MachineSnapshot, StateMachine as _};
 use filegrid_store::ChangeSource;
 use filegrid_tree::{BinPolicy, Command, Protocol, TreePath};
@@ -24,14 +25,21 @@ impl Run {
         let (world, groups) = (world(), || NODES.map(|node| world().group(node)));
         let disks = NODES.map(|node| (node, world.machine(node).storage.borrow().snapshot()));
         let (members, before) = (world.member.0.snapshot().unwrap(), groups());
+        if below(3) == 0 {
+            let node = choose(&NODES);
+            self.begin(Fault::Kill, node).await;
+            self.switched_off.remove(&node);
+            self.settle().await?;
+        }
         let count = self.clients.confirmed.get() + NEWER_COUNT;
         self.wait("too few uploads are confirmed", 6 * ANSWER_MAX, |run| {
             run.clients.confirmed.get() >= count
         })
         .await?;
-        // With an older registry, the operator would have to restore the cluster.
-        let rolls_members = groups() == before && below(4) > 0;
         let keeper = choose(&Vec::from_iter(self.group().in_sync.into_keys()));
+        // Nobody would ask a replica of which neither the members nor the restored nodes know.
+        let is_known = |group: &Group| group.id == GROUP && group.has_replica(keeper);
+        let rolls_members = before.iter().flatten().any(is_known) && below(4) > 0;
         let rolled: Vec<_> = disks
             .into_iter()
             .filter(|(node, _)| *node != keeper && below(4) > 0)
@@ -46,8 +54,8 @@ impl Run {
         for node in nodes.into_iter().chain(is_away.then_some(keeper)) {
             self.switch_off(node, below(2) == 0).await;
         }
-        if rolls_members && groups() == before {
-            restore_members(members);
+        if rolls_members {
+            restore_members(members, groups() != before);
         }
         for (node, older) in rolled {
             let disk = older.disk.power_cycle(healthy());
@@ -137,9 +145,18 @@ impl Run {
     }
 }
 
-fn restore_members(mut snapshot: Box<dyn MachineSnapshot>) {
+/// Returns the members to a snapshot.
+///
+/// If a group has changed since, the operator must use `filegridctl restore`.
+fn restore_members(mut snapshot: Box<dyn MachineSnapshot>, uses_restore: bool) {
     let mut install = world().member.0.install().unwrap();
-    while let Some(chunk) = snapshot.next(1 << 20).unwrap() {
+    while let Some(mut chunk) = snapshot.next(1 << 20).unwrap() {
+        if uses_restore {
+            let rows = chunk.into_iter();
+            chunk = rows
+                .map(|(key, value)| restored_row(key, value).unwrap())
+                .collect();
+        }
         install.put(chunk).unwrap();
     }
     install.finish(snapshot.mark().unwrap()).unwrap();

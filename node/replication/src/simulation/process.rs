@@ -144,6 +144,10 @@ impl Runner for Host {
         Box::pin(async {})
     }
 
+    fn bin_bytes(&self) -> u64 {
+        0
+    }
+
     fn fail(&self, error: String) {
         tracing::error!("the process fails: {error}");
         world().machine(self.node).has_failed.set(true);

@@ -188,7 +188,7 @@ impl Run {
     }
 
     /// Waits until all groups have had their replicas for some time, and an upload has succeeded meanwhile.
-    async fn settle(&mut self) -> Verdict {
+    pub(super) async fn settle(&mut self) -> Verdict {
         let groups = || NODES.map(|node| world().group(node));
         let end = clock::monotonic() + RECOVERY_MAX;
         loop {

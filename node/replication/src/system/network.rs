@@ -2,11 +2,10 @@
 
 use std::io;
 
-use bytes::Bytes;
 use filegrid_cluster::relay::connect_to_node;
 use filegrid_common::rpc::{Dialer, Identity, Reader, Security, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{GROUPS, Overview};
+use filegrid_meta::node_api::{GROUPS, LearnerTimes, Overview};
 use filegrid_meta::raft::Client;
 use filegrid_net::GroupPreface;
 pub(crate) use filegrid_net::Handoff as Incoming;
@@ -44,7 +43,9 @@ impl Network {
         if matches!(self.security, Security::Plain) {
             return None;
         }
-        let mut overview = timeout(2 * MEMBER_TIMEOUT, self.overview()).await.ok()??;
+        let mut overview = timeout(2 * MEMBER_TIMEOUT, self.overview(&LearnerTimes::new()))
+            .await
+            .ok()??;
         let address = overview.nodes.remove(&node)?.relay;
         let connected = timeout(CONNECT_TIMEOUT, self.connect(node, &address, node)).await;
         matches!(connected, Ok(Ok(_))).then_some(address)
@@ -65,10 +66,12 @@ impl Network {
     }
 
     /// Requests the overview from the leader. Members of earlier versions refuse that.
-    pub(crate) async fn overview(&self) -> Option<Overview> {
-        let reply = self
-            .members
-            .call_leader_with_timeout(GROUPS, Bytes::new(), MEMBER_TIMEOUT);
+    pub(crate) async fn overview(&self, learners: &LearnerTimes) -> Option<Overview> {
+        let reply = self.members.call_leader_with_timeout(
+            GROUPS,
+            serde_json::to_vec(learners).ok()?.into(),
+            MEMBER_TIMEOUT,
+        );
         serde_json::from_slice(&reply.await.ok()?).ok()
     }
 

@@ -49,6 +49,38 @@ const COPIES_POLL: std::time::Duration = std::time::Duration::from_millis(50);
 /// Receives the ID of a change when it is durable and applied.
 pub(super) type ReplyReceiver = oneshot::Receiver<Result<ChangeId, StoreError>>;
 
+/// Returns the version that follows `last`: the time in microseconds, or a higher number.
+///
+/// A clock that was far ahead at a start has left versions from the future. Counting on from them would repeat versions
+/// after a restore of `DATA`, so they follow the clock then, shifted by whole days.
+fn next_version(last: u64) -> u64 {
+    const DAY_US: u64 = 24 * 60 * MINUTE_US;
+    // A change with many files takes the versions ahead of the clock, but never that far.
+    const MINUTE_US: u64 = 60_000_000;
+    let wall_us = clock::now_us();
+    // The trusted clock has a lock, and only a long step of the wall clock can be a leap.
+    let corrected = (wall_us.saturating_sub(last) > MINUTE_US).then(trusted_clock::corrected_ms);
+    let now_us = corrected
+        .flatten()
+        .map_or(wall_us, |time_ms| time_ms.unsigned_abs().saturating_mul(1000));
+    // A clock that was set back has left no versions from the future.
+    let stamp_us = || {
+        trusted_clock::now()
+            .latest_ms()
+            .unsigned_abs()
+            .saturating_mul(1000)
+    };
+    let is_behind = corrected.is_none() && last.saturating_sub(now_us) > DAY_US;
+    let now_us = if is_behind { now_us.max(stamp_us()) } else { now_us };
+    let ahead_us = last.saturating_sub(now_us);
+    let days = if ahead_us > DAY_US {
+        (ahead_us - MINUTE_US).div_ceil(DAY_US)
+    } else {
+        0
+    };
+    now_us.saturating_add(days.saturating_mul(DAY_US)).max(last + 1)
+}
+
 impl Committer {
     /// Appends an inline blob to the log before its change.
     ///
@@ -252,7 +284,7 @@ impl Committer {
         resolve: impl FnOnce(&dyn View, Stamp<'_>, &mut IdGenerator) -> Result<Change, TreeError>,
     ) -> Result<ResolvedChange, StoreError> {
         self.check_open(association)?;
-        let version = clock::now_us().max(self.version.get() + 1);
+        let version = next_version(self.version.get());
         let view = self.rows.snapshot();
         let stamp = Stamp {
             now_ms: trusted_clock::stamp_ms(),

@@ -83,6 +83,10 @@ impl Committer {
         self.offloaded.forget(self.applied.get().sequence, &self.all_pins);
         let _removals = self.all_pins.lock_removals(self.number).await;
         let mut dead = self.dead.take();
+        let has_deleted = dead.iter().any(|blob| !self.all_pins.is_pinned(*blob));
+        self.space
+            .is_removing
+            .set(has_deleted && !self.cannot_remove.get());
         dead.extend(self.all_pins.take_written(self.number));
         // Check pins before rows: a change pins its blobs until the tree refers to them.
         let (pinned, free): (Vec<_>, Vec<_>) =

@@ -3,16 +3,19 @@
 use std::cell::Cell;
 
 use super::Committer;
+use crate::LogSpace;
 
 /// Facts about space that the node's check and the garbage collection exchange.
 #[derive(Default)]
 pub(super) struct SpaceState {
     /// True while the disk has too little space for uploads.
     pub(super) is_low: Cell<bool>,
-    /// True if uploads wait meanwhile, because the logs return enough.
+    /// True if uploads wait meanwhile, because logs and bins may return enough.
     pub(super) is_awaited: Cell<bool>,
     /// True if the last check has found a segment to recycle or to compact.
     pub(super) has_garbage: Cell<bool>,
+    /// True if the last run has found blobs of deleted files to remove.
+    pub(super) is_removing: Cell<bool>,
     /// Bytes of full segments that compaction would return while space is short, as of that check.
     pub(super) garbage_bytes: Cell<u64>,
 }
@@ -30,10 +33,14 @@ impl Committer {
         }
     }
 
-    /// Returns the bytes that the log would give back to the filesystem if space were short.
+    /// Returns the space that the log gives back to the filesystem while space is short.
     #[must_use]
-    pub fn returnable_bytes(&self) -> u64 {
-        self.space.garbage_bytes.get() + self.log.surplus_bytes()
+    pub fn returnable_space(&self) -> LogSpace {
+        LogSpace {
+            bytes: self.space.garbage_bytes.get() + self.log.surplus_bytes(),
+            is_returning: self.log.is_space_short() && self.space.has_garbage.get(),
+            is_removing: self.space.is_removing.get(),
+        }
     }
 
     /// Returns the bytes of the log that rows refer to, and those that wait for records.
@@ -49,11 +56,5 @@ impl Committer {
             self.recheck_segments.set(true);
             self.space.has_garbage.set(true);
         }
-    }
-
-    /// Returns true while space is short, and segments may have some to return.
-    #[must_use]
-    pub fn is_returning_space(&self) -> bool {
-        self.log.is_space_short() && self.space.has_garbage.get()
     }
 }

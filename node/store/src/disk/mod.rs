@@ -18,7 +18,7 @@ use bytes::Bytes;
 use filegrid_base::uring::AlignedBuf;
 
 pub use self::ballast::Ballast;
-pub use self::real::{RealDisk, allocate};
+pub use self::real::{RealDisk, allocate, stall_time};
 
 /// A boxed future. An operation writes a batch or 1 MiB of a blob, so the box costs nothing.
 pub type Fut<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;

@@ -1,16 +1,56 @@
 //! The disk of a running node.
 
+use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use filegrid_base::clock;
 use filegrid_base::uring::{self, AlignedBuf};
 
 use super::ballast::{self, Ballast};
 use super::{Access, DirEntry, Disk, DiskFile, DiskSpace, Fut, OpenHow, btrfs};
+
+thread_local! {
+    /// Number of the unfinished changes of this shard, and the time since which none has ended.
+    static PENDING: Cell<Option<(usize, Instant)>> = const { Cell::new(None) };
+}
+
+/// Counts an unfinished change of the disk until it is dropped.
+struct Pending;
+
+impl Pending {
+    fn begin() -> Self {
+        let (count, since) = PENDING.get().unwrap_or_else(|| (0, clock::monotonic()));
+        PENDING.set(Some((count + 1, since)));
+        Self
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let others = PENDING.get().filter(|(count, _)| *count > 1);
+        PENDING.set(others.map(|(count, _)| (count - 1, clock::monotonic())));
+    }
+}
+
+/// Returns the time for which this shard has waited for the disk without any progress.
+#[must_use]
+pub fn stall_time() -> Duration {
+    PENDING
+        .get()
+        .map_or(Duration::ZERO, |(_, since)| clock::monotonic() - since)
+}
+
+/// Runs a system call that changes the filesystem.
+async fn change<T: Send + 'static>(call: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    let _pending = Pending::begin();
+    uring::call_blocking(call).await
+}
 
 /// Files of the operating system, accessed through the runtime of this shard.
 #[derive(Debug, Clone, Default)]
@@ -31,26 +71,22 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn open<'a>(&'a self, path: &'a Path, how: OpenHow) -> Fut<'a, io::Result<Rc<dyn DiskFile>>> {
         Box::pin(async move {
-            let file = match options(how).custom_flags(flags(how, how.direct)).open(path) {
-                // Filesystems without O_DIRECT return EINVAL, some only after they have created the file.
-                Err(error) if how.direct && error.kind() == io::ErrorKind::InvalidInput => options(how)
-                    .create_new(false)
-                    .create(how.create_new)
-                    .custom_flags(flags(how, false))
-                    .open(path)?,
-                opened => opened?,
+            let file = if how.access == Access::Read {
+                open(path, how)?
+            } else {
+                let path = path.to_owned();
+                change(move || open(&path, how)).await?
             };
             Ok(Rc::new(RealFile(uring::File::from_std(file)?)) as Rc<dyn DiskFile>)
         })
     }
 
     fn create_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<()>> {
-        Box::pin(async move {
-            match std::fs::create_dir(path) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                made => made,
-            }
-        })
+        let path = path.to_owned();
+        Box::pin(change(move || match std::fs::create_dir(path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            made => made,
+        }))
     }
 
     fn sync_dir<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<()>> {
@@ -62,7 +98,8 @@ impl Disk for RealDisk {
     }
 
     fn rename<'a>(&'a self, from: &'a Path, to: &'a Path) -> Fut<'a, io::Result<()>> {
-        Box::pin(async move { std::fs::rename(from, to) })
+        let (from, to) = (from.to_owned(), to.to_owned());
+        Box::pin(change(move || std::fs::rename(from, to)))
     }
 
     fn remove<'a>(&'a self, path: &'a Path) -> Fut<'a, io::Result<()>> {
@@ -97,6 +134,18 @@ impl Disk for RealDisk {
             space.free_bytes = space.free_bytes.saturating_sub(missing);
             Ok(space)
         })
+    }
+}
+
+fn open(path: &Path, how: OpenHow) -> io::Result<std::fs::File> {
+    match options(how).custom_flags(flags(how, how.direct)).open(path) {
+        // Filesystems without O_DIRECT return EINVAL, some only after they have created the file.
+        Err(error) if how.direct && error.kind() == io::ErrorKind::InvalidInput => options(how)
+            .create_new(false)
+            .create(how.create_new)
+            .custom_flags(flags(how, false))
+            .open(path),
+        opened => opened,
     }
 }
 
@@ -182,11 +231,15 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> Fut<'_, io::Result<()>> {
-        Box::pin(self.0.sync_data())
+        Box::pin(async move {
+            let _pending = Pending::begin();
+            self.0.sync_data().await
+        })
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Fut<'_, io::Result<()>> {
-        Box::pin(async move { allocate(self.0.as_fd(), offset, length) })
+        let file = Arc::clone(self.0.plain());
+        Box::pin(change(move || allocate(file.as_fd(), offset, length)))
     }
 
     fn is_removed(&self) -> bool {
@@ -194,7 +247,8 @@ impl DiskFile for RealFile {
     }
 
     fn truncate(&self, length: u64) -> Fut<'_, io::Result<()>> {
-        Box::pin(async move { Ok(rustix::fs::ftruncate(&self.0, length)?) })
+        let file = Arc::clone(self.0.plain());
+        Box::pin(change(move || file.set_len(length)))
     }
 
     fn try_read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<usize> {

@@ -224,7 +224,12 @@ impl Server {
 
     /// Starts the stopped server again.
     pub fn start_again(&mut self) {
-        let mut next = Self::on(&self.data, std::mem::take(&mut self.settings), |_| {});
+        self.start_again_by(|_| {});
+    }
+
+    /// Works like [`Server::start_again`], with a changed command.
+    pub fn start_again_by(&mut self, change: impl FnOnce(&mut Command)) {
+        let mut next = Self::on(&self.data, std::mem::take(&mut self.settings), change);
         next.has_tls_client = self.has_tls_client;
         let directory = self.directory.take();
         let keys = std::mem::take(&mut self.keys);

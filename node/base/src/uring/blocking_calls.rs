@@ -1,0 +1,58 @@
+//! Runs system calls that change a filesystem on threads, so that a hanging disk blocks no shard.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{OnceLock, mpsc};
+
+use filegrid_common::threads;
+use futures::channel::oneshot;
+
+type Queue = mpsc::Sender<Box<dyn FnOnce() + Send>>;
+
+/// Freeing the extents of a large file takes a while, so removals have a thread of their own.
+static REMOVALS: OnceLock<Queue> = OnceLock::new();
+
+thread_local! {
+    /// Its thread ends with that of the shard, and inherits its core.
+    static CALLS: Queue = start("fs");
+}
+
+/// Removes a file without blocking the shard. The removal continues if the caller stops waiting.
+///
+/// # Errors
+/// Those of `unlink(2)`.
+pub async fn unlink(path: PathBuf) -> io::Result<()> {
+    send(REMOVALS.get_or_init(|| start("unlink")), || {
+        std::fs::remove_file(path)
+    })
+    .await
+}
+
+/// Runs a short call after the earlier ones of this shard. It runs even if the caller stops waiting.
+///
+/// # Errors
+/// Those of the call.
+pub async fn call_blocking<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    CALLS.with(|queue| send(queue, call)).await
+}
+
+fn send<T: Send + 'static, F: FnOnce() -> io::Result<T> + Send + 'static>(
+    queue: &Queue,
+    call: F,
+) -> impl Future<Output = io::Result<T>> + use<T, F> {
+    let (done, result) = oneshot::channel();
+    // A job that cannot be sent drops `done`.
+    let _ = queue.send(Box::new(move || drop(done.send(call()))));
+    let gone = |_| Err(io::Error::other("the thread for system calls has ended"));
+    async move { result.await.unwrap_or_else(gone) }
+}
+
+fn start(name: &str) -> Queue {
+    let (queue, jobs): (Queue, _) = mpsc::channel();
+    if let Err(error) = threads::spawn(name, move || jobs.into_iter().for_each(|job| job())) {
+        tracing::error!(%error, name, "cannot start a thread for system calls; restart the node");
+    }
+    queue
+}

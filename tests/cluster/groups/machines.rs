@@ -1,0 +1,126 @@
+//! Tests of groups in which one machine has a wrong clock or a small disk.
+
+use std::time::Duration;
+
+use filegrid_harness::ftp::{Ftp, PASSWORD};
+use filegrid_harness::machine::{Volume, WallClock};
+use filegrid_harness::{Patience, Server, blobs, poll_for, random_bytes, until};
+use serde_json::{Value, json};
+
+use super::Cluster;
+
+const SMALL: [(&str, &str); 3] = [("log_segment_mib", "8"), ("low_water_mib", "32"), ("shards", "1")];
+const NO_ROOM: &str = "the disk has no room for the replica";
+
+fn alarms(node: &Server) -> String {
+    let status = node.ask_admin(node.operator_token(), "GET", "/admin/status", &Value::Null);
+    let nodes = status.json()["items"].take();
+    nodes
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|node| node["alarms"].to_string())
+        .collect()
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_node_with_a_wrong_clock_gets_its_role_back_only_with_the_right_time() {
+    let (mut cluster, clock) = (Cluster::replicated(2, &[]), WallClock::with_offset(2));
+    cluster.nodes[0].stop_in_order();
+    cluster.wait_until(|group| group.primary == cluster.ids[1]);
+    cluster.nodes[0].start_again_by(|command| clock.apply(command));
+    cluster.wait_for_primary(1);
+    let epoch = cluster.group().unwrap().epoch;
+    // Three times the delay after which the role would return.
+    std::thread::sleep(Duration::from_secs(6));
+    assert_eq!(cluster.group().unwrap().epoch, epoch);
+    clock.set_offset(0);
+    cluster.wait_for_primary(0);
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+fn the_alarm_of_a_primary_names_its_full_backup() {
+    let mut cluster = Cluster::start(2, &SMALL);
+    let volume = Volume::move_node(&mut cluster.nodes[1], "mkfs.ext4", &[]);
+    cluster.enable();
+    let text = format!(
+        "the disk of node {:016x}, which has a backup replica",
+        cluster.ids[1]
+    );
+    poll_for(
+        || {
+            // The node returns some space.
+            volume.leave_free(28);
+            alarms(&cluster.nodes[0])
+        },
+        |alarms| alarms.contains(&text),
+    );
+    assert!(cluster.nodes[0].metric("filegrid_disk_free_bytes") > f64::from(400 << 20));
+}
+
+/// Stores 60 MiB in a new association on the second node.
+fn fill_second_node(cluster: &Cluster) {
+    let (node, bytes) = (&cluster.nodes[1], random_bytes(4 << 20, 1));
+    let post = |target: &str, body| {
+        until(201, || {
+            node.ask_admin(node.operator_token(), "POST", target, &body)
+        })
+    };
+    let home = format!("{:016x}", cluster.ids[1]);
+    let key = post("/admin/associations", json!({"name": "second", "home": home})).json()["id"].take();
+    let account = json!({"username": "second", "password": PASSWORD, "accessRights": "RW", "chroot": "/"});
+    post(
+        &format!("/admin/associations/{}/accounts", key.as_str().unwrap()),
+        account,
+    );
+    let mut ftp = Ftp::login_as(node, &format!("second@{}", key.as_str().unwrap()));
+    (0..15).for_each(|number| ftp.upload(&format!("STOR {number}"), &bytes));
+}
+
+/// Asserts that a node with 30 MiB of room and 20 MiB in a bin copies no file of the second node.
+fn assert_copy_waits_for_room(returns: bool) {
+    let mut cluster = Cluster::start(2, &SMALL);
+    let volume = Volume::move_node(&mut cluster.nodes[0], "mkfs.ext4", &[]);
+    cluster.nodes[0].expect_log(NO_ROOM);
+    until(200, || {
+        cluster.nodes[0].upload(&[("f", "deleted", &random_bytes(20 << 20, 2))], None)
+    });
+    cluster.nodes[0].call("/api/delete", json!({"Filelist": ["/deleted"]}));
+    if returns {
+        cluster.enable();
+        cluster.nodes[0].stop_in_order();
+    }
+    fill_second_node(&cluster);
+    let foreign = volume.leave_free(32 + 30);
+    if returns {
+        cluster.nodes[0].start_again();
+    } else {
+        cluster.member.wait(cluster.member.operator().enable_groups());
+    }
+    let (node, replica) = (&cluster.nodes[0], format!("groups/{:016x}", cluster.ids[1]));
+    Patience::CLUSTER.poll(|| {
+        node.log()
+            .contains(NO_ROOM)
+            .then_some(())
+            .ok_or_else(|| node.log())
+    });
+    assert_eq!(blobs(&node.data().join(replica)).len(), 0);
+    std::fs::remove_file(foreign).unwrap();
+    cluster.wait_for_groups();
+    let bin = until(200, || node.ask(&node.token, "GET", "/bin", &Value::Null)).json();
+    assert_eq!(bin["items"].as_array().unwrap().len(), 1, "{bin}");
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+fn a_first_copy_that_cannot_fit_costs_no_bin() {
+    assert_copy_waits_for_room(false);
+}
+
+#[test]
+#[ignore = "needs loop, mkfs.ext4, root"]
+fn a_catch_up_that_cannot_fit_costs_no_bin() {
+    assert_copy_waits_for_room(true);
+}
