@@ -33,6 +33,8 @@ CAMERAS = 4
 LIVE_PART = 0.7
 # Number of times that the volume is written between two kills.
 VOLUMES_PER_KILL = 4
+# Parts of the uploads that are clips, by turns. With the first one, a third of the bytes are in the logs.
+CLIP_PARTS = [0.01, 0.15, 0.15, 0.15, 0.15]
 SPLIT_ERROR_MAX = 0.05
 # Refusals after which a camera gives up.
 REFUSALS_MAX = 10
@@ -69,8 +71,6 @@ class Node:
         self.admin("PATCH", association, {"binDays": 0})
         account = {"username": "camera", "password": "a long password", "accessRights": "RW", "chroot": "/"}
         self.admin("POST", f"{association}/accounts", account)
-        form = urllib.parse.urlencode({name: value for name, value in self.keys.items() if name.endswith("Key")})
-        self.token = self.send("http", "POST", "/apiaccess/auth", "", form.encode())["token"]
 
     def start(self) -> None:
         ports = self.data / "ports.json"
@@ -101,7 +101,10 @@ class Node:
         return json.loads(text or "null")
 
     def api(self, method: str, path: str, body: object = None) -> Any:
-        return self.send("http", method, path, self.token, b"" if body is None else json.dumps(body).encode())
+        # A run outlasts a token.
+        form = urllib.parse.urlencode({name: value for name, value in self.keys.items() if name.endswith("Key")})
+        token = self.send("http", "POST", "/apiaccess/auth", "", form.encode())["token"]
+        return self.send("http", method, path, token, b"" if body is None else json.dumps(body).encode())
 
     def admin(self, method: str, path: str, body: object = None) -> Any:
         text = b"" if body is None else json.dumps(body).encode()
@@ -127,6 +130,9 @@ class Camera:
     uploads: int = 0
     refusals: list[str] = field(default_factory=list)
     longest_s: float = 0.0
+    live_bytes: int = 0
+    # Part of the uploads that are clips.
+    clip_part: float = 0.0
     # File whose change got no reply before a kill.
     unsure: str | None = None
 
@@ -137,18 +143,18 @@ class Camera:
         kind = self.chance.random()
         if kind < 0.15 and end < len(CONTENT) // 2:
             return "APPE", log, end, self.chance.randint(80, 20_000)
-        if kind < 0.97:
-            length = self.chance.randint(20_000, 120_000) if kind < 0.9 else self.chance.randint(150_000, 400_000)
+        if kind < 1 - self.clip_part:
+            length = self.chance.randint(20_000, 120_000) if kind < 0.8 else self.chance.randint(150_000, 400_000)
             path = f"{self.name}/{self.uploads}.jpg"
         else:
-            length, path = self.chance.randint(MIB, 4 * MIB), f"clips/{self.name}-{self.uploads}.mp4"
+            length, path = self.chance.randint(MIB, 8 * MIB), f"clips/{self.name}-{self.uploads}.mp4"
         return "STOR", path, self.chance.randrange(len(CONTENT) - length), length
 
     def step(self, client: ftplib.FTP) -> None:
         command, path, offset, length = self.next_upload()
-        while sum(size for _, size in self.files.values()) + length > self.share_bytes:
+        while self.live_bytes + length > self.share_bytes:
             self.unsure = self.chance.choice([name for name in self.files if name != path])
-            del self.files[self.unsure]
+            self.live_bytes -= self.files.pop(self.unsure)[1]
             client.delete(self.unsure)
         self.unsure, begun = path, time.monotonic()
         self.uploads += 1
@@ -160,12 +166,14 @@ class Camera:
         self.files[path] = (0, offset + length) if command == "APPE" else (offset, length)
         self.unsure, self.longest_s = None, max(self.longest_s, time.monotonic() - begun)
         self.written_bytes += length
+        self.live_bytes += length
 
     def run(self, node: Node, until_bytes: int, is_killed: threading.Event) -> None:
         while self.written_bytes < until_bytes and not is_killed.is_set() and len(self.refusals) < REFUSALS_MAX:
             try:
                 with node.ftp() as client:
                     self.forget_unsure(client)
+                    self.live_bytes = sum(size for _, size in self.files.values())
                     while self.written_bytes < until_bytes:
                         self.step(client)
             except (OSError, EOFError, ftplib.Error) as error:
@@ -216,7 +224,7 @@ def write(node: Node, cameras: list[Camera], more_bytes: int, kills: bool) -> No
 def run_retention(node: Node, rule: str, cameras: list[Camera]) -> None:
     run = node.api("POST", f"/retention/{rule}/run")["id"]
     while not node.api("GET", f"/retention/{rule}/runs/{run}")["endedAt"]:
-        time.sleep(0.1)
+        time.sleep(1)
     for camera in cameras:
         camera.files = {path: file for path, file in camera.files.items() if not path.startswith("clips/")}
 
@@ -247,6 +255,8 @@ def measure(program: Path, kind: str, mib: int, volumes: int) -> bool:
             for number in range(1, volumes + 1):
                 has_given_up = all(len(camera.refusals) >= REFUSALS_MAX for camera in cameras)
                 kills = has_given_up or number % VOLUMES_PER_KILL == 0
+                for camera in cameras:
+                    camera.clip_part = CLIP_PARTS[(number - 1) % len(CLIP_PARTS)]
                 write(node, cameras, mib * MIB, kills)
                 if kills:
                     errors.append(split_error(node, empty_bytes))
@@ -273,7 +283,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the program filegrid")
     parser.add_argument("--filesystems", default="ext4,xfs,btrfs")
-    parser.add_argument("--mib", type=int, default=320, help="size of the volume")
+    parser.add_argument("--mib", type=int, default=1280, help="size of the volume")
     parser.add_argument("--volumes", type=int, default=20, help=f"times that it is written, from {VOLUMES_PER_KILL}")
     options = parser.parse_args()
     print("| filesystem | usable MiB | uploads | refused | longest upload, s | differing files | error of the split |")
