@@ -25,6 +25,7 @@ fn alarms(node: &Server) -> String {
 
 #[test]
 #[ignore = "needs faketime"]
+#[allow(clippy::disallowed_methods, reason = "nothing must happen for a while")]
 fn a_node_with_a_wrong_clock_gets_its_role_back_only_with_the_right_time() {
     let (mut cluster, clock) = (Cluster::replicated(2, &[]), WallClock::with_offset(2));
     cluster.nodes[0].stop_in_order();
