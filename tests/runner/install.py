@@ -53,6 +53,7 @@ SYSTEM = {
 UNPACKED = {
     **{name: name for name in ["nginx", "pebble", "pure-ftpd", "rclone", "shellcheck", "umoci", "vsftpd"]},
     "clamd": "clamav-daemon",
+    "haproxy": "haproxy",
     "jsch": "libjsch-java",
     "phpseclib": "php-phpseclib",
     "proftpd": "proftpd-core",
@@ -147,7 +148,7 @@ def unpack(packages: list[str]) -> None:
 
 def install_libraries(needs: set[str]) -> None:
     """Installs the libraries that unpacked servers lack. Their names differ between releases of Debian."""
-    for need in sorted(needs & {"proftpd", "pure-ftpd", "vsftpd"}):
+    for need in sorted(needs & {"haproxy", "proftpd", "pure-ftpd", "vsftpd"}):
         program = shutil.which(need)
         if program and "not found" in (output_of("ldd", program) or ""):
             listed = output_of("apt-cache", "depends", UNPACKED[need]) or ""
