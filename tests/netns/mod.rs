@@ -18,3 +18,4 @@ mod load;
 mod member;
 mod net;
 pub(crate) mod site;
+mod year;

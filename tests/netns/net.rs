@@ -78,6 +78,16 @@ impl Net {
         act()
     }
 
+    /// Replaces the addresses of a host, or those of the bridge. Each has the form `ADDRESS/BITS`.
+    pub(crate) fn set_addresses(&self, host: u8, addresses: &[&str]) {
+        let device = if host == HUB { "br0" } else { "eth0" };
+        let mut lines = format!("addr flush dev {device}\n");
+        for address in addresses {
+            lines += &format!("addr add {address} dev {device}\n");
+        }
+        assert!(ip_in(&self.name(host), &lines));
+    }
+
     /// Disconnects a host from the bridge.
     pub(crate) fn disconnect(&self, host: u8) {
         assert!(ip_in(&self.name(HUB), &format!("link set v{host} down\n")));

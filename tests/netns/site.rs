@@ -2,10 +2,10 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, ExitStatus, Output};
 use std::sync::Arc;
 
-use filegrid_harness::process::{assert_success, run, spawn};
+use filegrid_harness::process::{assert_success, run, spawn, wait};
 use filegrid_harness::signal::{self, Signal};
 use filegrid_harness::{built_programs, poll, poll_eq};
 use serde_json::{Value, json};
@@ -34,18 +34,32 @@ pub(crate) enum Program {
 pub(crate) struct Machine {
     pub(crate) host: u8,
     pub(crate) home: PathBuf,
+    /// Directory of the installed programs.
+    pub(crate) programs: PathBuf,
     net: Arc<Net>,
     /// Member and node.
     processes: [Option<Child>; 2],
 }
 
 impl Machine {
+    /// Creates a machine that has the programs of this version, and no configuration.
+    pub(crate) fn new(net: &Arc<Net>, host: u8, home: PathBuf) -> Self {
+        std::fs::create_dir_all(home.join("data")).unwrap();
+        Self {
+            host,
+            home,
+            programs: built_programs::directory().to_owned(),
+            net: Arc::clone(net),
+            processes: [None, None],
+        }
+    }
+
     pub(crate) fn data(&self) -> PathBuf {
         self.home.join("data")
     }
 
-    fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(built_programs::directory().join(program));
+    pub(crate) fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(self.programs.join(program));
         command.current_dir(&self.home);
         command
     }
@@ -110,6 +124,12 @@ impl Machine {
         if let Some(mut process) = self.processes[program as usize].take() {
             process.wait().unwrap();
         }
+    }
+
+    /// Stops a program as systemd does, and returns its exit status if it was started.
+    pub(crate) fn stop(&mut self, program: Program) -> Option<ExitStatus> {
+        self.signal(program, Signal::TERM);
+        Some(wait(&mut self.processes[program as usize].take()?))
     }
 
     /// Kills both processes.
@@ -213,16 +233,7 @@ impl Site {
     /// Creates machines on which nothing is installed.
     pub(crate) fn new() -> Self {
         let (net, directory) = (Arc::new(Net::new(3)), tempfile::tempdir().unwrap());
-        let machine = |host| {
-            let home = directory.path().join(format!("host-{host}"));
-            std::fs::create_dir_all(home.join("data")).unwrap();
-            Machine {
-                host,
-                home,
-                net: Arc::clone(&net),
-                processes: [None, None],
-            }
-        };
+        let machine = |host| Machine::new(&net, host, directory.path().join(format!("host-{host}")));
         Self {
             machines: [1, 2, 3].map(machine),
             net,
