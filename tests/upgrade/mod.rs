@@ -9,5 +9,5 @@ mod facts;
 mod fixture;
 mod promises;
 mod protocols;
-mod release_programs;
+pub(crate) mod release_programs;
 mod tour;
