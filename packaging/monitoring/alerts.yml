@@ -30,7 +30,7 @@ groups:
           runbook_url: file:///usr/share/doc/filegrid/docs/operations/logs.md#log-messages
 
       - alert: FilegridNotReady
-        expr: filegrid_ready == 0
+        expr: filegrid_ready == 0 unless filegrid_node_removed == 1
         for: 5m
         labels:
           severity: critical
@@ -48,6 +48,16 @@ groups:
           summary: The member {{ $labels.instance }} knows no leader
           description: Start the members that are down, and check the network between them.
           runbook_url: file:///usr/share/doc/filegrid/docs/operations/cluster.md#while-the-cluster-is-unreachable
+
+      - alert: FilegridNoPrimary
+        expr: min by (group) (filegrid_group_has_primary) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The group {{ $labels.group }} has no primary, so its files are unavailable
+          description: Read filegridctl group list. Start a node that has a replica in sync, and check the network.
+          runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#lose-a-node
 
       - alert: FilegridCopiesMissing
         expr: filegrid_group_in_sync_replicas < filegrid_group_wanted_replicas
@@ -68,6 +78,16 @@ groups:
           summary: The group {{ $labels.group }} keeps fewer copies than the setting of the cluster
           description: A replica was removed by hand. Run filegridctl group add.
           runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-copies.md#lose-a-node
+
+      - alert: FilegridCopiesShareZone
+        expr: max by (group) (filegrid_group_shares_zone) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The group {{ $labels.group }} has several copies in one zone or on one machine
+          description: Run filegridctl cluster rebalance.
+          runbook_url: file:///usr/share/doc/filegrid/docs/operations/monitoring.md#alarms
 
       - alert: FilegridReplicaDamaged
         expr: >-
@@ -122,7 +142,9 @@ groups:
           runbook_url: file:///usr/share/doc/filegrid/docs/guides/keep-disks-free.md#if-the-disk-is-full-already
 
       - alert: FilegridDiskFillsUp
-        expr: predict_linear(filegrid_disk_free_bytes[6h], 86400) < 0
+        expr: >-
+          predict_linear(filegrid_disk_free_bytes[6h], 86400) < 0
+          and predict_linear(filegrid_disk_free_bytes[1h], 86400) < 0
         for: 1h
         labels:
           severity: warning

@@ -13,6 +13,12 @@ tests:
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 2x1500}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x1500}
       - {series: 'filegrid_group_reduced{instance="a",group="g"}', values: 0x1500}
+      - {series: 'filegrid_group_has_primary{instance="a",group="g"}', values: 1x1500}
+      - {series: 'filegrid_group_shares_zone{instance="a",group="g"}', values: 0x1500}
+      - {series: 'filegrid_ready{instance="removed"}', values: 0x1500}
+      - {series: 'filegrid_node_removed{instance="removed"}', values: 1x1500}
+      # A catch-up has taken half of the disk at once.
+      - {series: 'filegrid_disk_free_bytes{instance="b"}', values: 1e12x1320 5e11x180}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 0x1500}
       - {series: 'filegrid_replicas_newer{instance="a"}', values: 0x1500}
       - {series: 'filegrid_clock_doubted{instance="a"}', values: 0x1500}
@@ -53,6 +59,8 @@ tests:
       - {series: 'filegrid_group_in_sync_replicas{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_group_wanted_replicas{instance="a",group="g"}', values: 2x200}
       - {series: 'filegrid_group_reduced{instance="a",group="g"}', values: 1x200}
+      - {series: 'filegrid_group_has_primary{instance="a",group="g"}', values: 0x200}
+      - {series: 'filegrid_group_shares_zone{instance="a",group="g"}', values: 1x200}
       - {series: 'filegrid_replica_settings_differ{instance="a"}', values: 1x200}
       - {series: 'filegrid_replicas_newer{instance="a"}', values: 1x200}
       - {series: 'filegrid_clock_doubted{instance="a"}', values: 1x200}
@@ -91,6 +99,7 @@ tests:
           - {labels: '{alertname="FilegridClockDoubted"}', value: 1}
           - {labels: '{alertname="FilegridCopiesMissing"}', value: 1}
           - {labels: '{alertname="FilegridCopiesReduced"}', value: 1}
+          - {labels: '{alertname="FilegridCopiesShareZone"}', value: 1}
           - {labels: '{alertname="FilegridDiskFillsUp"}', value: 1}
           - {labels: '{alertname="FilegridDiskLow"}', value: 1}
           - {labels: '{alertname="FilegridDown"}', value: 1}
@@ -104,6 +113,7 @@ tests:
           - {labels: '{alertname="FilegridMirrorConflicts"}', value: 1}
           - {labels: '{alertname="FilegridMirrorDeletesHeld"}', value: 1}
           - {labels: '{alertname="FilegridNoLeader"}', value: 1}
+          - {labels: '{alertname="FilegridNoPrimary"}', value: 1}
           - {labels: '{alertname="FilegridNotReady"}', value: 1}
           - {labels: '{alertname="FilegridObjectsDamaged"}', value: 1}
           - {labels: '{alertname="FilegridReplicaDamaged"}', value: 1}

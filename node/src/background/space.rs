@@ -2,8 +2,7 @@
 
 use filegrid_base::clock;
 use filegrid_base::error::Error;
-use filegrid_base::metrics::{GroupHealth, LogHealth, Shortage};
-use filegrid_common::registry::{Group, Registry};
+use filegrid_base::metrics::{LogHealth, Shortage};
 use filegrid_store::disk::{DiskSpace, stall_time};
 use filegrid_store::limits::short_space_bytes;
 use filegrid_store::{Committer, SpaceWait};
@@ -16,12 +15,15 @@ pub(super) async fn check(shard: &Background) -> Result<(), Error> {
     let context = &shard.context;
     let step = async || {
         shard.measure_space().await;
-        context.health.note_drained(context.registry.is_drained());
+        let (registry, health) = (&context.registry, &context.health);
+        let is_removed = registry
+            .current()
+            .node(registry.host())
+            .is_some_and(|node| node.is_leaving);
+        health.note_node(registry.host(), registry.is_drained(), is_removed);
+        health.note_lease(registry.check_lease().is_ok());
         if shard.number == 0 {
-            context.health.sample();
-            context
-                .health
-                .note_groups(group_health(&context.registry.current()));
+            health.sample();
         }
         for (log, committer) in shard.committers.iter() {
             if committer.is_fenced() {
@@ -88,16 +90,6 @@ fn shortage_of(disk: &DiskSpace, low_water_bytes: u64) -> Option<Shortage> {
         Some((node, _)) if disk.free_bytes < low_water_bytes => Some(Shortage::Backup(node)),
         Some(_) | None => disk.lacks_inodes.then_some(Shortage::Inodes),
     }
-}
-
-fn group_health(registry: &Registry) -> Vec<GroupHealth> {
-    let health = |group: &Group| GroupHealth {
-        id: group.id,
-        in_sync: group.in_sync.len() as u64,
-        wanted: group.wanted(registry.replication()).into(),
-        is_reduced: group.is_reduced(registry.replication()),
-    };
-    registry.groups().map(health).collect()
 }
 
 fn health_of(context: &NodeContext, committer: &Committer) -> LogHealth {

@@ -1,6 +1,7 @@
 //! Alarms and recent traffic of the node, for the console.
 //!
-//! They are the rules of `packaging/monitoring/alerts.yml` that a node can evaluate itself, without their delays.
+//! They are the rules of `packaging/monitoring/alerts.yml` that a node can evaluate itself. A state raises its alarm
+//! without the rule's delay. A rate must last, since each failover causes a burst of errors and slow writes.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,9 @@ use filegrid_common::expiry;
 use serde::{Deserialize, Serialize};
 
 use super::disk_split::DiskSplit;
-use super::{ClientProtocol, Counter, Counters, Health, LoginOutcome, ReplicaFault, total, total_via};
+use super::{
+    ClientProtocol, Counter, Counters, GroupHealth, Health, LoginOutcome, ReplicaFault, total, total_via,
+};
 use crate::{clock, trusted_clock};
 
 const MINUTE_MS: i64 = 60_000;
@@ -91,6 +94,12 @@ pub(super) struct Sample {
 }
 
 impl Alarm {
+    /// Returns its name, such as `FilegridDown`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Creates an alarm for which a person must act.
     pub fn critical(name: &str, text: impl Into<String>) -> Self {
         Self {
@@ -162,10 +171,14 @@ impl Health {
         }
     }
 
-    /// Returns the alarms of this node, the critical ones first.
+    /// Returns the alarms of the whole process, the critical ones first.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        let mut alarms = self.alarms_of_state();
+        if let Some(front) = self.front() {
+            return front.alarms();
+        }
+        let mut alarms = alarms_of_groups(&self.groups());
+        alarms.extend(self.alarms_of_state());
         let now = Sample::take(self.free_bytes());
         alarms.extend(alarms_of_counters(&self.samples.lock(), &now));
         alarms.sort_by(|first, second| first.severity.cmp(&second.severity));
@@ -173,15 +186,15 @@ impl Health {
     }
 
     fn alarms_of_state(&self) -> Vec<Alarm> {
-        let (reasons, mirrors) = (self.reasons(), self.mirrors());
-        let is_unshipped = self
-            .logs()
+        let (reasons, sums) = (self.reasons(), self.totals());
+        let (mirrors, flows) = (sums.mirrors, sums.flows);
+        let is_unshipped = sums
+            .logs
             .values()
             .any(|log| log.lag_ms > MINUTE_MS.unsigned_abs());
         let is_late = |lag_ms: u64| lag_ms > HOUR_MS.unsigned_abs();
-        let lacks_copies = self.groups().iter().any(|group| group.in_sync < group.wanted);
-        let shortage = self
-            .shortage()
+        let shortage = sums
+            .shortage
             .map(|cause| format!("{cause}, so uploads are refused"));
         let critical = [
             (!reasons.is_empty(), "NotReady", &*reasons.join("; ")),
@@ -204,22 +217,12 @@ impl Health {
         .map(|(holds, name, text)| holds.then(|| Alarm::critical(&format!("Filegrid{name}"), text)));
         let warnings = [
             (
-                lacks_copies,
-                "CopiesMissing",
-                "a group has fewer copies than it should",
-            ),
-            (
-                self.groups().iter().any(|group| group.is_reduced),
-                "CopiesReduced",
-                "a group keeps fewer copies than the setting of the cluster",
-            ),
-            (
                 ReplicaFault::SettingsDiffer.count() > 0,
                 "SettingsDiffer",
                 "the primary of a group has other settings or host keys",
             ),
             (
-                is_late(self.webhooks().lag_ms),
+                is_late(sums.webhooks.lag_ms),
                 "WebhookBacklog",
                 "a webhook is more than an hour behind",
             ),
@@ -239,12 +242,12 @@ impl Health {
                 "conflicts of a mirror wait for a decision",
             ),
             (
-                self.flows().blocked_jobs > 0,
+                flows.blocked_jobs > 0,
                 "FlowJobsBlocked",
                 "jobs of a flow are failed or uncertain",
             ),
             (
-                self.flows().stuck > 0,
+                flows.stuck > 0,
                 "FlowStuck",
                 "a flow cannot find or finish its files",
             ),
@@ -262,9 +265,12 @@ impl Health {
             .collect()
     }
 
-    /// Returns facts about this node.
+    /// Returns facts about the whole process.
     #[must_use]
     pub fn report(&self) -> NodeReport {
+        if let Some(front) = self.front() {
+            return front.report();
+        }
         let mut samples = self.samples.lock().clone();
         let now = Sample::take(0);
         samples.retain(|sample| sample.at_ms >= now.at_ms - TREND_MS);
@@ -299,6 +305,51 @@ impl Health {
     }
 }
 
+fn alarms_of_groups(groups: &[GroupHealth]) -> Vec<Alarm> {
+    // Names the first group with a fault, and counts the others.
+    let describe = |has_fault: fn(&GroupHealth) -> bool, fault: &str| {
+        let mut faulty = groups.iter().filter(|group| has_fault(group));
+        let first = faulty.next()?.id;
+        Some(match faulty.count() {
+            0 => format!("the group {first:016x} {fault}"),
+            more => format!("the group {first:016x} {fault}, like {more} more"),
+        })
+    };
+    let alarms = [
+        describe(|group| !group.has_primary, "has no primary that serves its files")
+            .map(|text| Alarm::critical("FilegridNoPrimary", text)),
+        describe(
+            |group| group.in_sync < group.wanted,
+            "has fewer copies than it should",
+        )
+        .map(|text| Alarm::warning("FilegridCopiesMissing", text)),
+        describe(
+            |group| group.is_reduced,
+            "keeps fewer copies than the setting of the cluster",
+        )
+        .map(|text| Alarm::warning("FilegridCopiesReduced", text)),
+        describe(
+            |group| group.shares_zone,
+            "has several copies in one zone or on one machine",
+        )
+        .map(|text| Alarm::warning("FilegridCopiesShareZone", text)),
+    ];
+    alarms.into_iter().flatten().collect()
+}
+
+/// Returns true if `holds` for the growth of the counters in each third of the last ten minutes or so.
+fn lasts(samples: &VecDeque<Sample>, now: &Sample, holds: impl Fn(&Sample, &Sample) -> bool) -> bool {
+    let before = |minutes: i64| {
+        samples
+            .iter()
+            .rfind(|sample| sample.at_ms <= now.at_ms - minutes * MINUTE_MS)
+    };
+    let [Some(first), Some(second), Some(third)] = [9, 6, 3].map(before) else {
+        return false;
+    };
+    holds(first, second) && holds(second, third) && holds(third, now)
+}
+
 fn certificates() -> impl Iterator<Item = CertificateReport> {
     expiry::all().into_iter().map(|(file, at_s)| CertificateReport {
         name: file.display().to_string(),
@@ -321,12 +372,19 @@ fn alarms_of_counters(samples: &VecDeque<Sample>, now: &Sample) -> Vec<Alarm> {
     let before = |span_ms: i64| samples.iter().rfind(|sample| sample.at_ms <= now.at_ms - span_ms);
     // A process that is younger than the span has begun with zero.
     let growth = |span_ms, of: fn(&Sample) -> u64| of(now).saturating_sub(before(span_ms).map_or(0, of));
-    let recent = |of| growth(5 * MINUTE_MS, of);
-    let fills_up = before(TREND_MS)
-        .is_some_and(|old| old.free_bytes.saturating_sub(now.free_bytes) > now.free_bytes / 4);
-    let answers = recent(|sample| sample.answers);
-    let has_errors = answers >= ANSWERS_MIN_COUNT && recent(|sample| sample.errors) > answers / 20;
-    let is_slow = recent(|sample| sample.slow_writes) > recent(|sample| sample.writes).div_ceil(100);
+    // A catch-up takes much space at once, so the last hour must show the rate too.
+    let fills_up = [TREND_MS, HOUR_MS].into_iter().all(|span_ms| {
+        let share = (DAY_MS / span_ms).unsigned_abs();
+        before(span_ms)
+            .is_some_and(|old| old.free_bytes.saturating_sub(now.free_bytes) > now.free_bytes / share)
+    });
+    let has_errors = lasts(samples, now, |old, new| {
+        let answers = new.answers.saturating_sub(old.answers);
+        answers >= ANSWERS_MIN_COUNT && new.errors.saturating_sub(old.errors) > answers / 20
+    });
+    let is_slow = lasts(samples, now, |old, new| {
+        new.slow_writes.saturating_sub(old.slow_writes) > new.writes.saturating_sub(old.writes).div_ceil(100)
+    });
     let critical = [
         (
             growth(HOUR_MS, |sample| sample.entries_lost) > 0,
@@ -418,5 +476,31 @@ mod tests {
             ["FilegridDiskFillsUp"]
         );
         assert!(names(&[disk(0, 1000)], disk(TREND_MS, 810)).is_empty());
+        let after_catch_up = [disk(0, 1000), disk(TREND_MS - HOUR_MS, 500)];
+        assert!(names(&after_catch_up, disk(TREND_MS, 499)).is_empty());
+    }
+
+    #[test]
+    fn errors_and_slow_writes_must_last() {
+        let failing_during = |failing: std::ops::Range<u64>| {
+            let sample = |minute: u64| {
+                let bad = 100 * (minute.clamp(failing.start, failing.end) - failing.start);
+                Sample {
+                    at_ms: minute.cast_signed() * MINUTE_MS,
+                    answers: 100 * minute,
+                    errors: bad,
+                    writes: 100 * minute,
+                    slow_writes: bad,
+                    ..Sample::default()
+                }
+            };
+            names(&(0..20).map(sample).collect::<Vec<_>>(), sample(20))
+        };
+        assert!(failing_during(19..20).is_empty());
+        assert!(failing_during(5..17).is_empty());
+        assert_eq!(
+            failing_during(10..20),
+            ["FilegridSlowDisk", "FilegridServerErrors"]
+        );
     }
 }

@@ -86,10 +86,9 @@ impl Health {
             ballast: census.ballast,
             ..DiskSplit::default()
         };
-        if self.is_standby() {
-            split.replicas += census.blobs + census.segments;
-        } else {
-            let (logs, usage, mut segments) = (self.logs(), self.usage(), census.segments);
+        let own_group = self.own_group();
+        if let Some(own) = own_group.as_deref().or((!self.is_standby()).then_some(self)) {
+            let (logs, usage, mut segments) = (own.logs(), own.usage(), census.segments);
             let mut content =
                 census.blobs + take(&mut segments, logs.values().map(|log| log.live_bytes).sum());
             split.spare_segments = take(&mut segments, logs.values().map(|log| log.spare_bytes).sum());
@@ -99,6 +98,8 @@ impl Health {
             split.bins = take(&mut content, usage.bin_bytes);
             split.unfinished_uploads = take(&mut content, usage.upload_bytes);
             split.files = files + content;
+        } else {
+            split.replicas += census.blobs + census.segments;
         }
         let owned: u64 = split.by_owner().iter().map(|(_, bytes)| bytes).sum();
         split.other = census.used.saturating_sub(owned);

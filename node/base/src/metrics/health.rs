@@ -1,8 +1,11 @@
 //! Health of the node, for the readiness check and metrics.
+//!
+//! Each group that a process serves has a `Health`. The `Health` of the front answers for all of them.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
@@ -56,17 +59,52 @@ impl std::fmt::Display for Shortage {
     }
 }
 
-/// Replicas of a group, as the registry has them.
+/// Reason why a node can serve no group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outage {
+    /// The members reply, and no group has a primary that runs.
+    NoPrimary,
+    /// Neither the members nor a group that can work without them reply.
+    CutOff,
+}
+
+impl std::fmt::Display for Outage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::NoPrimary => "no group has a running primary",
+            Self::CutOff => "the node reaches neither a majority of the members nor a primary that can serve",
+        })
+    }
+}
+
+/// State of the cluster that the registry does not contain.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterHealth {
+    /// Time of the last reply of the members.
+    pub heard: Option<Instant>,
+    /// Nodes that are known not to run.
+    pub stopped: BTreeSet<u64>,
+    /// Groups whose replicas share a zone or a machine, although they could be apart.
+    pub sharing: BTreeSet<u64>,
+}
+
+/// Replicas of a group, as this node sees them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupHealth {
     /// ID of the group.
     pub id: u64,
-    /// Number of replicas that have every confirmed change.
+    /// Number of replicas on running nodes that have every confirmed change.
     pub in_sync: u64,
     /// Number of replicas that it should have.
     pub wanted: u64,
     /// True if the operator has made that number lower than the setting of the cluster.
     pub is_reduced: bool,
+    /// True if a primary serves it.
+    pub has_primary: bool,
+    /// True if that primary runs in this process.
+    pub is_served: bool,
+    /// True if its replicas share a zone or a machine, although they could be apart.
+    pub shares_zone: bool,
 }
 
 /// State of all flows that the node runs.
@@ -121,6 +159,18 @@ pub struct UsageHealth {
     pub upload_bytes: u64,
 }
 
+impl UsageHealth {
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes + other.bytes,
+            archived_bytes: self.archived_bytes + other.archived_bytes,
+            files: self.files + other.files,
+            bin_bytes: self.bin_bytes + other.bin_bytes,
+            upload_bytes: self.upload_bytes + other.upload_bytes,
+        }
+    }
+}
+
 /// Warning for a node of a cluster without the setting `relay`.
 pub const NO_RELAY: &str = "relay is off: clients of other nodes get 503 for files on this node; \
     set relay to an address that other nodes reach";
@@ -139,10 +189,21 @@ pub struct Health {
     /// Free bytes of the fullest replica.
     writable_bytes: AtomicU64,
     shortage: Mutex<Option<Shortage>>,
-    /// The logs are those of an empty store, because another node serves the group of this one.
+    /// The logs are those of the empty store of a front.
     is_standby: AtomicBool,
     low_water_bytes: AtomicU64,
+    /// ID by which operators know the process, which is also the ID of the group in `DATA`.
+    node: AtomicU64,
     drained: AtomicBool,
+    is_removed: AtomicBool,
+    /// The backups of the group confirm this primary, or it has none.
+    has_lease: AtomicBool,
+    /// Groups behind this front, by ID.
+    served: Mutex<BTreeMap<u64, Arc<Health>>>,
+    /// Front of this group.
+    front: OnceLock<Weak<Health>>,
+    cluster: Mutex<ClusterHealth>,
+    outage: Mutex<Option<Outage>>,
     /// The node belongs to a cluster, and other nodes cannot reach it.
     has_no_relay: AtomicBool,
     logs: Mutex<BTreeMap<u8, LogHealth>>,
@@ -172,7 +233,14 @@ impl Health {
             shortage: Mutex::default(),
             is_standby: AtomicBool::new(false),
             low_water_bytes: AtomicU64::new(0),
+            node: AtomicU64::new(0),
             drained: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
+            has_lease: AtomicBool::new(true),
+            served: Mutex::default(),
+            front: OnceLock::new(),
+            cluster: Mutex::default(),
+            outage: Mutex::default(),
             has_no_relay: AtomicBool::new(false),
             logs: Mutex::default(),
             groups: Mutex::default(),
@@ -198,13 +266,72 @@ impl Health {
         *self.shortage.lock() = shortage;
     }
 
-    /// Records that another node serves the group of this one.
+    /// Records that this is the front of a process: it has no files, and the groups run behind it.
     pub fn note_standby(&self) {
         self.is_standby.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn is_standby(&self) -> bool {
+    /// Returns true for the front of a process.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
         self.is_standby.load(Ordering::Relaxed)
+    }
+
+    /// Makes this front answer for a group that has begun to serve.
+    pub fn add_group(self: &Arc<Self>, id: u64, group: &Arc<Self>) {
+        group.front.get_or_init(|| Arc::downgrade(self));
+        self.served.lock().insert(id, Arc::clone(group));
+    }
+
+    /// Forgets a group that has stopped.
+    pub fn remove_group(&self, id: u64) {
+        self.served.lock().remove(&id);
+    }
+
+    /// Returns the groups behind this front.
+    pub(super) fn served(&self) -> BTreeMap<u64, Arc<Self>> {
+        self.served.lock().clone()
+    }
+
+    /// Returns the front that answers for this group.
+    pub(super) fn front(&self) -> Option<Arc<Self>> {
+        self.front.get()?.upgrade()
+    }
+
+    /// Returns the group in `DATA`, if it runs behind this front.
+    pub(super) fn own_group(&self) -> Option<Arc<Self>> {
+        self.served
+            .lock()
+            .get(&self.node.load(Ordering::Relaxed))
+            .cloned()
+    }
+
+    /// Sets if the backups of this group confirm its primary. Otherwise it cannot serve.
+    pub fn note_lease(&self, has_lease: bool) {
+        self.has_lease.store(has_lease, Ordering::Relaxed);
+    }
+
+    /// Returns the groups behind this front, each with true if it has its lease.
+    #[must_use]
+    pub fn leases(&self) -> BTreeMap<u64, bool> {
+        let lease = |(id, group): (u64, Arc<Self>)| (id, group.has_lease.load(Ordering::Relaxed));
+        self.served().into_iter().map(lease).collect()
+    }
+
+    /// Changes what this front knows of the other nodes.
+    pub fn update_cluster(&self, change: impl FnOnce(&mut ClusterHealth)) {
+        change(&mut self.cluster.lock());
+    }
+
+    /// Returns what the process knows of the other nodes.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterHealth {
+        self.front().as_deref().unwrap_or(self).cluster.lock().clone()
+    }
+
+    /// Sets the reason why the process can serve no group, if there is one.
+    pub fn note_outage(&self, outage: Option<Outage>) {
+        *self.outage.lock() = outage;
     }
 
     /// Sets the size of the disk.
@@ -220,9 +347,15 @@ impl Health {
         )
     }
 
-    /// Sets if the operator has drained the node, so that clients should use others.
-    pub fn note_drained(&self, drained: bool) {
+    /// Sets the ID of the node, and if the operator has drained or removed it.
+    pub fn note_node(&self, id: u64, drained: bool, is_removed: bool) {
+        self.node.store(id, Ordering::Relaxed);
         self.drained.store(drained, Ordering::Relaxed);
+        self.is_removed.store(is_removed, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_removed.load(Ordering::Relaxed)
     }
 
     /// Records that other nodes of the cluster cannot reach this one.
@@ -290,19 +423,14 @@ impl Health {
         shards.insert(shard, usage);
     }
 
-    /// Returns what all associations of the node store.
+    /// Returns what the associations of this group store. Those of a front store nothing.
     #[must_use]
     pub fn usage(&self) -> UsageHealth {
         let shards = self.usage.lock();
         shards
             .values()
-            .fold(UsageHealth::default(), |sum, usage| UsageHealth {
-                bytes: sum.bytes + usage.bytes,
-                archived_bytes: sum.archived_bytes + usage.archived_bytes,
-                files: sum.files + usage.files,
-                bin_bytes: sum.bin_bytes + usage.bin_bytes,
-                upload_bytes: sum.upload_bytes + usage.upload_bytes,
-            })
+            .copied()
+            .fold(UsageHealth::default(), UsageHealth::plus)
     }
 
     /// Returns the free bytes of the disk.
@@ -331,16 +459,6 @@ impl Health {
         self.logs.lock().clone()
     }
 
-    /// Returns the age of the oldest unfinished write of all logs, in milliseconds.
-    pub(super) fn write_age_ms(&self) -> u64 {
-        self.logs
-            .lock()
-            .values()
-            .map(|log| log.write_age_ms)
-            .max()
-            .unwrap_or(0)
-    }
-
     /// Returns the durability that a success reply guarantees: `commit` or `relaxed`.
     #[must_use]
     pub fn durability(&self) -> &str {
@@ -358,6 +476,12 @@ impl Health {
     /// A full disk is no reason, because downloads and deletes still work.
     #[must_use]
     pub fn reasons(&self) -> Vec<String> {
+        self.reasons_except(None)
+    }
+
+    /// Works like [`Self::reasons`], but ignores one kind of outage.
+    #[must_use]
+    pub fn reasons_except(&self, ignored: Option<Outage>) -> Vec<String> {
         let mut reasons = Vec::new();
         if self.stopping.load(Ordering::Acquire) {
             reasons.push("the node is stopping".to_owned());
@@ -365,7 +489,15 @@ impl Health {
         if self.drained.load(Ordering::Relaxed) {
             reasons.push("the node is drained".to_owned());
         }
-        for (log, health) in self.logs() {
+        let outage = self.outage.lock().filter(|outage| Some(*outage) != ignored);
+        reasons.extend(outage.map(|outage| outage.to_string()));
+        let mut logs: Vec<_> = self.logs().into_iter().collect();
+        // The last report of a group that stops is out of date, and another primary is about to continue.
+        let groups = self.served().into_values();
+        for group in groups.filter(|group| !group.stopping.load(Ordering::Acquire)) {
+            logs.extend(group.logs());
+        }
+        for (log, health) in &logs {
             if health.closed {
                 reasons.push(format!(
                     "log {log}: the metadata cluster has not admitted this node yet"
@@ -378,13 +510,14 @@ impl Health {
                 ));
             }
         }
-        if self.write_age_ms() >= WRITE_AGE_MAX_MS {
-            let seconds = self.write_age_ms() / 1000;
+        let write_age_ms = logs.iter().map(|(_, health)| health.write_age_ms).max();
+        if let Some(age_ms) = write_age_ms.filter(|age_ms| *age_ms >= WRITE_AGE_MAX_MS) {
+            let seconds = age_ms / 1000;
             reasons.push(format!(
                 "a write to the disk or to a backup replica has hung for {seconds} s"
             ));
         }
-        if self.logs().iter().any(|(_, health)| health.cut_off) {
+        if logs.iter().any(|(_, health)| health.cut_off) {
             reasons.push("the metadata cluster was unreachable for too long".to_owned());
         }
         reasons

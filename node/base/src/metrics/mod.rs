@@ -9,6 +9,7 @@ mod health;
 mod histogram;
 mod openmetrics;
 mod replica_fault;
+mod totals;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,7 +21,8 @@ use crate::clock;
 pub use self::alarms::{Alarm, NodeReport};
 pub use self::disk_split::DiskCensus;
 pub use self::health::{
-    FlowHealth, GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, Shortage, UsageHealth, WebhookHealth,
+    ClusterHealth, FlowHealth, GroupHealth, Health, LogHealth, MirrorHealth, NO_RELAY, Outage, Shortage,
+    UsageHealth, WebhookHealth,
 };
 pub use self::histogram::Histogram;
 pub use self::openmetrics::{CONTENT_TYPE, text};

@@ -14,6 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::disk_split::DiskSplit;
 use super::histogram::Collected;
+use super::totals::Totals;
 use super::{
     ALL, ClientProtocol, Counter, Counters, DeliveryOutcome, FlowHealth, GroupHealth, Health, LogHealth,
     LoginOutcome, MirrorHealth, MirrorOutcome, UsageHealth, ViaCounters, total,
@@ -51,13 +52,14 @@ impl Collector for NodeCollector {
         by_outcome(&mut to)?;
         totals(&mut to)?;
         log_writes(&mut to)?;
-        logs(&mut to, &self.0.logs())?;
+        let sums = self.0.totals();
+        logs(&mut to, &sums.logs)?;
         groups(&mut to, &self.0.groups())?;
-        usage(&mut to, &self.0.usage())?;
-        mirrors(&mut to, &self.0.mirrors())?;
-        flows(&mut to, &self.0.flows())?;
+        usage(&mut to, &sums.usage)?;
+        mirrors(&mut to, &sums.mirrors)?;
+        flows(&mut to, &sums.flows)?;
         expiry::encode(&mut to)?;
-        node(&mut to, &self.0)
+        node(&mut to, &self.0, &sums)
     }
 }
 
@@ -93,10 +95,10 @@ fn logs(to: &mut DescriptorEncoder<'_>, logs: &BTreeMap<u8, LogHealth>) -> fmt::
 }
 
 fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result {
-    let gauges: [Described<GroupHealth>; 3] = [
+    let gauges: [Described<GroupHealth>; 6] = [
         Described(
             "group_in_sync_replicas",
-            "Replicas of a group that have every confirmed change",
+            "Running replicas of a group that have every confirmed change",
             None,
             |group| group.in_sync,
         ),
@@ -112,6 +114,24 @@ fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result
             None,
             |group| group.is_reduced.into(),
         ),
+        Described(
+            "group_has_primary",
+            "1 while a primary serves a group",
+            None,
+            |group| group.has_primary.into(),
+        ),
+        Described(
+            "group_served",
+            "1 while the primary of a group runs on this node",
+            None,
+            |group| group.is_served.into(),
+        ),
+        Described(
+            "group_shares_zone",
+            "1 if replicas of a group share a zone or a machine, although they could be apart",
+            None,
+            |group| group.shares_zone.into(),
+        ),
     ];
     for Described(name, help, unit, of) in gauges {
         let mut metric = to.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
@@ -123,7 +143,7 @@ fn groups(to: &mut DescriptorEncoder<'_>, groups: &[GroupHealth]) -> fmt::Result
     Ok(())
 }
 
-fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
+fn node(to: &mut DescriptorEncoder<'_>, health: &Health, sums: &Totals) -> fmt::Result {
     for (name, help, label) in [
         (
             "build_info",
@@ -144,7 +164,7 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
         let mut metric = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
         ConstGauge::new(1_u64).encode(metric.encode_family(&[label])?)?;
     }
-    let webhooks = health.webhooks();
+    let webhooks = sums.webhooks;
     let help = "Memory of the buffers through which uploads and downloads pass";
     // The sum is negative for a moment if a buffer has moved between threads.
     let buffer_bytes = total(|all| all.buffer_bytes.get()).cast_signed().max(0);
@@ -152,7 +172,7 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
     let help = "Free disk space";
     gauge(to, "disk_free", help, BYTES, health.free_bytes())?;
     let help = "1 while uploads are refused for lack of space";
-    gauge(to, "disk_low", help, None, health.shortage().is_some().into())?;
+    gauge(to, "disk_low", help, None, sums.shortage.is_some().into())?;
     let mut metric =
         to.encode_descriptor("disk_used", "Disk space by its owner", BYTES, MetricType::Gauge)?;
     for (owner, bytes) in health.disk_split().iter().flat_map(DiskSplit::by_owner) {
@@ -164,7 +184,7 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
         "log_write_age",
         help,
         Some(&Unit::Seconds),
-        health.write_age_ms() / 1000,
+        sums.write_age_ms / 1000,
     )?;
     let help = "1 while the wall clock is not trusted for removals by age";
     gauge(
@@ -176,6 +196,8 @@ fn node(to: &mut DescriptorEncoder<'_>, health: &Health) -> fmt::Result {
     )?;
     let help = "1 while /readyz reports that the node is ready";
     gauge(to, "ready", help, None, health.reasons().is_empty().into())?;
+    let help = "1 if the operator has removed this node from its cluster";
+    gauge(to, "node_removed", help, None, health.is_removed().into())?;
     let help = "Events that the webhook with the greatest lag has not reached";
     gauge(to, "webhook_lag_events", help, None, webhooks.lag_events)?;
     let help = "Age of the oldest event that the receiver of a webhook has not accepted";
