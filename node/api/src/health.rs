@@ -1,14 +1,17 @@
-//! `/metrics`, `/livez` and `/readyz`, on a listener of their own.
+//! `/metrics` and the health checks, on a listener of their own.
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use filegrid_base::error::Error;
-use filegrid_base::metrics::{self, Health};
+use filegrid_base::metrics::{self, Health, Outage};
+use filegrid_cluster::metadata::MetadataClient;
 use filegrid_http::exchange::{Exchange, RequestHead, Response, ResponseHead, Service};
 use filegrid_http::problem;
+use filegrid_meta::node_api::{Machine, StopAnswer, StopVerdict};
 
 use crate::internal;
+use crate::request::query;
 use crate::router::{GET, Route, RouteRules, find};
 
 /// Media type of the health checks.
@@ -20,6 +23,8 @@ static ROUTES: LazyLock<Vec<Route<HealthService>>> = LazyLock::new(|| {
         rules.open(GET, "/metrics", HealthService::metrics),
         rules.open(GET, "/livez", HealthService::live),
         rules.open(GET, "/readyz", HealthService::ready),
+        rules.open(GET, "/may-stop", HealthService::may_stop),
+        rules.open(GET, "/in-sync", HealthService::in_sync),
     ]
 });
 
@@ -27,6 +32,8 @@ static ROUTES: LazyLock<Vec<Route<HealthService>>> = LazyLock::new(|| {
 pub struct HealthService {
     /// State of the node.
     pub health: Arc<Health>,
+    /// Client of the metadata cluster.
+    pub cluster: Arc<MetadataClient>,
 }
 
 impl Service for HealthService {
@@ -63,13 +70,43 @@ impl HealthService {
     }
 
     async fn ready(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let reasons = self.health.reasons();
+        let excluded = query::values(exchange.head(), "exclude").unwrap_or_default();
+        let ignored = excluded.iter().any(|name| name == "no-primary");
+        let reasons = self.health.reasons_except(ignored.then_some(Outage::NoPrimary));
         if !reasons.is_empty() {
             return reply(exchange, 503, PLAIN, reasons.join("\n") + "\n").await;
         }
         let lines = ["ok"].into_iter().chain(self.health.warnings());
         let text = lines.map(|line| format!("{line}\n")).collect();
         reply(exchange, 200, PLAIN, text).await
+    }
+
+    async fn may_stop(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let machine = Machine {
+            node: Some(self.cluster.host()),
+            member: None,
+            is_whole: !query::flag(exchange.head(), "nodeOnly")?,
+        };
+        let verdict = self.cluster.survey().await.may_stop(machine);
+        let verdict = verdict.unwrap_or_else(StopVerdict::unknown);
+        let status = match verdict.answer() {
+            StopAnswer::Yes => 200,
+            StopAnswer::NotNow => 503,
+            StopAnswer::AtACost => 409,
+        };
+        if exchange.head().header("accept") == Some(b"application/json") {
+            let json = serde_json::to_string(&verdict).map_err(internal)?;
+            return reply(exchange, status, "application/json", json).await;
+        }
+        reply(exchange, status, PLAIN, verdict.lines()).await
+    }
+
+    async fn in_sync(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let awaited = self.cluster.survey().await.awaited_catch_ups(self.cluster.host());
+        if awaited.is_empty() {
+            return reply(exchange, 200, PLAIN, "ok\n".to_owned()).await;
+        }
+        reply(exchange, 503, PLAIN, awaited.join("\n") + "\n").await
     }
 }
 

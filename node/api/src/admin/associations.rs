@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::{Party, Slice};
+use filegrid_base::metrics::ClusterHealth;
 use filegrid_base::{clock, uring};
 use filegrid_common::limits::BIN_DAYS_DEFAULT;
 use filegrid_common::registry::{
@@ -119,7 +120,7 @@ struct AssociationJson<'a> {
     history_max_bytes: u64,
     /// ID of the home node.
     home: Option<String>,
-    /// Number of nodes that have every confirmed file.
+    /// Number of running nodes that have every confirmed file.
     copies: usize,
     wanted_copies: u8,
     api_users: usize,
@@ -173,7 +174,8 @@ impl Admin {
             .after::<AssociationId>()?
             .map_or(Bound::Unbounded, Bound::Excluded);
         let associations = registry.associations_from(first);
-        let associations = associations.map(|association| describe(&registry, association));
+        let cluster = self.health.cluster();
+        let associations = associations.map(|association| describe(&registry, &cluster, association));
         let mut page = request.page(associations, |association| {
             association.association_key.to_string()
         });
@@ -214,7 +216,7 @@ impl Admin {
         let association = AssociationJson {
             is_ready,
             usage: self.usage(key, None),
-            ..describe(&registry, association)
+            ..describe(&registry, &self.health.cluster(), association)
         };
         // A new association stores nothing yet, and a request that waits must not wait at the home node again.
         if status == 201 || is_ready.is_some() {
@@ -268,7 +270,7 @@ impl Admin {
     /// With `force`, does not wait for another home node, which may be lost.
     pub(super) async fn delete_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let key = association_key(exchange)?;
-        let is_forced = parse_force(exchange.head())?;
+        let is_forced = query::flag(exchange.head(), "force")?;
         let registry = self.registrar.current();
         let state = find_association(&registry, key)?;
         let association = state.association();
@@ -340,7 +342,11 @@ impl Admin {
     }
 }
 
-fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> AssociationJson<'a> {
+fn describe<'a>(
+    registry: &Registry,
+    cluster: &ClusterHealth,
+    state: &'a AssociationState,
+) -> AssociationJson<'a> {
     let association = state.association();
     let group = association.home.and_then(|home| registry.group(home.node));
     AssociationJson {
@@ -359,7 +365,13 @@ fn describe<'a>(registry: &Registry, state: &'a AssociationState) -> Association
         history_days: registry.history_limits(association.key).days,
         history_max_bytes: registry.history_limits(association.key).max_bytes,
         home: association.home.map(|home| format!("{:016x}", home.node)),
-        copies: group.map_or(1, |group| group.in_sync.len()),
+        copies: group.map_or(1, |group| {
+            group
+                .in_sync
+                .keys()
+                .filter(|node| !cluster.stopped.contains(node))
+                .count()
+        }),
         wanted_copies: group.map_or(1, |group| group.wanted(registry.replication())),
         api_users: state.users().len(),
         ftp_accounts: state.accounts().len(),
@@ -375,16 +387,4 @@ fn parse_wait(head: &RequestHead) -> Result<Option<Duration>, Error> {
     let wait = query::last(head, "wait")?;
     wait.map(|seconds| query::number("wait", &seconds, 0..=EVENTS_WAIT_MAX_S).map(Duration::from_secs))
         .transpose()
-}
-
-/// Returns the value of the parameter `force`.
-fn parse_force(head: &RequestHead) -> Result<bool, Error> {
-    let force = query::last(head, "force")?;
-    match force.as_deref() {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(other) => Err(Error::BadRequest(format!(
-            "force: expected true or false, not {other:?}"
-        ))),
-    }
 }

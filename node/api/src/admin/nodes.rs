@@ -4,12 +4,12 @@ use filegrid_base::error::Error;
 use filegrid_base::page::Page;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_http::exchange::Exchange;
-use filegrid_meta::node_api::NodeStatus;
+use filegrid_meta::node_api::{Machine, NodeStatus};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Admin;
-use crate::request::body;
+use crate::request::{body, query};
 
 /// New values of a node. An absent field does not change; null resets it.
 #[derive(Default, Deserialize)]
@@ -82,6 +82,16 @@ impl Admin {
         let status = nodes.iter().find(|status| status.node.id == id);
         let status = status.ok_or_else(|| Error::NotFound(format!("the node {id:016x} does not exist")))?;
         self.json_of(exchange, &NodeJson::new(status)).await
+    }
+
+    pub(super) async fn check_stop(&self, exchange: &mut Exchange) -> Result<(), Error> {
+        let machine = Machine {
+            node: Some(parse_node(exchange.parameter(0))?),
+            member: None,
+            is_whole: !query::flag(exchange.head(), "nodeOnly")?,
+        };
+        let verdict = self.cluster.survey().await.may_stop(machine);
+        self.json_of(exchange, &verdict.map_err(Error::NotFound)?).await
     }
 
     pub(super) async fn update_node(&self, exchange: &mut Exchange) -> Result<(), Error> {

@@ -102,6 +102,9 @@ fn cluster() -> Vec<Route<Admin>> {
         RULES.open(GET, "/admin/nodes", Admin::list_nodes),
         RULES.open(GET, "/admin/nodes/{id}", Admin::get_node),
         RULES.open("PATCH", "/admin/nodes/{id}", Admin::update_node),
+        RULES
+            .only(&["nodeOnly"])
+            .open(GET, "/admin/nodes/{id}/may-stop", Admin::check_stop),
         RULES.open(GET, "/admin/cluster-version", Admin::read_cluster_version),
         RULES.open(
             "POST",

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use filegrid_base::error::Error;
 use filegrid_base::metrics::{Alarm, NodeReport};
 use filegrid_base::page::Page;
+use filegrid_common::registry::{Node, Registry};
 use filegrid_http::exchange::Exchange;
+use filegrid_meta::node_api::{Activity, MemberState, Overview, Survey, describe_catch_up};
 use serde::{Deserialize, Serialize};
 
 use super::Admin;
@@ -20,6 +22,21 @@ struct StatusJson {
     alarms: Vec<Alarm>,
     #[serde(flatten)]
     report: Option<NodeReport>,
+    /// The node that collects the replies fills this field and the following ones.
+    #[serde(skip_deserializing)]
+    is_leaving: bool,
+    #[serde(skip_deserializing)]
+    zone: String,
+    #[serde(skip_deserializing)]
+    replicas: Vec<ReplicaJson>,
+}
+
+#[derive(Serialize)]
+struct ReplicaJson {
+    group: String,
+    role: &'static str,
+    /// Progress or obstacle of a learner, as a sentence; `None` if the members do not reply.
+    progress: Option<String>,
 }
 
 impl Admin {
@@ -39,7 +56,7 @@ impl Admin {
             return self.json_of(exchange, &page).await;
         }
         let mut all = BTreeMap::from([(self.node_id(), own)]);
-        // A group that another node serves has alarms of its own.
+        // On a node of version 0.3, the group of another node has alarms of its own.
         let registry = self.registrar.current();
         let moved = registry.groups().filter(|group| group.primary != group.id);
         let peers = [
@@ -47,17 +64,26 @@ impl Admin {
             self.other_homes(moved.map(|group| group.id)),
         ]
         .concat();
-        let (others, nodes) =
-            futures::join!(self.items_of_other_nodes(exchange, peers), self.cluster.nodes());
+        let (others, nodes, survey) = futures::join!(
+            self.items_of_other_nodes(exchange, peers),
+            self.cluster.nodes(),
+            self.cluster.survey()
+        );
         for status in others.items {
             add(&mut all, status);
         }
-        let is_down = |id: u64| {
-            nodes
+        let overview = survey.overview.as_ref().ok();
+        let is_down = |id: u64| match overview.filter(|overview| overview.groups.contains_key(&id)) {
+            Some(overview) => !overview.running.contains(&id),
+            None => nodes
                 .iter()
                 .flatten()
-                .any(|status| status.node.id == id && status.is_down)
+                .any(|status| status.node.id == id && status.is_down),
         };
+        if let Some(own) = all.get_mut(&self.node_id()) {
+            own.alarms
+                .extend(alarms_of_members(&survey, nodes.as_ref().err()));
+        }
         for node in registry.nodes() {
             let status = all
                 .entry(format!("{:016x}", node.id))
@@ -66,14 +92,53 @@ impl Admin {
                     alarms: vec![missing(is_down(node.id))],
                     ..StatusJson::default()
                 });
-            status.name.clone_from(&node.name);
-        }
-        if let (Err(error), Some(own)) = (&nodes, all.get_mut(&self.node_id())) {
-            let text = format!("the metadata cluster does not reply: {error}");
-            own.alarms.push(Alarm::critical("FilegridNoLeader", text));
+            complete(status, node, &registry, overview);
         }
         self.json_of(exchange, &Page::whole(all.into_values().collect()))
             .await
+    }
+}
+
+fn alarms_of_members(survey: &Survey, error: Option<&Error>) -> Vec<Alarm> {
+    if let Some(error) = error {
+        let text = format!("the metadata cluster does not reply: {error}");
+        return vec![Alarm::critical("FilegridNoLeader", text)];
+    }
+    let silent = survey
+        .members
+        .iter()
+        .filter(|member| member.activity == Activity::Silent);
+    let alarm = |member: &MemberState| {
+        let text = format!("member {} at {} does not reply", member.id, member.address);
+        Alarm::warning("FilegridMemberDown", text)
+    };
+    silent.map(alarm).collect()
+}
+
+/// Adds what the cluster knows of a node, and drops the alarms that its removal explains.
+fn complete(status: &mut StatusJson, node: &Node, registry: &Registry, overview: Option<&Overview>) {
+    status.name.clone_from(&node.name);
+    status.is_leaving = node.is_leaving;
+    for group in registry.groups().filter(|group| group.has_replica(node.id)) {
+        let is_learner = group.learners.contains(&node.id);
+        let role = match (is_learner, group.primary == node.id) {
+            (true, _) => "learner",
+            (false, true) => "primary",
+            (false, false) => "backup",
+        };
+        let progress = overview.filter(|_| is_learner);
+        status.replicas.push(ReplicaJson {
+            group: format!("{:016x}", group.id),
+            role,
+            progress: progress.map(|overview| describe_catch_up(overview, group, node.id)),
+        });
+    }
+    if node.is_leaving {
+        // Until its replicas have moved, its disk and its jobs still matter.
+        let is_in_use = status.is_reachable && !status.replicas.is_empty();
+        status
+            .alarms
+            .retain(|alarm| is_in_use && alarm.name() != "FilegridNotReady");
     }
 }
 
