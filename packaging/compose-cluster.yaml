@@ -44,6 +44,8 @@ services:
     <<: *common
     environment: { <<: *node, FILEGRID_RELAY_ADDRESS: "node-1:8092" }
     ports: ["8080:8080", "8443:8443", "2222:2222"]
+    # The nodes stop before the members, without which their stop takes longer.
+    depends_on: [member-1, member-2, member-3]
     # The first node creates the operator's token.
     healthcheck: { test: [CMD, filegridctl, node, list], interval: 5s, retries: 20 }
     volumes: ["shared:/shared", "node-1:/data"]

@@ -127,8 +127,8 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: { matchLabels: { app: filegrid } }
-      # Longer than drain_s, so that transfers can finish.
-      terminationGracePeriodSeconds: 90
+      # Covers the wait before the stop, drain_s for running transfers, and 20 seconds to pass on the primaries.
+      terminationGracePeriodSeconds: 150
       containers:
         - name: filegrid
           image: filegrid:0.4.0
@@ -150,10 +150,21 @@ spec:
             - { name: FILEGRID_FTP, value: "off" }
             - { name: FILEGRID_FTPS, value: "off" }
           ports: [{ containerPort: 8443 }, { containerPort: 2222 }, { name: metrics, containerPort: 9100 }]
-          # After a crash, a start may recover data for minutes.
-          startupProbe: { httpGet: { path: /livez, port: metrics }, periodSeconds: 2, failureThreshold: 900 }
+          # A new pod counts for rolling updates and the disruption budget only when its replicas are in sync, which
+          # may take a day. The other pods stay in the Service meanwhile.
+          startupProbe:
+            httpGet: { path: /in-sync, port: metrics }
+            periodSeconds: 5
+            timeoutSeconds: 10
+            failureThreshold: 17280
           livenessProbe: { httpGet: { path: /livez, port: metrics }, timeoutSeconds: 10, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /readyz, port: metrics } }
+          # The second pod is created only after the first is ready, and may have the only replicas in sync.
+          readinessProbe: { httpGet: { path: "/readyz?exclude=no-primary", port: metrics }, periodSeconds: 3 }
+          lifecycle:
+            # Delays the stop while this pod has the last replica in sync. Kubernetes lets no hook refuse a stop.
+            preStop:
+              exec:
+                command: [/usr/bin/filegridctl, node, may-stop, --metrics, "127.0.0.1:9100", --wait, "60"]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

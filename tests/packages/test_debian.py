@@ -150,7 +150,16 @@ class DebianPackage(unittest.TestCase):
         machine.run(f"kill -STOP {second}")
         poll(lambda: machine.state("filegrid", "NRestarts") == "1" and machine.run(stored) == expected)
         third = machine.state("filegrid", "MainPID")
-        machine.run(f"apt-get install --reinstall --yes /home/you/dist/{package('*_amd64.deb').name}")
+        upgrade = f"apt-get install --reinstall --yes /home/you/dist/{package('*_amd64.deb').name}"
+        # Nothing listens on this port, so nobody knows if the machine may stop.
+        config = machine.root / "etc/filegrid/filegrid.toml"
+        settings = config.read_text()
+        config.write_text('metrics = "127.0.0.1:9"\n' + re.sub(r"(?m)^metrics = .*$", "", settings))
+        machine.run("echo UPGRADE_REFUSE=yes > /etc/default/filegrid")
+        self.assertIn("not upgrading", machine.run(f"! {upgrade}"))
+        self.assertEqual(machine.state("filegrid", "MainPID"), third)
+        config.write_text(settings)
+        machine.run(upgrade)
         self.assertNotIn(machine.state("filegrid", "MainPID"), [first, second, third, "0"])
         self.assertEqual(machine.run(stored), expected)
 
@@ -161,6 +170,7 @@ class DebianPackage(unittest.TestCase):
         guide = (ROOT / "docs/guides/run-a-cluster.md").read_text().split("\n## Use the Debian package\n")[1]
         machine.run("set -e\n" + re.search(r"```sh\n(.*?)```", guide, re.DOTALL).group(1))
         self.assertEqual(machine.state("filegrid-meta", "ActiveState"), "active")
+        self.assertIn("filegrid-meta.service", machine.state("filegrid", "After"))
         self.assertIn("leader", machine.run("filegridctl --config cluster/operator/filegridctl.toml cluster status"))
 
     def check_removal(self, stored, expected):
