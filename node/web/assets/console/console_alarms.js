@@ -15,6 +15,8 @@ const GERMAN = {
   FilegridDiskFillsUp: "beim jetzigen Tempo ist die Festplatte innerhalb eines Tages voll",
   FilegridSlowDisk: "mehr als 1 % der Schreibvorgänge dauern eine halbe Sekunde",
   FilegridChangesUnshipped: "Änderungen haben den Metadaten-Cluster seit einer Minute nicht erreicht",
+  FilegridNoPrimary: "eine Gruppe hat keinen Primärknoten, daher sind ihre Dateien nicht erreichbar",
+  FilegridCopiesShareZone: "eine Gruppe hat mehrere Kopien in einer Zone oder auf einem Rechner",
   FilegridCopiesMissing: "eine Gruppe hat weniger Kopien als vorgesehen",
   FilegridCopiesReduced: "eine Gruppe hält weniger Kopien, als der Cluster vorgibt",
   FilegridSettingsDiffer: "der Primärknoten einer Gruppe hat andere Einstellungen oder Host-Schlüssel",
@@ -37,13 +39,13 @@ const GERMAN = {
 };
 
 /**
- * Returns the alarms of a node, each after its name. A node that does not reply has at least one.
+ * Returns the alarms of a node, each after its name. A node that does not reply has at least one, unless removed.
  * @param {import("./console_status.js").Status} status
  * @param {string} nodeName
  * @returns {Warning[]}
  */
-export function alarmsOf({ isReachable, alarms }, nodeName) {
-  if (!isReachable && alarms.length === 0) return [["bad", `${nodeName}: ${t("nodeIsSilent")}.`]];
+export function alarmsOf({ isReachable, isLeaving, alarms }, nodeName) {
+  if (!isReachable && !isLeaving && alarms.length === 0) return [["bad", `${nodeName}: ${t("nodeIsSilent")}.`]];
   return alarms.map(({ name, severity, text }) => [
     severity === "warning" ? "warn" : "bad",
     `${nodeName}: ${(language.startsWith("de") && GERMAN[name]) || text}.`,

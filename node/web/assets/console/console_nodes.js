@@ -13,7 +13,8 @@ import { banners, code, confirm, facts, section } from "/web/view_parts.js";
 
 /**
  * @typedef {import("./console_status.js").Status} Status
- * @typedef {{id: string, drained: boolean, isDown: boolean, publicUrl: string, relay: string, associations: number,
+ * @typedef {import("./console_status.js").Replica} Replica
+ * @typedef {{id: string, drained: boolean, publicUrl: string, relay: string, associations: number,
  *   lastContactAt: number | null}} Member Node as the metadata cluster knows it.
  * @typedef {Status & Partial<Member>} ClusterNode
  */
@@ -39,9 +40,11 @@ export async function withMembers(statuses) {
 }
 
 /** @param {ClusterNode} node */
-function stateOf({ isReachable, isDown, drained, alarms }) {
-  if (!isReachable || isDown) return badge("bad", t("noReply"));
+function stateOf({ isReachable, isLeaving, drained, alarms, replicas = [] }) {
+  if (isLeaving) return replicas.length > 0 ? badge("warn", t("isLeaving")) : badge("idle", t("isRemoved"));
+  if (!isReachable) return badge("bad", t("noReply"));
   if (drained) return badge("warn", t("drained"));
+  if (replicas.some(({ role }) => role === "learner")) return badge("warn", t("role_learner"));
   if (alarms.length === 0) return badge("good", t("inService"));
   const isCritical = alarms.some(({ severity }) => severity !== "warning");
   return badge(isCritical ? "bad" : "warn", t("alarmCount", { count: alarms.length }));
@@ -86,11 +89,59 @@ function rename({ node, name }) {
   });
 }
 
+/**
+ * Returns the question before a node is taken out of service, with the reasons against a stop of its machine.
+ * @param {string} node
+ */
+async function drainText(node) {
+  /** @type {{reasons: {text: string}[]}} */
+  const { reasons } = await call("GET", `/admin/nodes/${node}/may-stop`).catch(() => ({ reasons: [] }));
+  if (reasons.length === 0) return t("drainText");
+  return `${t("drainText")} ${t("stopCosts", { reasons: reasons.map(({ text }) => text).join("; ") })}`;
+}
+
 /** @param {ClusterNode} node */
 async function toggleService({ node, drained }) {
-  if (drained || (await confirm(t("drainTitle", { name: nodeName(node) }), t("drainText"), t("drain")))) {
+  if (drained || (await confirm(t("drainTitle", { name: nodeName(node) }), await drainText(node), t("drain")))) {
     await call("PATCH", `/admin/nodes/${node}`, { drained: !drained });
   }
+}
+
+/** @param {ClusterNode} node */
+function placeOf({ publicUrl, relay, zone }) {
+  return [publicUrl || relay, zone && t("inZone", { zone })].filter(Boolean).join(" · ");
+}
+
+/**
+ * Returns the progress or the obstacle of each learner of a node.
+ * @param {ClusterNode} node
+ * @returns {import("./console_alarms.js").Warning[]}
+ */
+export function catchUpsOf({ node, isReachable, replicas = [] }) {
+  // A node that is down has its alarm.
+  const learners = replicas.filter(({ progress }) => progress && isReachable);
+  return learners.map(({ group, progress }) => [
+    "warn",
+    t("isCatchingUp", { name: nodeName(node), group: nodeName(group), progress }),
+    `#nodes/${node}`,
+  ]);
+}
+
+/** @param {() => Replica[]} replicasOf */
+function replicasTable(replicasOf) {
+  /** @type {{label: string, kind?: string, show: (replica: Replica) => any}[]} */
+  const columns = [
+    { label: t("groupOfNode"), kind: "wide", show: ({ group }) => twoLines(nodeLink(group), group) },
+    { label: t("replicaRole"), show: ({ role }) => badge(role === "learner" ? "warn" : "idle", t(`role_${role}`)) },
+    { label: t("catchUp"), kind: "wide", show: ({ progress }) => progress ?? "–" },
+  ];
+  return new Table({
+    label: t("replicasOfNode"),
+    read: async () => ({ items: replicasOf() }),
+    emptyText: t("hasNoReplicas"),
+    keyOf: (/** @type {Replica} */ { group }) => group,
+    columns,
+  });
 }
 
 /**
@@ -100,7 +151,7 @@ async function toggleService({ node, drained }) {
 export function nodesTable(nodesOf, run) {
   /** @type {{label: string, kind?: string, show: (node: ClusterNode) => any}[]} */
   const columns = [
-    { label: t("node"), kind: "wide", show: (one) => twoLines(nodeLink(one.node), one.publicUrl || one.relay) },
+    { label: t("node"), kind: "wide", show: (one) => twoLines(nodeLink(one.node), placeOf(one)) },
     { label: t("state"), show: stateOf },
     { label: t("disk"), show: freeSpaceOf },
     { label: t("version"), show: ({ version }) => version ?? "–" },
@@ -145,6 +196,7 @@ function factsOf(node) {
     [t("state"), stateOf(node)],
     ["ID", code(node.node)],
     node.hostName && [t("hostName"), node.hostName],
+    node.zone && [t("zone"), node.zone],
     node.lowWaterBytes && [t("lowWater"), formatSize(node.lowWaterBytes)],
     node.publicUrl && [t("publicUrl"), node.publicUrl],
     node.relay && [t("relayAddress"), node.relay],
@@ -173,6 +225,7 @@ export function nodeView(opener, id) {
     keyOf: JSON.stringify,
     columns,
   });
+  const replicas = replicasTable(() => node.replicas ?? []);
   const refresh = async () => {
     try {
       const found = (await withMembers(await readStatus())).find((one) => one.node === id);
@@ -187,12 +240,13 @@ export function nodeView(opener, id) {
     figures.show(figuresOf(node));
     details.show(factsOf(node));
     traffic.show([node]);
-    await certificates.refresh();
+    await Promise.all([replicas.refresh(), certificates.refresh()]);
   };
   const parts = [
     { root: warnings.root, refresh },
     figures,
     details,
+    section(t("replicasOfNode"), { root: replicas.root }),
     section(t("traffic"), traffic),
     section(t("nodeCertificates"), { root: certificates.root }),
   ];

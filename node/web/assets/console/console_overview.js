@@ -4,7 +4,7 @@ import { failuresTable } from "./console_activity.js";
 import { alarmsOf } from "./console_alarms.js";
 import { AUTOMATION, countFailing } from "./console_automation.js";
 import { rememberNames, withNames } from "./console_names.js";
-import { nodesTable, withMembers } from "./console_nodes.js";
+import { catchUpsOf, nodesTable, withMembers } from "./console_nodes.js";
 import { consoleView, countedBytes, explain, tiles } from "./console_parts.js";
 import { nodeName, readStatus } from "./console_status.js";
 import { trafficChart } from "./console_traffic.js";
@@ -116,7 +116,8 @@ export function overviewView(opener) {
   const checkNodes = async () => {
     try {
       nodes = await withMembers(await readStatus());
-      found.nodes = nodes.length > 0 ? nodes.flatMap(namedAlarmsOf) : [["warn", t("noNodes")]];
+      const troubles = [...nodes.flatMap(namedAlarmsOf), ...nodes.flatMap(catchUpsOf)];
+      found.nodes = nodes.length > 0 ? troubles : [["warn", t("noNodes")]];
     } catch (error) {
       nodes = [];
       found.nodes = [["bad", t("stateIsUnknown", { reason: explain(error) })]];

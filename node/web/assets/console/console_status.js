@@ -7,12 +7,16 @@ import { visibleName } from "/web/format.js";
 /**
  * @typedef {{at: number, receivedBytes: number, sentBytes: number}} Sample Traffic of one minute.
  * @typedef {{name: string, expiresAt: number}} Certificate
+ * @typedef {{group: string, role: string, progress: string | null}} Replica
  *
  * @typedef {object} Status The optional fields are missing if the node does not reply.
  * @property {string} node
  * @property {string} name
  * @property {boolean} isReachable
  * @property {{name: string, severity: string, text: string}[]} alarms
+ * @property {boolean} [isLeaving]
+ * @property {string} [zone]
+ * @property {Replica[]} [replicas]
  * @property {string} [version]
  * @property {string} [hostName]
  * @property {number} [startedAt]
