@@ -5,6 +5,7 @@
 
 mod background;
 pub mod cli;
+pub mod cluster_health;
 pub mod config;
 mod context;
 mod disk_census;

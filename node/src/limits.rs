@@ -88,3 +88,15 @@ pub(crate) const LOGIN_HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) const AUDIT_FORGET_AFTER_MS: u64 = 10_000;
 /// Number of changes at which it forgets them earlier.
 pub(crate) const AUDIT_FORGET_COUNT: usize = 100;
+
+/// Silence of the members after which a node probes the other nodes itself. An election takes less.
+pub(crate) const MEMBERS_SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// Interval between those probes, each of which is a TLS handshake with every node and every primary.
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time without any group to serve for which a node stays ready. Clients wait for a failover so long.
+pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(5);
+
+/// Time that the start of a group may take before the group counts as having no primary.
+pub(crate) const GROUP_START_GRACE: Duration = Duration::from_secs(15);

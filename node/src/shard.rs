@@ -421,6 +421,7 @@ impl Services {
             proxies: Arc::default(),
         });
         let service = Rc::new(HealthService {
+            cluster: Arc::clone(&context.cluster),
             health: Arc::clone(&context.health),
         });
         acceptor.spawn(fd, TOO_MANY_CONNECTIONS, move |socket, permit| {

@@ -1,4 +1,4 @@
-//! HTTP/1.1 server (RFC 9112) for `/livez`, `/readyz` and `/metrics` of a member.
+//! HTTP/1.1 server (RFC 9112) for `/livez`, `/readyz`, `/may-stop` and `/metrics` of a member.
 //!
 //! Each connection serves one request.
 
@@ -19,11 +19,14 @@ use tokio::task::JoinSet;
 
 use crate::cluster_state::ProducerInfo;
 use crate::limits::{PROBE_HEAD_MAX_BYTES, PROBE_TIMEOUT_S, PROBES_MAX_COUNT};
-use crate::node_api::NodeService;
-use crate::raft::Status;
+use crate::node_api::{Machine, NodeService, StopAnswer, StopVerdict, Survey};
+use crate::raft::{Member, Status};
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const JSON: &str = "application/json";
+/// Stands for the status line of `/may-stop` until the other members have replied.
+const NEEDS_SURVEY: &str = "";
 const NOT_ALLOWED: &str = "405 Method Not Allowed";
 const HEAD_TOO_LARGE: &str = "431 Request Header Fields Too Large";
 /// Time without replies from a quorum after which a leader counts as cut off.
@@ -56,7 +59,7 @@ impl HealthServer {
 
     /// Serves requests until the future is dropped.
     pub async fn serve(self, nodes: NodeService) {
-        self.serve_by(move || Seen {
+        self.serve_by(Some(nodes.member().clone()), move || Seen {
             status: nodes.member().status(),
             producers: nodes.store().producers(),
             now_ms: clock::now_ms(),
@@ -64,7 +67,7 @@ impl HealthServer {
         .await;
     }
 
-    async fn serve_by(self, seen: impl Fn() -> Seen + Clone + Send + Sync + 'static) {
+    async fn serve_by(self, member: Option<Member>, seen: impl Fn() -> Seen + Clone + Send + Sync + 'static) {
         let (mut connections, newcomers) = (JoinSet::new(), Newcomers::default());
         loop {
             let accepted = tokio::select! {
@@ -76,11 +79,11 @@ impl HealthServer {
                     let Some(newcomer) = newcomers.add_within(PROBES_MAX_COUNT, &stream, from.ip()) else {
                         continue;
                     };
-                    let seen = seen.clone();
+                    let (member, seen) = (member.clone(), seen.clone());
                     let timeout = Duration::from_secs(PROBE_TIMEOUT_S);
                     // Clients that disconnect or are too slow will retry.
                     connections.spawn(async move {
-                        let _ = tokio::time::timeout(timeout, answer(stream, &seen)).await;
+                        let _ = tokio::time::timeout(timeout, answer(stream, member, &seen)).await;
                         drop(newcomer);
                     });
                 }
@@ -91,7 +94,11 @@ impl HealthServer {
     }
 }
 
-async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Result<()> {
+async fn answer(
+    mut stream: TcpStream,
+    member: Option<Member>,
+    seen: &impl Fn() -> Seen,
+) -> std::io::Result<()> {
     let mut head = Vec::new();
     let (code, kind, body, bodiless) = loop {
         match route(&head, seen) {
@@ -105,6 +112,10 @@ async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Res
         if (&mut stream).take(room).read_buf(&mut head).await? == 0 {
             return Ok(());
         }
+    };
+    let (code, body) = match member {
+        Some(member) if code == NEEDS_SURVEY => may_stop(&member, kind).await,
+        _ => (code, body),
     };
     let allow = if code == NOT_ALLOWED {
         "Allow: GET, HEAD\r\n"
@@ -123,6 +134,24 @@ async fn answer(mut stream: TcpStream, seen: &impl Fn() -> Seen) -> std::io::Res
     stream.shutdown().await
 }
 
+/// Returns the status line and the body that tell if the machine of a member may stop.
+async fn may_stop(member: &Member, kind: &str) -> (&'static str, String) {
+    let machine = Machine {
+        node: None,
+        member: Some(member.status().id),
+        is_whole: true,
+    };
+    let verdict = Survey::read_as(member).await.may_stop(machine);
+    let verdict = verdict.unwrap_or_else(StopVerdict::unknown);
+    let code = match verdict.answer() {
+        StopAnswer::Yes => "200 OK",
+        StopAnswer::NotNow => "503 Service Unavailable",
+        StopAnswer::AtACost => "409 Conflict",
+    };
+    let json = serde_json::to_string(&verdict).ok().filter(|_| kind == JSON);
+    (code, json.unwrap_or_else(|| verdict.lines()))
+}
+
 /// Status line, content type, body, true to omit the body.
 type Answer = (&'static str, &'static str, String, bool);
 
@@ -139,8 +168,8 @@ fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
     let path = request.path.unwrap_or_default();
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     let path = path.strip_suffix('/').unwrap_or(path);
-    if !matches!(path, "/metrics" | "/livez" | "/readyz") {
-        let body = "not found; use /livez, /readyz or /metrics\n".to_owned();
+    if !matches!(path, "/metrics" | "/livez" | "/readyz" | "/may-stop") {
+        let body = "not found; use /livez, /readyz, /may-stop or /metrics\n".to_owned();
         return Some(("404 Not Found", PLAIN, body, bodiless));
     }
     if !matches!(request.method, Some("GET" | "HEAD")) {
@@ -153,6 +182,14 @@ fn route(head: &[u8], seen: &impl Fn() -> Seen) -> Option<Answer> {
             Err(_) => ("500 Internal Server Error", PLAIN, String::new()),
         },
         "/livez" => ("200 OK", PLAIN, "ok\n".to_owned()),
+        "/may-stop" => {
+            let mut accepted = request
+                .headers
+                .iter()
+                .filter(|field| field.name.eq_ignore_ascii_case("accept"));
+            let wants_json = accepted.any(|field| field.value == JSON.as_bytes());
+            (NEEDS_SURVEY, if wants_json { JSON } else { PLAIN }, String::new())
+        }
         _ => match reason(&seen.status) {
             None => ("200 OK", PLAIN, "ok\n".to_owned()),
             Some(why) => ("503 Service Unavailable", PLAIN, format!("{why}\n")),
@@ -328,7 +365,7 @@ mod tests {
     async fn start() -> (SocketAddr, tokio::task::JoinHandle<()>) {
         let probes = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = probes.address;
-        (address, tokio::spawn(probes.serve_by(|| seen(&leading()))))
+        (address, tokio::spawn(probes.serve_by(None, || seen(&leading()))))
     }
 
     async fn ask(address: SocketAddr, request: &[u8]) -> String {

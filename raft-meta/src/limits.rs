@@ -133,6 +133,12 @@ pub(crate) const PROBE_HEAD_MAX_BYTES: usize = 8 << 10;
 /// Timeout for such a request with its response: slower clients would block others.
 pub(crate) const PROBE_TIMEOUT_S: u64 = 5;
 
+/// Time for each reply of a member during a survey. Two of them must fit into a health check.
+pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Entries that a member may lack and still count for the majority. It applies so many within a second.
+pub(crate) const MEMBER_LAG_MAX_COUNT: u64 = 1000;
+
 const _: () = assert!(COMMAND_MAX_BYTES + COMMAND_MAX_BYTES / 4 < FRAME_MAX_BYTES);
 const _: () = assert!(APPEND_MAX_BYTES + APPEND_MAX_BYTES / 2 < FRAME_MAX_BYTES);
 const _: () = assert!(COMMAND_MAX_BYTES + (64 << 10) < LOG_SEGMENT_BYTES as usize);

@@ -82,6 +82,7 @@ const WITHOUT_FILES: &str = "
     GET /admin/status
     GET /admin/nodes
     GET PATCH /admin/nodes/{id}
+    GET /admin/nodes/{id}/may-stop
     GET /admin/lost
     POST /admin/clock/confirm
     GET /admin/cluster-version

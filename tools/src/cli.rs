@@ -7,6 +7,7 @@ mod group;
 mod history;
 mod import;
 mod limits;
+mod may_stop;
 mod named_operator;
 mod node;
 mod secrets_key;
@@ -466,10 +467,10 @@ impl Cli {
     }
 
     /// Runs a request to the metadata cluster with the configured client.
-    fn with_client(
+    fn with_client<T>(
         &self,
-        request: impl AsyncFnOnce(&OperatorClient) -> Result<CommandOutput, String>,
-    ) -> Result<CommandOutput, String> {
+        request: impl AsyncFnOnce(&OperatorClient) -> Result<T, String>,
+    ) -> Result<T, String> {
         let settings = settings::load(self.config.as_deref(), variables())?;
         new_runtime()?.block_on(async { request(&OperatorClient::new(settings)).await })
     }

@@ -20,6 +20,7 @@ pub mod import;
 pub mod init;
 mod limits;
 pub mod lost;
+mod may_stop;
 mod member_api;
 pub mod mirror;
 mod moves;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Time for the handshake with a node that is probed. The readiness check of a node without members waits for it.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 use filegrid_common::backoff::Backoff;
 
 /// Maximum number of changes in one batch to the metadata cluster.

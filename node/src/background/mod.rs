@@ -3,6 +3,7 @@
 //! | module | tasks |
 //! |---|---|
 //! | `space` | checks the free space and the health of the logs |
+//! | `group_health` | finds out which groups have a primary, and if the process can serve any |
 //! | `maintenance` | garbage collection, claim of further IDs, scrub, and recheck of damaged content |
 //! | `expiry` | packs events; removes them, uploads and prepared downloads when they have expired |
 //! | `activities` | stores downloads and logins in the histories |
@@ -23,6 +24,7 @@ mod bin_expiry;
 mod checksums;
 mod credentials;
 mod expiry;
+mod group_health;
 mod maintenance;
 mod moves;
 mod object_facts;
@@ -100,6 +102,7 @@ impl Background {
         self.spawn(heartbeat);
         // The other shards share this state.
         if self.number == 0 {
+            self.spawn(group_health::watch);
             self.spawn(expiry::remove_prepared_downloads);
             self.spawn(credentials::rotate_keys);
             self.spawn(credentials::reseal_secrets);

@@ -7,12 +7,14 @@ mod change_id;
 mod groups;
 mod levels;
 mod login_throttle;
+mod may_stop;
 mod node_list;
 mod registry;
 mod row_digest;
 mod service;
 #[cfg(test)]
 mod simulation;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod tree_pages;
@@ -23,6 +25,7 @@ pub use self::groups::{LearnerTimes, Overview, member_without_groups};
 pub(crate) use self::levels::member_level;
 pub use self::levels::{ClusterLevels, ProcessLevel, check_raise, check_version, report_level};
 pub use self::login_throttle::LoginReports;
+pub use self::may_stop::{Machine, StopAnswer, StopReason, StopVerdict};
 pub use self::node_list::{NodeStatus, read_node_list};
 use self::registry::read_position;
 pub use self::registry::{RegistryFollower, RegistryItem, RegistryUpdate, write_position};
@@ -30,6 +33,7 @@ pub use self::row_digest::{
     CompareRequest, Digest, Digester, RowRange, RowsPage, next_name, read_digests, write_digests,
 };
 pub use self::service::NodeService;
+pub use self::survey::{Activity, MemberState, Survey, describe_catch_up};
 pub use self::tree_pages::{ListRequest, TreeEntry, TreePage};
 pub use self::tree_rows::TreeRowsRequest;
 

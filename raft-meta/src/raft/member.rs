@@ -293,6 +293,11 @@ impl Member {
         Status::of(&self.inner.raft.metrics().borrow())
     }
 
+    /// Returns the connections to the other members.
+    pub(crate) fn transport(&self) -> &dyn Transport {
+        &*self.inner.carrier
+    }
+
     /// Returns true if the member has stopped or failed. The rest of its status no longer changes then.
     fn has_ended(&self) -> bool {
         self.inner.raft.metrics().borrow().running_state.is_err()

@@ -5,6 +5,7 @@ mod failover;
 mod history;
 mod lists;
 mod machines;
+mod monitoring;
 mod moves;
 mod operations;
 mod partners;

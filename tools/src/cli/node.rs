@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
+use super::may_stop::{Drain, MayStop};
 use super::{Cli, node_id, node_number};
 use crate::admin_client::AdminClient;
 use crate::output::CommandOutput;
@@ -15,11 +16,13 @@ pub(super) enum Node {
     /// Stop new clients and associations of a node.
     ///
     /// /readyz reports the state to load balancers. The node still serves its associations, unless
-    /// their group has a backup.
-    Drain {
-        /// Node ID, 16 hexadecimal digits.
-        id: String,
-    },
+    /// their group has a backup. Warns if the machine should not stop now.
+    Drain(Drain),
+    /// Tell if a machine may stop now, and the reasons if not.
+    ///
+    /// Exits with 0 if it may stop, with 1 if it should not stop now or nobody knows, and with 3 if the stop has a cost
+    /// that no waiting removes. Without NODE and --member, asks the process on this machine, and needs no credentials.
+    MayStop(MayStop),
     /// Drain a node, and move its replicas to other nodes. Needs the operator's certificate.
     Remove {
         /// Node ID, 16 hexadecimal digits.
@@ -44,7 +47,8 @@ impl Node {
         let client = || AdminClient::of_node_or_members(cli.config.as_deref());
         match self {
             Self::List => client()?.list_nodes(),
-            Self::Drain { id } => client()?.drain(&node_id(id)?, true),
+            Self::Drain(options) => options.run(cli),
+            Self::MayStop(options) => options.run(cli),
             Self::Undrain { id } => client()?.drain(&node_id(id)?, false),
             Self::Remove { id, lost, wait } => {
                 let patience = (!lost).then_some(Duration::from_secs(*wait));

@@ -18,6 +18,17 @@ pub(crate) fn last(head: &RequestHead, name: &str) -> Result<Option<String>, Err
     Ok(values(head, name)?.pop())
 }
 
+/// Returns true if the last value of a parameter is `true`.
+pub(crate) fn flag(head: &RequestHead, name: &str) -> Result<bool, Error> {
+    match last(head, name)?.as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(other) => Err(Error::BadRequest(format!(
+            "{name}: expected true or false, not {other:?}"
+        ))),
+    }
+}
+
 /// Parses the number in a parameter.
 pub(crate) fn number(name: &str, value: &str, range: RangeInclusive<u64>) -> Result<u64, Error> {
     let number = value.parse().ok().filter(|number| range.contains(number));

@@ -15,6 +15,7 @@ mod row_diff_client;
 mod session;
 #[cfg(feature = "simulation")]
 mod simulated;
+mod survey;
 mod synced_epoch;
 mod tree_reader;
 
