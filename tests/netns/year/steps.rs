@@ -70,22 +70,23 @@ impl Installation {
 
     /// Installs this version on one machine after the other, and raises the cluster version.
     pub(super) fn upgrade(&mut self) {
+        // The operator uses the new `filegridctl` at once. Running processes keep their programs until they restart.
+        for machine in self.machines.values_mut() {
+            built_programs::directory().clone_into(&mut machine.programs);
+        }
         for host in self.running() {
             let node = self.nodes[&host].clone();
-            self.ctl(&format!("node drain {node}"));
-            PATIENCE.poll(|| {
-                let listed = self.try_ctl("group list")?;
-                let is_primary = items(&listed["groups"]).any(|group| group["primary"] == node);
-                (!is_primary)
-                    .then_some(())
-                    .ok_or(format!("{node} is a primary: {listed}"))
-            });
-            built_programs::directory().clone_into(&mut self.machine(host).programs);
-            self.shut_down(host);
+            self.ctl(&format!("node may-stop {node} --wait 120"));
+            self.ctl(&format!("node drain {node} --wait 120"));
+            // The order of the Debian package, for which systemd waits until each program has started.
+            self.stop(host, Program::Member);
             self.start(host);
-            PATIENCE.poll(|| self.try_ctl(&format!("node undrain {node}")));
-            wait_for_agreement(self);
+            PATIENCE.poll(|| self.get(host, "127.0.0.1:9101/livez"));
+            self.stop(host, Program::Node);
+            self.start(host);
+            self.ctl(&format!("node undrain {node}"));
         }
+        wait_for_agreement(self);
         self.is_old = false;
         assert_eq!(self.ctl("fsck")["alike"], true);
         self.ctl("cluster raise-version");
@@ -201,12 +202,12 @@ impl Installation {
             self.ctl("cluster set replicas 1");
         }
         self.ctl(&format!("node remove {}", self.nodes[&host]));
-        self.stop(host, Program::Node);
         if self.members.contains(&host) {
             self.ctl(&format!("cluster remove {}", self.member_number(host).unwrap()));
-            // A removed voter ends by itself, with an error.
-            self.machine(host).stop(Program::Member);
         }
+        self.stop(host, Program::Node);
+        // A removed voter ends by itself, with an error.
+        self.machine(host).stop(Program::Member);
         self.forget(host);
         if let [_, second] = self.members.iter().collect::<Vec<_>>()[..] {
             self.ctl(&format!(
