@@ -41,6 +41,10 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         features: Vec<String>,
     },
+    /// Only request of a replica that its group has dropped, to the primary.
+    ///
+    /// The reply is the [`filegrid_store::Lineage`] of the primary as JSON.
+    Lineage { group: u64 },
     /// The reply is the free space of the disk in bytes (8).
     ///
     /// If the request has a payload, one more byte tells that the clock of the node differs from that of most members.

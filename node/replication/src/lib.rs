@@ -11,6 +11,7 @@
 //! | `peer`, `connection`, `link`, `catch_up` | the primary's side of another replica |
 //! | `hand_over` | a planned change of the primary, which needs no catch-up |
 //! | `backup`, `file_ops`, `staging` | the side of that replica |
+//! | `position`, `former` | the comparison that protects newer replicas; a replica that its group has dropped |
 //! | `scrub`, `rescue` | the search for its damage; its protection from the primary's |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
 //! | `system`, `simulation` | clock, threads, disks and network; a cluster from a seed in their place |
@@ -20,6 +21,7 @@ mod catch_up;
 mod cluster_client;
 mod connection;
 mod file_ops;
+mod former;
 mod frame;
 mod hand_over;
 pub mod limits;
@@ -197,7 +199,7 @@ async fn run(
                 && let Ok(replica) = Replica::new(&shared, group, stored.remove(&group))
             {
                 let (greet, greetings) = mpsc::channel(1);
-                replicas.insert(group, greet);
+                replicas.insert(group, (Rc::clone(&replica), greet));
                 tasks.spawn_local(replica.run(greetings));
             }
         }
@@ -208,12 +210,14 @@ async fn run(
             () = shared.cluster.tick() => {}
             // The primary of a connection that is refused tries again.
             Some(accepted) = handshakes.join_next() => {
-                if let Ok(Ok(Ok((group, greeting)))) = accepted {
-                    replicas.get(&group).map(|greet| greet.try_send(greeting).is_ok());
+                if let Ok(Ok(Ok(Some((group, greeting))))) = accepted {
+                    replicas.get(&group).map(|(_, greet)| greet.try_send(greeting).is_ok());
                 }
             }
             Some(connection) = connections.recv() => {
-                handshakes.spawn_local(timeout(CONNECT_TIMEOUT, accept(Rc::clone(&shared), connection)));
+                let directories = replicas.iter().map(|(group, (replica, _))| (*group, replica.directory()));
+                let accepted = accept(Rc::clone(&shared), directories.collect(), connection);
+                handshakes.spawn_local(timeout(CONNECT_TIMEOUT, accepted));
             }
         }
     }
@@ -232,29 +236,38 @@ async fn request_overviews(shared: Rc<Shared>) {
     futures::future::join(request, shared.cluster.network.learn_members()).await;
 }
 
-/// Does the handshake with a primary, and returns its group with its greeting.
-async fn accept(shared: Rc<Shared>, connection: Incoming) -> io::Result<(u64, Greeting)> {
+/// Does the handshake with another node. Returns the group and the greeting of a primary.
+///
+/// A dropped replica gets the lineage of the replica in `directories` instead.
+async fn accept(
+    shared: Rc<Shared>,
+    mut directories: BTreeMap<u64, PathBuf>,
+    connection: Incoming,
+) -> io::Result<Option<(u64, Greeting)>> {
     let (node, reader, writer) = shared.cluster.network.accept(connection).await?;
     let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
-    let Some(Request::Hello {
-        group,
-        epoch,
-        settings,
-        features,
-    }) = Frame::read(&mut reader).await?.request
-    else {
-        return Err(frame::invalid("the connection begins without a greeting"));
-    };
-    let writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
-    Ok((
-        group,
-        Greeting {
-            node,
+    let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
+    match Frame::read(&mut reader).await?.request {
+        Some(Request::Hello {
+            group,
             epoch,
             settings,
-            wants_position: features.iter().any(|feature| feature == position::FEATURE),
-            reader,
-            writer,
-        },
-    ))
+            features,
+        }) => {
+            let greeting = Greeting {
+                node,
+                epoch,
+                settings,
+                wants_position: features.iter().any(|feature| feature == position::FEATURE),
+                reader,
+                writer,
+            };
+            Ok(Some((group, greeting)))
+        }
+        Some(Request::Lineage { group }) => {
+            let directory = directories.remove(&group).ok_or(io::ErrorKind::NotFound)?;
+            former::send_lineage(directory, &mut writer).await.map(|()| None)
+        }
+        _ => Err(frame::invalid("the connection begins without a greeting")),
+    }
 }

@@ -93,6 +93,9 @@ pub(crate) const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
 /// Time in which the threads of a former primary must close its tree.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Pause before a dropped replica requests the lineage again, from a primary that is away or starts.
+pub(crate) const COMPARISON_PAUSE: Duration = Duration::from_secs(2);
+
 /// Time for which the files of a removed replica stay, in case that was a mistake.
 pub(crate) const REMOVED_KEEP: Duration = Duration::from_secs(3 * 24 * 3600);
 

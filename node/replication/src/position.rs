@@ -4,6 +4,7 @@
 //!   way to one that is ahead.
 //! - A learner refuses the catch-up if it has confirmed changes that the primary lacks. The file `newer` in its
 //!   directory then has its position as JSON, and keeps it from being removed.
+//! - A dropped replica makes the same comparison: see `former`.
 //!
 //! Everything here blocks.
 
@@ -39,6 +40,12 @@ impl std::fmt::Display for NewerChanges {
 }
 
 impl std::error::Error for NewerChanges {}
+
+impl NewerChanges {
+    pub(crate) fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Self>())
+    }
+}
 
 /// Alarm of a replica that keeps newer changes.
 #[derive(Clone, Default)]

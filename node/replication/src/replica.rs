@@ -7,14 +7,15 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use filegrid_base::{metrics, trusted_clock};
+use filegrid_base::metrics;
 use filegrid_common::registry::{Group, ReplicaCommand};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::backup::{Ended, Greeting, Session};
+use crate::former::{self, Comparison};
 use crate::hand_over::SealSlot;
-use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX, REMOVED_KEEP};
+use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX};
 use crate::position::{NewerAlarm, NewerChanges, last_change_ms};
 use crate::primary::{self, Claim, ReturnDelay};
 use crate::replica_file::ReplicaFile;
@@ -35,6 +36,7 @@ pub(crate) struct Replica {
     distrusted: Distrusted,
     pub seal: SealSlot,
     pub newer: NewerAlarm,
+    comparison: Comparison,
     file: RefCell<ReplicaFile>,
     /// Held by the thread that writes the file, which outlives a cancelled [`Self::store`].
     writing: Arc<Mutex<()>>,
@@ -81,6 +83,7 @@ impl Replica {
             distrusted: Distrusted::default(),
             seal: SealSlot::default(),
             newer: NewerAlarm::default(),
+            comparison: Comparison::default(),
             is_stored: Cell::new(stored.is_some()),
             file: RefCell::new(stored.map_or_else(ReplicaFile::fresh, Ok)?),
             writing: Arc::default(),
@@ -293,6 +296,9 @@ impl Replica {
             let node = shared.options.node;
             if let Some(group) = &group {
                 self.report_age(group.learners.contains(&node)).await;
+                if group.has_replica(node) {
+                    self.comparison.forget();
+                }
             }
             let mut is_claiming = false;
             match group {
@@ -324,7 +330,9 @@ impl Replica {
                 Some(group) if greeting.is_some() => {
                     self.greet(&group, &mut greeting, &mut following, &heard).await
                 }
-                Some(group) if !group.has_replica(node) && !self.is_own() => self.remove_when_old().await,
+                Some(group) if !group.has_replica(node) && !needs_standby && following.stop() => {
+                    self.retire(&group).await
+                }
                 Some(_) => {}
                 None => greeting = None,
             }
@@ -420,7 +428,7 @@ impl Replica {
                 replica.shared.options.scrub_pause,
             );
             match session.serve(greeting, id, &heard, scrub).await {
-                Ended::Failure(error) if error.get_ref().is_some_and(|cause| cause.is::<NewerChanges>()) => {
+                Ended::Failure(error) if NewerChanges::is_cause_of(&error) => {
                     replica.report(&error.to_string());
                 }
                 Ended::Failure(error) => {
@@ -452,18 +460,16 @@ impl Replica {
         })
     }
 
-    /// Removes the directory of a replica that its group has dropped long ago.
-    async fn remove_when_old(&self) {
+    /// Looks after a replica that its group has dropped. No connection may use its directory.
+    async fn retire(&self, group: &Group) {
         if !self.is_stored.get() {
             return;
         }
-        let (directory, newer) = (self.directory(), self.newer.clone());
-        let removed = blocking(move || {
-            let may_remove = !newer.is_marked(&directory)? && trusted_clock::doubt().is_none();
-            let is_old = may_remove && fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
-            is_old.then(|| fs::remove_dir_all(&directory)).transpose()
-        });
-        if let Ok(Some(())) = removed.await {
+        if !self.comparison.complete(self, group).await || self.is_own() {
+            // A primary that is away must not silence the alarm of an earlier comparison.
+            let (directory, newer) = (self.directory(), self.newer.clone());
+            let _ = blocking(move || newer.is_marked(&directory)).await;
+        } else if former::remove_when_old(self).await {
             tracing::info!(path = %self.directory().display(), "removed the files of a former replica");
             self.begin_anew();
         }

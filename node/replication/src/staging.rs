@@ -69,15 +69,7 @@ impl Staging {
         &self,
         check: impl FnOnce(Option<&dyn View>) -> io::Result<()>,
     ) -> io::Result<Arc<Tree>> {
-        recover(&self.root)?;
-        let (old, mark) = (self.root.join("tree"), self.root.join("tree.rebuild"));
-        if fs::exists(&old)? && !fs::exists(&mark)? {
-            match fs::open_tree(&old) {
-                Ok(tree) => *self.old_tree.lock() = Some(tree),
-                Err(error) if !fs::exists(&mark)? => return Err(error),
-                Err(_) => {}
-            }
-        }
+        *self.old_tree.lock() = open_current_tree(&self.root)?;
         let old_rows = self.old_view();
         check(old_rows.as_deref().map(|rows| rows as &dyn View))?;
         create_directories(&self.root.join(FILES))?;
@@ -239,6 +231,19 @@ impl Staging {
             .pop_first()
             .map(|blob| fs::remove_file(self.root.join(blob)));
         removed.is_some()
+    }
+}
+
+/// Ends an interrupted catch-up, and opens the tree of the replica; `None` if it is missing or must be rebuilt.
+pub(crate) fn open_current_tree(root: &Path) -> io::Result<Option<Tree>> {
+    recover(root)?;
+    let (tree, mark) = (root.join("tree"), root.join("tree.rebuild"));
+    if !fs::exists(&tree)? || fs::exists(&mark)? {
+        return Ok(None);
+    }
+    match fs::open_tree(&tree) {
+        Err(_) if fs::exists(&mark)? => Ok(None),
+        opened => opened.map(Some),
     }
 }
 

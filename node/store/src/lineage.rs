@@ -61,6 +61,12 @@ impl Lineage {
         self.starts.is_empty()
     }
 
+    /// Returns true if the last start that has served clients has this nonce.
+    #[must_use]
+    pub fn ends_with(&self, nonce: u64) -> bool {
+        self.starts.last().is_some_and(|start| start.nonce == nonce)
+    }
+
     pub(crate) fn begin_recovery(&mut self) {
         self.is_recovering = !self.is_empty();
     }

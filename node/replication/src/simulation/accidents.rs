@@ -17,11 +17,18 @@ use super::world::{GROUP, NODES, Storage, below, choose, healthy, world};
 
 /// Uploads that are confirmed after a snapshot.
 const NEWER_COUNT: u64 = 8;
+pub(super) const REPLACED: &str = "the group has replaced the newer replica";
 const REFUSAL: &str = "keeps confirmed changes that its primary lacks";
 
 impl Run {
     /// Returns any nodes but one, and perhaps the members, to a snapshot. That one has a replica in sync.
-    pub(super) async fn roll_back(&mut self) -> Verdict {
+    ///
+    /// If the rollback `is_long`, all others return, and that node is away until its replica can be replaced.
+    pub(super) async fn roll_back(&mut self, is_long: bool) -> Verdict {
+        if is_long {
+            self.settings.replace_after_s = 5;
+            operate(RegistryCommand::SetReplication(self.settings));
+        }
         let (world, groups) = (world(), || NODES.map(|node| world().group(node)));
         let disks = NODES.map(|node| (node, world.machine(node).storage.borrow().snapshot()));
         let (members, before) = (world.member.0.snapshot().unwrap(), groups());
@@ -39,13 +46,13 @@ impl Run {
         let keeper = choose(&Vec::from_iter(self.group().in_sync.into_keys()));
         // Nobody would ask a replica of which neither the members nor the restored nodes know.
         let is_known = |group: &Group| group.id == GROUP && group.has_replica(keeper);
-        let rolls_members = before.iter().flatten().any(is_known) && below(4) > 0;
+        let rolls_members = before.iter().flatten().any(is_known) && (is_long || below(4) > 0);
         let rolled: Vec<_> = disks
             .into_iter()
-            .filter(|(node, _)| *node != keeper && below(4) > 0)
+            .filter(|(node, _)| *node != keeper && (is_long || below(4) > 0))
             .collect();
         // Clients must not build on what a restored node serves while the newer replica is away.
-        let is_away = below(2) == 0;
+        let is_away = is_long || below(2) == 0;
         self.clients.is_resting.set(is_away);
         let nodes = Vec::from_iter(rolled.iter().map(|(node, _)| *node));
         world.trace.add(format_args!(
@@ -63,16 +70,20 @@ impl Run {
             self.switched_off.remove(&node);
         }
         if is_away {
-            self.await_return_of(keeper).await;
+            let away_ms = if is_long { 30_000 } else { below(12_000) };
+            self.await_return_of(keeper, Duration::from_millis(away_ms)).await;
         }
         self.clients.is_resting.set(false);
         Ok(())
     }
 
     /// Starts a node late, and chooses its replica if that raises the alarm, as the guide says.
-    async fn await_return_of(&mut self, keeper: u64) {
+    async fn await_return_of(&mut self, keeper: u64, away: Duration) {
         let refusals = world().trace.count(REFUSAL);
-        self.pass(Duration::from_millis(below(12_000))).await;
+        self.pass(away).await;
+        if !self.group().has_replica(keeper) {
+            world().trace.add(REPLACED);
+        }
         self.switched_off.remove(&keeper);
         self.pass(2 * ANSWER_MAX).await;
         if world().trace.count(REFUSAL) > refusals && !self.group().in_sync.contains_key(&keeper) {

@@ -47,6 +47,8 @@ pub(super) enum Fault {
     OlderDisk,
     /// Several machines return to a snapshot, perhaps with the members.
     Rollback,
+    /// The members and the primary return to a snapshot, and replace the newer replica while it is away.
+    LongRollback,
     /// Wall clocks leap by a year, and back.
     ClockLeap,
     /// All machines lose power, and one of them its disk.
@@ -65,8 +67,8 @@ pub(super) enum Fault {
 
 use Fault::{
     Blackout, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FailedProbe,
-    FullDisk, Isolation, Kill, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut, Rollback,
-    StalledDisk, Stop, Storm, Truncation,
+    FullDisk, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut,
+    Rollback, StalledDisk, Stop, Storm, Truncation,
 };
 
 impl Fault {
@@ -97,7 +99,7 @@ impl Run {
         match fault {
             Storm => self.storm().await,
             OlderDisk => self.return_to_older_disk(node).await,
-            Rollback => self.roll_back().await?,
+            Rollback | LongRollback => self.roll_back(fault == LongRollback).await?,
             ClockLeap => self.leap_clocks().await?,
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
@@ -185,7 +187,7 @@ impl Run {
                 }
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
-            | Truncation | Rollback | ClockLeap | Storm => {}
+            | Truncation | Rollback | LongRollback | ClockLeap | Storm => {}
         }
     }
 

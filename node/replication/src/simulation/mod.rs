@@ -85,10 +85,13 @@ fn the_first_seeds_lose_nothing() {
 #[test]
 #[ignore = "slow"]
 fn groups_lose_nothing_and_answer_in_time() {
-    // In the last seed the primary replaces a newer replica before that returns.
-    play_all(seeds(20).chain([720]), |seed| {
-        drop(assert_survives(seed, &Fault::ALL))
-    });
+    play_all(seeds(20), |seed| drop(assert_survives(seed, &Fault::ALL)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_newer_replica_is_noticed_after_its_group_has_replaced_it() {
+    assert_met(seeds(4), Fault::LongRollback, accidents::REPLACED);
 }
 
 #[test]

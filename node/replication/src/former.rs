@@ -1,0 +1,108 @@
+//! A replica that its group has dropped. It keeps its files for some days, and for good if the primary lacks changes.
+//!
+//! No primary connects to such a replica, so it requests the lineage of each new primary itself.
+
+use std::cell::Cell;
+use std::io;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use bytes::Bytes;
+use filegrid_base::trusted_clock;
+use filegrid_common::registry::Group;
+use filegrid_common::rpc::Writer;
+use filegrid_store::Lineage;
+use filegrid_store::kv::KvStore as _;
+use filegrid_tree::View;
+use tokio::io::{AsyncWriteExt as _, BufWriter};
+use tokio::time::timeout;
+
+use crate::frame::{Frame, Request};
+use crate::limits::{COMPARISON_PAUSE, CONNECT_TIMEOUT, REMOVED_KEEP};
+use crate::position::{NewerChanges, lineage_payload};
+use crate::replica::Replica;
+use crate::replica_file::ReplicaFile;
+use crate::system::{blocking, fs};
+use crate::{staging, system};
+
+/// Progress of the comparison of a dropped replica with the primary.
+#[derive(Default)]
+pub(crate) struct Comparison {
+    /// Start of the primary with which the replica was compared last.
+    start: Cell<Option<u64>>,
+    /// Time before which a comparison that has failed is not repeated.
+    paused_until: Cell<Option<Instant>>,
+}
+
+impl Comparison {
+    /// Discards the result, since the replica is part of its group again and may change.
+    pub(crate) fn forget(&self) {
+        self.start.set(None);
+    }
+
+    /// Compares a replica with the primary of `group`, unless that is done. Returns false while the result is unknown.
+    ///
+    /// A replica with newer changes raises its alarm. No connection may use its directory.
+    pub(crate) async fn complete(&self, replica: &Replica, group: &Group) -> bool {
+        let is_paused = self.paused_until.get().is_some_and(|end| system::now() < end);
+        if self.start.get() != Some(group.start) && !is_paused {
+            match compare(replica, group).await {
+                Ok(()) => self.start.set(Some(group.start)),
+                Err(error) if NewerChanges::is_cause_of(&error) => {
+                    replica.report(&error.to_string());
+                    self.start.set(Some(group.start));
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "cannot compare a former replica with its primary");
+                    self.paused_until.set(Some(system::now() + COMPARISON_PAUSE));
+                }
+            }
+        }
+        self.start.get() == Some(group.start)
+    }
+}
+
+/// Fails with [`NewerChanges`] if the replica has confirmed changes that the primary lacks.
+async fn compare(replica: &Replica, group: &Group) -> io::Result<()> {
+    let payload = timeout(CONNECT_TIMEOUT, request_lineage(replica, group)).await??;
+    // Until the primary serves, its lineage does not tell how much of the previous start it has.
+    if !serde_json::from_slice::<Lineage>(&payload)?.ends_with(group.start) {
+        return Err(io::Error::other("the primary does not serve yet"));
+    }
+    let (directory, newer) = (replica.directory(), replica.newer.clone());
+    blocking(move || {
+        let rows = staging::open_current_tree(&directory)?.map(|tree| (tree.snapshot(), tree));
+        let view = rows.as_ref().map(|(view, _)| view.as_ref() as &dyn View);
+        newer.check_catch_up(&directory, view, &payload)
+    })
+    .await
+}
+
+async fn request_lineage(replica: &Replica, group: &Group) -> io::Result<Bytes> {
+    let cluster = &replica.shared.cluster;
+    let overview = cluster.overview().unwrap_or_default();
+    let address = overview.nodes.get(&group.primary).map_or("", |node| &node.relay);
+    let (mut reader, writer) = cluster.network.connect(group.primary, address, group.id).await?;
+    let (mut writer, request) = (BufWriter::new(writer), Request::Lineage { group: group.id });
+    Frame::write(&mut writer, 1, &request.encode(), &[]).await?;
+    writer.flush().await?;
+    Ok(Bytes::copy_from_slice(&Frame::read(&mut reader).await?.payload))
+}
+
+/// Replies to [`Request::Lineage`] for the replica in a directory.
+pub(crate) async fn send_lineage(directory: PathBuf, writer: &mut BufWriter<Writer>) -> io::Result<()> {
+    let payload = blocking(move || lineage_payload(&directory)).await?;
+    Frame::write(writer, 1, &[], &payload).await?;
+    writer.flush().await
+}
+
+/// Removes the directory of a compared replica that was dropped long ago. Returns true if it has done so.
+pub(crate) async fn remove_when_old(replica: &Replica) -> bool {
+    let (directory, newer) = (replica.directory(), replica.newer.clone());
+    let removed = blocking(move || {
+        let may_remove = !newer.is_marked(&directory)? && trusted_clock::doubt().is_none();
+        let is_old = may_remove && fs::age(&ReplicaFile::path(&directory))? >= REMOVED_KEEP;
+        is_old.then(|| fs::remove_dir_all(&directory)).transpose()
+    });
+    matches!(removed.await, Ok(Some(())))
+}
