@@ -7,7 +7,7 @@ use filegrid_base::metrics::Health;
 use filegrid_meta::node_api::Overview;
 
 /// Records an overview that the members have just sent to a node.
-pub fn note(front: &Arc<Health>, node: u64, overview: &Overview) {
+pub(crate) fn note(front: &Arc<Health>, node: u64, overview: &Overview) {
     front.update_cluster(|cluster| {
         cluster.heard = Some(clock::monotonic());
         let nodes = overview.nodes.keys().copied();

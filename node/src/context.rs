@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use filegrid_api::ServicePorts;
 use filegrid_auth::{Login, RegistryCache, RegistryWriter, SecretBox};
-use filegrid_base::mailbox::Sender;
+use filegrid_base::local_groups::Hold;
 use filegrid_base::metrics::Health;
+use filegrid_base::shard_load::ShardLoads;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::RelayedSshSession;
 use filegrid_files::SharedGate;
 use filegrid_ftp::PublicAddresses;
 use filegrid_http::relay::GroupRouter;
 use filegrid_lifecycle::Lifecycle;
+use filegrid_net::ConnectionLimiter;
 use filegrid_net::tls::{NodeTls, Tls};
-use filegrid_net::{ConnectionLimiter, Handoff};
 use filegrid_oidc::ProviderClient;
 use filegrid_store::Shared;
 use filegrid_store::disk::RealDisk;
@@ -25,6 +26,7 @@ use filegrid_webhooks::WebhookService;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::config::Config;
+use crate::doors::{Doors, NodeQueues};
 use crate::node::Role;
 
 /// State of a running node. `node.rs` creates it once, and every shard has a reference to it.
@@ -33,7 +35,11 @@ pub(crate) struct NodeContext {
     pub config: Arc<Config>,
     /// Part of the node in its process.
     pub role: Role,
-    /// Takes the connections of other nodes that are not for this group.
+    /// Ways to the other nodes of the process.
+    pub doors: Arc<Doors>,
+    /// On while the node takes no new clients: for a change of its primary, or because it stops.
+    pub hold: Hold,
+    /// Takes the connections of other nodes; `None` except on the front of a node with replicas.
     pub router: Option<GroupRouter>,
     /// Disk with `DATA`.
     pub disk: RealDisk,
@@ -79,8 +85,10 @@ pub(crate) struct NodeContext {
     pub operators: Arc<ConnectionLimiter>,
     /// Limits the connections of other nodes. Each carries requests of several clients.
     pub nodes: Arc<ConnectionLimiter>,
-    /// Sends connections to other shards, by shard number.
-    pub handoffs: Vec<Sender<Handoff>>,
+    /// Sends clients to its shards.
+    pub queues: NodeQueues,
+    /// Load of each shard.
+    pub loads: ShardLoads,
     /// Sends SFTP and SCP sessions that other nodes relay to the SFTP server.
     pub relayed_ssh: UnboundedSender<RelayedSshSession>,
     /// Health of the node.
@@ -88,7 +96,7 @@ pub(crate) struct NodeContext {
     /// Set when the node stops.
     pub stop: Arc<AtomicBool>,
     /// Time that running requests get when the node stops.
-    pub drain: OnceLock<Duration>,
+    pub drain: Arc<OnceLock<Duration>>,
     /// Number of shards that have closed all connections.
     pub drained: AtomicUsize,
     /// Set by each shard once a second, to show that its tasks run.

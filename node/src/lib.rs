@@ -5,10 +5,12 @@
 
 mod background;
 pub mod cli;
-pub mod cluster_health;
+mod cluster_health;
 pub mod config;
 mod context;
 mod disk_census;
+mod doors;
+mod gap;
 pub mod host;
 mod invitation;
 mod limits;

@@ -100,3 +100,12 @@ pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(5);
 
 /// Time that the start of a group may take before the group counts as having no primary.
 pub(crate) const GROUP_START_GRACE: Duration = Duration::from_secs(15);
+
+/// Interval at which a planned change of primary looks for a gap between the clients.
+pub(crate) const GAP_POLL: Duration = Duration::from_millis(100);
+
+/// Time that a stop leaves to requests after all transfers have had theirs, such as to a login.
+pub(crate) const LAST_DRAIN: Duration = Duration::from_secs(3);
+
+/// Time for which the front waits for its registry before it compares the secrets key. Clients wait too.
+pub(crate) const FRONT_CONTACT_WAIT: Duration = Duration::from_millis(100);

@@ -40,7 +40,7 @@ fn serve(mut config: Config) -> Result<(), String> {
     access_log::start(config.log_format).map_err(|error| format!("cannot start the access log: {error}"))?;
     let signals = Signals::handle()?;
     cli::raise_open_files(&mut config);
-    let (mut manager, drain) = (ServiceManager::start(), Duration::from_secs(config.raw.drain_s));
+    let mut manager = ServiceManager::start();
     let node = Host::start(config, cli::print_first)?;
     cli::print_first_upload(&node);
     node.announce();
@@ -56,6 +56,6 @@ fn serve(mut config: Config) -> Result<(), String> {
         std::thread::park_timeout(Duration::from_millis(50));
     }
     tracing::info!("stopping");
-    manager.stop(drain);
+    manager.stop(node.stop_time());
     node.stop()
 }

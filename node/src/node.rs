@@ -3,23 +3,22 @@
 pub(crate) mod data_dir;
 mod parts;
 pub(crate) mod ports;
+mod process_parts;
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use filegrid_auth::{self as auth, BootstrapCredentials};
+use filegrid_auth::BootstrapCredentials;
 use filegrid_base::clock;
-use filegrid_base::mailbox::Sender;
+use filegrid_base::local_groups::FRONT;
 use filegrid_cluster::metadata::{Announcement, MetadataConfig};
 use filegrid_common::registry::NO_NODE;
 use filegrid_common::threads::spawn;
 use filegrid_http::relay::GroupRouter;
-use filegrid_net::Handoff;
 use filegrid_outbound::acme::CertificateRenewal;
 use filegrid_replication::Term;
 use filegrid_sftp::{self as sftp, HostKeys};
@@ -28,30 +27,32 @@ use filegrid_store::log::Position;
 use filegrid_store::{NodeState, ServedStart};
 use futures::channel::oneshot;
 
-use self::parts::{Assembled, create_context, open_registry, start_renewal};
-pub(crate) use self::ports::Listeners;
+use self::parts::{Assembled, create_context};
+use self::process_parts::{ProcessParts, start_renewal};
 use crate::config::{Addresses, Config};
 use crate::context::NodeContext;
+use crate::doors::Doors;
+use crate::limits::{FRONT_CONTACT_WAIT, MOVE_POLL};
 use crate::shard::{self, ShardParts, ShardReady};
 
 /// Part of a node in its process.
 #[derive(Clone)]
 pub(crate) enum Role {
-    /// The only node of a process that can have no replicas.
+    /// Node with the listeners and the files, in a process that can have no replicas.
     Alone,
-    /// Primary of the group in `DATA`.
-    Own(Term),
-    /// Primary of another node's group. It has no listeners, and gets its clients by relay.
-    Guest(Term),
-    /// Node without files, while another node serves the group in `DATA`.
-    Standby,
+    /// Node with the listeners and without files. It passes clients to the groups, or relays them.
+    Front,
+    /// Primary of a group, behind the front.
+    Primary(Term),
+    /// Group of a backup, behind a node that was started passively.
+    Copy,
 }
 
 impl Role {
     pub(crate) fn term(&self) -> Option<&Term> {
         match self {
-            Self::Own(term) | Self::Guest(term) => Some(term),
-            Self::Alone | Self::Standby => None,
+            Self::Primary(term) => Some(term),
+            Self::Alone | Self::Front | Self::Copy => None,
         }
     }
 }
@@ -62,31 +63,30 @@ pub(crate) struct Seat<'a> {
     /// ID in the certificate; `None` if it is that of the store.
     pub host: Option<u64>,
     pub disk: RealDisk,
-    pub listeners: &'a Listeners,
+    pub doors: Arc<Doors>,
     pub router: Option<GroupRouter>,
+    /// Node with the listeners; `None` for that node itself.
+    pub front: Option<&'a NodeContext>,
 }
 
 impl Seat<'_> {
-    /// Returns the directory of the store, with the state of this start.
-    fn open_state(&self, config: &Config) -> Result<(PathBuf, NodeState), String> {
-        let (directory, logs, node) = match (&self.role, &config.metadata) {
-            (Role::Standby, _) => {
-                let directory = config.data.join("standby");
-                // The last one may be damaged, and has nothing worth keeping.
-                let _ = std::fs::remove_dir_all(&directory);
-                let created = std::fs::create_dir_all(&directory);
-                created.map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
-                (directory, 1, Some(NO_NODE))
+    /// Returns the state of this start.
+    fn open_state(&self, config: &Config) -> Result<NodeState, String> {
+        let node = match (&self.role, &config.metadata) {
+            (Role::Front, _) => {
+                // Version 0.3 keeps an empty store there.
+                let _ = std::fs::remove_dir_all(config.data.join("standby"));
+                let state = NodeState::fresh(0).map_err(|error| error.to_string())?;
+                return Ok(NodeState {
+                    node: NO_NODE,
+                    ..state
+                });
             }
-            (Role::Own(term) | Role::Guest(term), _) => {
-                (config.data.clone(), config.shards, Some(term.group))
-            }
-            (Role::Alone, MetadataConfig::Members { node, .. }) => {
-                (config.data.clone(), config.shards, *node)
-            }
-            (Role::Alone, MetadataConfig::Embedded(_)) => (config.data.clone(), config.shards, None),
+            (Role::Primary(term), _) => Some(term.group),
+            (Role::Alone | Role::Copy, MetadataConfig::Members { node, .. }) => *node,
+            (Role::Alone | Role::Copy, MetadataConfig::Embedded(_)) => None,
         };
-        data_dir::next_state(&directory, logs, node).map(|state| (directory, state))
+        data_dir::next_state(&config.data, config.shards, node)
     }
 }
 
@@ -95,17 +95,17 @@ type ShardThread = JoinHandle<Result<Vec<(u8, Position)>, String>>;
 
 /// A running node.
 pub(crate) struct Node {
-    context: Arc<NodeContext>,
-    shards: Vec<ShardThread>,
-    /// Listening addresses.
-    pub addresses: Addresses,
-    sftp: sftp::Server,
+    pub context: Arc<NodeContext>,
+    shards: Shards,
+    /// Listening addresses; `None` until [`Node::listen`], and for a group.
+    pub addresses: Option<Addresses>,
+    /// Parts of the SSH server, until that starts. A group uses the server of its front.
+    ssh: Option<sftp::ServerParts>,
+    sftp: Option<sftp::Server>,
     host_keys: Option<Arc<HostKeys>>,
     renewal: Option<CertificateRenewal>,
     /// Credentials that the first start has created.
     pub first: Option<BootstrapCredentials>,
-    /// Sends connections of other nodes to each shard.
-    relay_shards: Vec<Sender<Handoff>>,
 }
 
 impl Node {
@@ -114,7 +114,7 @@ impl Node {
         self.context.health.usage().bin_bytes
     }
 
-    /// Recovers the data and starts to serve clients.
+    /// Recovers the data. A group then serves clients; the front and a single server wait for [`Node::listen`].
     ///
     /// `show` gets the credentials of a first start before anything else can fail: they cannot be shown again.
     ///
@@ -123,98 +123,92 @@ impl Node {
     /// Describes what failed, and what to do about it.
     pub(crate) fn start(
         config: Config,
-        seat: Seat<'_>,
+        seat: &Seat<'_>,
         show: fn(&BootstrapCredentials),
     ) -> Result<Self, String> {
-        let config = Arc::new(config);
-        let (store, state) = seat.open_state(&config)?;
-        let secrets = data_dir::open_secrets(&config)?;
-        let (registry, first) = open_registry(&config, &secrets, &seat, state.node)?;
-        if let Some(first) = &first {
-            show(first);
-            if let Some(token) = &first.operator_token {
-                auth::save_operator_token(&config.data, token)?;
-            }
-        }
-        registry
-            .start_saving()
-            .map_err(|error| format!("cannot save the registry: {error}"))?;
-        let is_rebuilt = data_dir::begin_rebuild_from_logs(&store, state.logs)?;
+        let (config, has_files) = (Arc::new(config), !matches!(seat.role, Role::Front));
+        let state = seat.open_state(&config)?;
+        let (process, first) = ProcessParts::open(&config, seat, state.node, show)?;
+        let is_rebuilt = data_dir::begin_rebuild_from_logs(&config.data, state.logs)?;
         let Assembled {
             context,
             shards: parts,
             ssh,
-            relay_shards,
-        } = create_context(Arc::clone(&config), &seat, (&store, state), registry, secrets)?;
-        data_dir::agree_on_secrets_key(&context)?;
-        if matches!(seat.role, Role::Standby) {
+        } = create_context(Arc::clone(&config), seat, state, process)?;
+        if has_files {
+            data_dir::agree_on_secrets_key(&context, context.shared.chance.is_none())?;
+        } else {
             context.health.note_standby();
+        }
+        if seat.front.is_none() {
+            seat.doors.open(FRONT, &context.hold, context.queues.clone());
         }
         let context = Arc::new(context);
         let mut shards = match Shards::start(&context, parts) {
-            Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&store, &cause)),
+            Err(cause) if is_rebuilt => return Err(data_dir::fail_rebuild_from_logs(&config.data, &cause)),
             started => started?,
         };
-        let opened = seat
-            .role
-            .term()
-            .map(|term| open_term(term, &context, &shards.sequences));
-        // All logs are recovered, and from here on they are written. After an earlier failure the next start finds
-        // them as they were.
-        data_dir::open_logs(&context.shared, seat.role.term(), opened.transpose()?)?;
-        let visits = context
-            .gate
-            .load_visits(context.shared.rows.snapshot().as_ref(), None, clock::now_ms());
-        visits.map_err(|error| format!("cannot read the downloads of share links: {error}"))?;
-        if config.is_passive {
-            tracing::info!("passive start: no flows, mirrors or other jobs; storage targets are only read");
-        } else {
+        if has_files {
+            open_store(&context, &shards.sequences)?;
+        }
+        if !config.is_passive {
             context.webhooks.thread.begin();
             context.lifecycle.thread.begin();
+        } else if seat.front.is_none() {
+            tracing::info!("passive start: no flows, mirrors or other jobs; storage targets are only read");
         }
-        let is_guest = matches!(seat.role, Role::Guest(_));
-        let (addresses, mut sockets) = if is_guest {
-            (
-                Addresses::default(),
-                (0..config.shards).map(|_| Addresses::default()).collect(),
-            )
-        } else {
-            seat.listeners.open()?
-        };
-        let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
-        let mut stop_after_error = StopOnDrop(Some(Arc::clone(&context.stop)));
-        shards.serve(sockets)?;
-        let host_keys = ssh.host_keys.clone();
-        if !is_guest {
-            seat.listeners
-                .publish(addresses, host_keys.as_deref(), config.sftp.old_clients);
+        if seat.front.is_some() {
+            let mut stop_after_error = StopOnDrop(Some(Arc::clone(&context.stop)));
+            shards.serve((0..config.shards).map(|_| Addresses::default()).collect())?;
+            stop_after_error.0 = None;
         }
-        let sftp = sftp::Server::start(ssh, ssh_socket)?;
-        if !is_guest {
-            publish_addresses(&context, addresses)?;
-        }
-        let renewal = start_renewal(&config, context.tls.as_ref())?;
-        stop_after_error.0 = None;
+        context.registry.set_serving(true);
         Ok(Self {
             context,
-            shards: shards.threads,
-            addresses,
-            sftp,
-            host_keys,
-            renewal,
+            shards,
+            addresses: None,
+            host_keys: ssh.as_ref().and_then(|ssh| ssh.host_keys.clone()),
+            ssh,
+            sftp: None,
+            renewal: None,
             first,
-            relay_shards,
         })
     }
 
-    /// Returns true for a node without files.
-    pub(crate) fn is_standby(&self) -> bool {
-        matches!(self.context.role, Role::Standby)
+    /// Opens the listeners, unless that has happened.
+    ///
+    /// # Errors
+    ///
+    /// Describes what failed, and what to do about it.
+    pub(crate) fn listen(&mut self) -> Result<(), String> {
+        let Some(ssh) = self.ssh.take() else { return Ok(()) };
+        let (context, config) = (&self.context, &self.context.config);
+        let mut stop_after_error = StopOnDrop(Some(Arc::clone(&context.stop)));
+        if matches!(context.role, Role::Front) {
+            let contact = futures::executor::block_on(context.cluster.number(FRONT_CONTACT_WAIT));
+            data_dir::agree_on_secrets_key(context, contact.is_some())?;
+        }
+        let (addresses, mut sockets) = ports::listen(config.addresses, config.shards)?;
+        let describe = || ports::describe(addresses, self.host_keys.as_deref(), config.sftp.old_clients);
+        context.ports.get_or_init(describe);
+        if let Some(relay) = addresses.relay {
+            context
+                .registry
+                .set_own_relay(ports::own_address(relay).to_string());
+        }
+        let ssh_socket = sockets.first_mut().and_then(|first| first.sftp.take());
+        self.shards.serve(sockets)?;
+        self.sftp = Some(sftp::Server::start(ssh, ssh_socket)?);
+        publish_addresses(context, addresses)?;
+        self.renewal = start_renewal(config, context.tls.as_ref())?;
+        (self.addresses, stop_after_error.0) = (Some(addresses), None);
+        Ok(())
     }
 
-    /// Returns the senders by which each shard gets connections of other nodes.
-    pub(crate) fn relay_shards(&self) -> Vec<Sender<Handoff>> {
-        self.relay_shards.clone()
+    /// Closes the listeners for clients, and reports that the node is not ready. Open connections continue.
+    pub(crate) fn stop_listening(&mut self) {
+        self.context.hold.set(true);
+        self.sftp.iter_mut().for_each(sftp::Server::stop_listening);
     }
 
     /// Accepts nothing new, lets running transfers finish for `drain`, and closes the logs.
@@ -223,18 +217,24 @@ impl Node {
     ///
     /// If the data cannot be closed cleanly. The next start recovers it.
     pub(crate) fn stop(mut self, drain: Duration) -> Result<(), String> {
-        let context = self.context;
+        self.stop_listening();
+        let (context, begun) = (self.context, clock::monotonic());
+        let has_files = !matches!(context.role, Role::Front);
+        let left = || drain.saturating_sub(clock::monotonic() - begun);
+        // The sessions that a front relays run on no shard.
+        while !has_files && self.sftp.as_ref().is_some_and(sftp::Server::is_busy) && !left().is_zero() {
+            std::thread::park_timeout(MOVE_POLL);
+        }
+        let _ = context.drain.set(left());
+        context.registry.set_serving(false);
         // These store their state in the logs, which the shards close.
         context.webhooks.thread.stop();
         context.webhooks.thread.close();
         context.lifecycle.thread.stop();
-        let _ = context.drain.set(drain);
-        context.registry.note_stop();
         context.stop.store(true, Ordering::Release);
-        self.sftp.stop_listening();
         let mut closed = vec![Position::default(); usize::from(context.shared.state.logs)];
         let mut failure = None;
-        for shard in self.shards {
+        for shard in self.shards.threads {
             let ends = shard
                 .join()
                 .unwrap_or_else(|_| Err("a shard has panicked".to_owned()));
@@ -251,14 +251,15 @@ impl Node {
         drop(self.sftp);
         let starts = &context.shared.starts;
         let close = || data_dir::on_disk(|disk| async move { starts.close(&disk, closed).await });
-        // Also after a failure: the next node of this process must not share the files of the registry.
-        failure.map_or_else(close, Err).and(context.cluster.stop())?;
+        let closed = failure.map_or_else(|| if has_files { close() } else { Ok(()) }, Err);
+        // Also after a failure: the next primary of the group must not find this session.
+        closed.and(context.cluster.stop())?;
         context.registry.save()
     }
 
     /// Logs the listening addresses, and the fingerprints that clients need.
     pub(crate) fn announce(&self) {
-        let addresses = self.addresses;
+        let addresses = self.addresses.unwrap_or_default();
         for (service, scheme, address) in [
             ("REST", "http", addresses.http),
             ("REST", "https", addresses.https),
@@ -306,10 +307,10 @@ impl Node {
         if self.context.shared.rows.is_damaged() {
             return Err("the local tree is damaged".to_owned());
         }
-        if self.shards.iter().any(ShardThread::is_finished) {
+        if self.shards.threads.iter().any(ShardThread::is_finished) {
             return Err("a shard has stopped: see the log above".to_owned());
         }
-        if !self.sftp.is_running() {
+        if self.sftp.as_ref().is_some_and(|sftp| !sftp.is_running()) {
             return Err("the SFTP server has stopped: see the log above".to_owned());
         }
         if !self.context.webhooks.thread.is_running() {
@@ -324,15 +325,18 @@ impl Node {
         Ok(())
     }
 
-    /// Returns true if all shards have shown that they run since the last call that returned true.
-    #[must_use]
-    pub(crate) fn take_heartbeats(&self) -> bool {
-        let beats = &self.context.heartbeats;
-        let has_all = beats.iter().all(|beat| beat.load(Ordering::Acquire));
-        if has_all {
-            beats.iter().for_each(|beat| beat.store(false, Ordering::Release));
+    /// Returns true if all shards have shown that they run since [`Node::clear_heartbeats`].
+    pub(crate) fn has_heartbeats(&self) -> bool {
+        self.context
+            .heartbeats
+            .iter()
+            .all(|beat| beat.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn clear_heartbeats(&self) {
+        for beat in self.context.heartbeats.iter() {
+            beat.store(false, Ordering::Release);
         }
-        has_all
     }
 
     /// Returns true if the next start repairs the failure that [`Node::check`] has found.
@@ -340,6 +344,18 @@ impl Node {
     pub(crate) fn is_repaired_by_start(&self) -> bool {
         self.context.shared.rows.is_damaged() || self.context.cluster.is_set_aside()
     }
+}
+
+/// Opens the store of a node whose logs are recovered up to `sequences`.
+fn open_store(context: &NodeContext, sequences: &[(u8, u64)]) -> Result<(), String> {
+    let term = context.role.term();
+    let opened = term.map(|term| open_term(term, context, sequences));
+    // From here on the logs are written. After an earlier failure the next start finds them as they were.
+    data_dir::open_logs(&context.shared, term, opened.transpose()?)?;
+    let visits = context
+        .gate
+        .load_visits(context.shared.rows.snapshot().as_ref(), None, clock::now_ms());
+    visits.map_err(|error| format!("cannot read the downloads of share links: {error}"))
 }
 
 /// Waits until a primary whose logs end at `sequences` may serve, unless it has lost changes.

@@ -1,5 +1,7 @@
 //! Shard: a thread with its core, its runtime, its logs and its connections.
 
+mod services;
+
 use std::cell::RefCell;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -7,27 +9,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
-use filegrid_api::{Admin, Api, ApiSettings, Engines, HealthService, HttpServer};
-use filegrid_auth::Authenticator;
 use filegrid_base::mailbox::Mailbox;
 use filegrid_base::{shard_load, uring};
 use filegrid_cluster::metadata::MetadataClient;
-use filegrid_cluster::relay::NodeConnectionPool;
 use filegrid_cluster::shipping::LogShipper;
-use filegrid_dav::DavService;
-use filegrid_files::Gate;
-use filegrid_ftp::{FtpService, Sessions, relayed_sessions};
-use filegrid_http::exchange::{self, TOO_MANY_CONNECTIONS, serve_plain};
-use filegrid_http::relay::{MoveHandler, RelayServer};
+use filegrid_ftp::FtpHandoff;
 use filegrid_lifecycle::recovery;
-use filegrid_net::{Acceptor, Drain, Handoff, HandshakeLimiter, TimeoutSweeper, Timeouts};
-use filegrid_sftp::{SessionStart, SftpService};
+use filegrid_net::Handoff;
+use filegrid_sftp::SessionStart;
 use filegrid_store::disk::Disk;
 use filegrid_store::log::Position;
 use filegrid_store::{Committer, CommitterOptions, CommitterRequest, Spawn, Store, log_directory};
 use futures::FutureExt as _;
 use futures::channel::{mpsc, oneshot};
 
+use self::services::Services;
 use crate::background::{ActivityWriter, Background, Committers};
 use crate::config::Addresses;
 use crate::context::NodeContext;
@@ -43,11 +39,17 @@ pub(crate) struct ShardParts {
     /// Numbers of its logs, with the requests of other shards to their committers.
     pub logs: Vec<(u8, mpsc::UnboundedReceiver<CommitterRequest>)>,
     /// Connections from other shards.
-    pub handoffs: Mailbox<Handoff>,
+    pub clients: ShardMailboxes,
     /// New SFTP and SCP sessions.
     pub ssh_sessions: Mailbox<SessionStart>,
+}
+
+/// Connections that other shards of the process pass to this one.
+pub(crate) struct ShardMailboxes {
+    pub http: Mailbox<Handoff>,
+    pub ftp: Mailbox<FtpHandoff>,
     /// Connections of other nodes that the front has accepted.
-    pub relayed: Mailbox<Handoff>,
+    pub relay: Mailbox<Handoff>,
 }
 
 /// Message of a shard to the node: first when its logs are recovered, then when it listens.
@@ -77,7 +79,7 @@ pub(crate) fn run(
         // The process of a node with a role outlives it.
         match context.role {
             Role::Alone => live.await,
-            Role::Own(_) | Role::Guest(_) | Role::Standby => {
+            Role::Front | Role::Primary(_) | Role::Copy => {
                 let ended = uring::task_scope(live).await;
                 // No system call of a cancelled task may reach the directory once another role has it.
                 let _ = uring::call_blocking(|| Ok(())).await;
@@ -103,9 +105,8 @@ async fn live(
     let ShardParts {
         number,
         logs,
-        handoffs,
+        clients,
         ssh_sessions,
-        relayed,
     } = parts;
     let mut disk: Rc<dyn Disk> = Rc::new(context.disk.clone());
     if let Some(term) = context.role.term() {
@@ -135,25 +136,25 @@ async fn live(
         tasks: RefCell::default(),
     });
     background.measure_space().await;
-    // The loads are those of the front, which shares the cores with guests.
-    if !matches!(context.role, Role::Guest(_)) {
-        uring::spawn(shard_load::measure(number).map(|_| ()));
+    if !matches!(context.role, Role::Front) {
+        uring::spawn(shard_load::measure(Arc::clone(&context.loads), number).map(|_| ()));
     }
     let services = Services::start(context, number, &store, ssh_sessions);
     let moves = background.start_moves(Rc::clone(&services.ftp.links));
     let activities =
         (number == 0).then(|| ActivityWriter::start(&background, Rc::clone(&services.ftp.links)));
-    services.listen(context, sockets, relayed, moves)?;
+    services.listen(context, sockets, clients, moves)?;
     let _ = ready.send(Ok(ShardReady(Vec::new())));
-    services.http.take_over(Rc::clone(&services.clients), handoffs);
     if let Err(error) = background.run().await {
         // No transfer can finish, but its client gets a reply.
         futures::join!(services.drain(Duration::ZERO), services.drain_probes());
         return Err(error.to_string());
     }
-    let aborted = services
-        .drain(context.drain.get().copied().unwrap_or_default())
-        .await;
+    let mut left = context.drain.get().copied().unwrap_or_default();
+    if matches!(context.role, Role::Front) {
+        left = services.wait_for_relayed_sessions(left).await;
+    }
+    let aborted = services.drain(left).await;
     if aborted > 0 {
         tracing::warn!(aborted, "aborted connections that did not finish in time");
     }
@@ -222,10 +223,7 @@ async fn serve_logs(
     let compare_s = context.config.raw.metadata_compare_s;
     let compare_every = (compare_s > 0).then_some(Duration::from_secs(compare_s));
     // From now on the logs keep their changes for the shippers.
-    let shipped = committers
-        .iter()
-        .filter(|_| !matches!(context.role, Role::Standby));
-    let shippers = shipped.map(|(log, committer)| {
+    let shippers = committers.iter().map(|(log, committer)| {
         let (committer, cluster) = (Rc::clone(committer), Arc::clone(&context.cluster));
         LogShipper::new(committer, *log, store.clone(), cluster, compare_every)
     });
@@ -263,202 +261,6 @@ async fn create_roots(committers: &Committers, cluster: &MetadataClient) -> Resu
         }
     }
     Ok(())
-}
-
-/// Services of a shard.
-struct Services {
-    http: HttpServer,
-    ftp: Rc<FtpService>,
-    /// Accepts connections of clients.
-    clients: Rc<Acceptor>,
-    /// State of the connections for metrics and health checks, which drain last.
-    probes: Rc<exchange::Shard>,
-}
-
-impl Services {
-    fn start(context: &NodeContext, shard: u8, store: &Store, ssh_sessions: Mailbox<SessionStart>) -> Self {
-        let config = &context.config;
-        let links = NodeConnectionPool::new(
-            Arc::clone(&context.registry),
-            Arc::clone(&context.cluster),
-            context.node_tls.clone(),
-            Duration::from_secs(config.raw.relay_answer_s),
-        );
-        let gate = Gate::new(context.gate.clone(), store.clone());
-        gate.wake_streams();
-        let drain = Drain::new();
-        let engines = Engines {
-            webhooks: Arc::clone(&context.webhooks),
-            targets: Arc::clone(&context.targets),
-            lifecycle: Arc::clone(&context.lifecycle),
-            providers: Arc::clone(&context.providers),
-        };
-        let settings = ApiSettings {
-            external_url: config.external_url.clone(),
-            cors_origins: config.raw.cors_origins.clone(),
-            redirects: config.raw.redirect,
-            is_passive: config.is_passive,
-            ports: Arc::clone(&context.ports),
-        };
-        let admin = Rc::new(Admin {
-            gate: gate.clone(),
-            registrar: Arc::clone(&context.registrar),
-            cluster: Arc::clone(&context.cluster),
-            engines: engines.clone(),
-            settings: settings.clone(),
-            health: Arc::clone(&context.health),
-            node_pool: Rc::clone(&links),
-        });
-        let dav = DavService {
-            gate: gate.clone(),
-            login: Arc::clone(&context.login),
-            links: Rc::clone(&links),
-        };
-        let api = Rc::new(Api {
-            gate: gate.clone(),
-            authenticator: Authenticator::new(Arc::clone(&context.registry)),
-            login: Arc::clone(&context.login),
-            registrar: Arc::clone(&context.registrar),
-            cluster: Arc::clone(&context.cluster),
-            node_pool: Rc::clone(&links),
-            settings,
-            drain: Rc::clone(&drain),
-            engines,
-            secrets: Arc::clone(&context.secrets),
-            dav,
-            admin,
-        });
-        let http = Rc::new(exchange::Shard {
-            number: usize::from(shard),
-            sweeper: start_sweeper(config.timeouts()),
-            drain,
-            peers: Rc::new(context.handoffs.clone()),
-            handshakes: HandshakeLimiter::new(config.raw.handshakes_max as usize),
-            proxies: Arc::clone(&config.proxies),
-        });
-        let ftp = Rc::new(FtpService {
-            gate: gate.clone(),
-            login: Arc::clone(&context.login),
-            links,
-            tls: context.tls.clone(),
-            settings: config.ftp.clone(),
-            public: Arc::clone(&context.ftp_public),
-            sweeper: start_sweeper(config.ftp_timeouts()),
-            handshakes: Rc::clone(&http.handshakes),
-            drain: Rc::clone(&http.drain),
-            sessions: Sessions::default(),
-        });
-        uring::spawn(FtpService::end_changed_sessions(Rc::downgrade(&ftp)));
-        let sftp = Rc::new(SftpService {
-            gate,
-            drain: Rc::clone(&http.drain),
-            drain_time: Duration::from_secs(config.raw.drain_s),
-            keeps_partials: config.raw.keep_partial_s > 0,
-        });
-        sftp.spawn(ssh_sessions);
-        let clients = Rc::new(Acceptor {
-            admission: Arc::clone(&context.clients),
-            drain: Rc::clone(&http.drain),
-            proxies: Arc::clone(&config.proxies),
-        });
-        Self {
-            probes: probe_state(context, &http),
-            http: HttpServer {
-                shard: http,
-                api,
-                tls: context.tls.clone(),
-            },
-            ftp,
-            clients,
-        }
-    }
-
-    fn listen(
-        &self,
-        context: &NodeContext,
-        sockets: Addresses<OwnedFd>,
-        relayed: Mailbox<Handoff>,
-        moves: MoveHandler,
-    ) -> Result<(), String> {
-        self.listen_for_probes(context, sockets.metrics)?;
-        let acceptor = |admission, proxies| {
-            Rc::new(Acceptor {
-                admission: Arc::clone(admission),
-                drain: Rc::clone(&self.http.shard.drain),
-                proxies,
-            })
-        };
-        let operators = acceptor(&context.operators, Arc::clone(&context.config.proxies));
-        self.http.listen_for_operators(&operators, sockets.admin)?;
-        let relay = RelayServer {
-            shard: Rc::clone(&self.http.shard),
-            service: Rc::clone(&self.http.api),
-            ftp: relayed_sessions(Rc::clone(&self.ftp)),
-            moves,
-            ssh: context.relayed_ssh.clone(),
-            tls: context.node_tls.clone(),
-            clients: Arc::clone(&context.clients),
-            group: context.shared.state.node,
-            others: context.router.clone(),
-        };
-        HttpServer::listen_for_nodes(
-            relay,
-            &acceptor(&context.nodes, Arc::default()),
-            sockets.relay,
-            relayed,
-        )?;
-        Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftp, false)?;
-        Rc::clone(&self.ftp).accept_clients(&self.clients, sockets.ftps, true)?;
-        self.http.listen(&self.clients, sockets.http, sockets.https)
-    }
-
-    /// Serves metrics and health checks, also while the shard drains.
-    fn listen_for_probes(&self, context: &NodeContext, fd: Option<OwnedFd>) -> Result<(), String> {
-        let shard = Rc::clone(&self.probes);
-        let acceptor = Rc::new(Acceptor {
-            admission: Arc::clone(&context.operators),
-            drain: Rc::clone(&shard.drain),
-            proxies: Arc::default(),
-        });
-        let service = Rc::new(HealthService {
-            cluster: Arc::clone(&context.cluster),
-            health: Arc::clone(&context.health),
-        });
-        acceptor.spawn(fd, TOO_MANY_CONNECTIONS, move |socket, permit| {
-            serve_plain(Rc::clone(&shard), Rc::clone(&service), socket, permit)
-        })
-    }
-
-    /// Accepts nothing new, and lets transfers finish until the deadline. Returns how many it cuts off.
-    async fn drain(&self, deadline: Duration) -> usize {
-        let sweepers = [Rc::clone(&self.http.shard.sweeper), Rc::clone(&self.ftp.sweeper)];
-        self.http.shard.drain.drain(&sweepers, deadline).await
-    }
-
-    /// Answers the probes that have arrived, and accepts no others.
-    async fn drain_probes(&self) {
-        let sweepers = [Rc::clone(&self.probes.sweeper)];
-        self.probes.drain.drain(&sweepers, Duration::ZERO).await;
-    }
-}
-
-/// Returns the state of the connections for metrics and health checks, beside that of `clients`.
-fn probe_state(context: &NodeContext, clients: &exchange::Shard) -> Rc<exchange::Shard> {
-    Rc::new(exchange::Shard {
-        number: clients.number,
-        sweeper: start_sweeper(context.config.timeouts()),
-        drain: Drain::new(),
-        peers: Rc::clone(&clients.peers),
-        handshakes: Rc::clone(&clients.handshakes),
-        proxies: Arc::default(),
-    })
-}
-
-/// Enforces the timeouts of connections until the sweeper is dropped.
-fn start_sweeper(timeouts: Timeouts) -> Rc<TimeoutSweeper> {
-    let sweeper = TimeoutSweeper::new(timeouts);
-    uring::spawn(TimeoutSweeper::run(Rc::downgrade(&sweeper)));
-    sweeper
 }
 
 /// Counts the shard as drained when it is dropped, also after an error.

@@ -126,6 +126,8 @@ pub struct Api {
 }
 
 impl Service for Api {
+    const IS_MOVABLE: bool = true;
+
     async fn call(&self, exchange: &mut Exchange) -> Result<(), Error> {
         if exchange.is_relayed() && exchange.head().path().starts_with("/admin/") {
             return Box::pin(self.admin.call(exchange)).await;
@@ -185,11 +187,16 @@ impl Api {
         let principal = principal?;
         exchange.log().caller = Caller::User(Rc::clone(&principal));
         if rules.relay == Relay::Never {
-            // These use the store too if this is the home node.
-            self.registrar
-                .registry()
-                .wait_for_move(principal.association, MovePhase::Draining, uring::sleep)
+            let (registry, association) = (self.registrar.registry(), principal.association);
+            registry
+                .wait_for_move(association, MovePhase::Draining, uring::sleep)
                 .await?;
+            // These use the store too, if this process has it.
+            if let Ok(Some(home)) = registry.remote_home(association)
+                && Box::pin(exchange.pass_to(home)).await
+            {
+                return Ok(());
+            }
         } else if let Some(node) = self.remote_home(exchange, &principal).await? {
             if rules.relay == Relay::Stream {
                 return Box::pin(self.relay_events(exchange, node)).await;

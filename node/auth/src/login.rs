@@ -8,6 +8,7 @@ use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::fair_queue::Party;
 use filegrid_base::history::ActivityBuffer;
+use filegrid_base::local_groups::LocalGroups;
 use filegrid_common::credentials;
 use filegrid_common::registry::Registry;
 use filegrid_tree::AssociationId;
@@ -68,13 +69,15 @@ pub struct AccessToken {
 pub struct Login {
     pub(super) registry: Arc<RegistryCache>,
     pub(super) secrets: Arc<SecretBox>,
-    pub(super) pool: HashPool,
+    pub(super) pool: Arc<HashPool>,
     confirmed: Arc<Confirmed>,
-    pub(super) new_hashes: NewHashes,
+    pub(super) new_hashes: Arc<NewHashes>,
     pub(super) throttle: Arc<LoginThrottle>,
     /// Activities of the node that wait for the history.
     pub activities: Arc<ActivityBuffer>,
-    pub(super) repeated: RepeatedLogins,
+    /// Activities of the groups of the process, which take the logins to their associations.
+    pub(super) histories: Arc<LocalGroups<ActivityBuffer>>,
+    pub(super) repeated: Arc<RepeatedLogins>,
     lifetime_s: u64,
     /// Hash of a random password, checked for unknown names so that they take as long as wrong passwords.
     pub(super) decoy: String,
@@ -98,15 +101,40 @@ impl Login {
         Ok(Arc::new(Self {
             registry,
             secrets,
-            pool,
+            pool: Arc::new(pool),
             confirmed: Arc::new(Confirmed::new()?),
-            new_hashes: NewHashes::default(),
+            new_hashes: Arc::default(),
             throttle: Arc::default(),
             activities: Arc::default(),
-            repeated: RepeatedLogins::default(),
+            histories: Arc::default(),
+            repeated: Arc::default(),
             lifetime_s,
             decoy,
         }))
+    }
+
+    /// Returns the logins of a group behind this front. They share threads, throttle and known passwords with it.
+    #[must_use]
+    pub fn for_group(&self, registry: Arc<RegistryCache>) -> Arc<Self> {
+        Arc::new(Self {
+            registry,
+            secrets: Arc::clone(&self.secrets),
+            pool: Arc::clone(&self.pool),
+            confirmed: Arc::clone(&self.confirmed),
+            new_hashes: Arc::clone(&self.new_hashes),
+            throttle: Arc::clone(&self.throttle),
+            activities: Arc::default(),
+            histories: Arc::clone(&self.histories),
+            repeated: Arc::clone(&self.repeated),
+            lifetime_s: self.lifetime_s,
+            decoy: self.decoy.clone(),
+        })
+    }
+
+    /// Returns the table in which the groups of the process list their activities.
+    #[must_use]
+    pub fn histories(&self) -> &LocalGroups<ActivityBuffer> {
+        &self.histories
     }
 
     /// Logs an API user in and returns a new token.

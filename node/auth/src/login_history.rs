@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use filegrid_base::client_network::network;
 use filegrid_base::error::Error;
-use filegrid_base::history::{Activity, ActivityKind, EventClient};
+use filegrid_base::history::{Activity, ActivityBuffer, ActivityKind, EventClient};
 use filegrid_base::metrics::{self, ClientProtocol};
 use filegrid_base::{access_log::RequestId, clock};
 use filegrid_tree::{AssociationId, Protocol};
@@ -128,9 +129,20 @@ impl Login {
         }
         let facts = event.facts.to_string();
         let activity = event.activity(ActivityKind::LoginSucceeded, &facts);
-        match self.registry.remote_home(event.association) {
-            Ok(Some(_)) => self.activities.add_urgent(event.association, &activity).await,
-            Ok(None) | Err(_) => self.activities.add(event.association, &activity),
+        match self.local_history(event.association) {
+            Some(history) => history.add(event.association, &activity),
+            None => self.activities.add_urgent(event.association, &activity).await,
+        }
+    }
+
+    /// Returns the buffer of the node in this process that stores the history of an association, if there is one.
+    fn local_history(&self, association: AssociationId) -> Option<Arc<ActivityBuffer>> {
+        match self.registry.remote_home(association) {
+            Ok(Some(home)) => self.histories.open(home),
+            Ok(None) => Some(Arc::clone(&self.activities)),
+            Err(_) => {
+                (self.histories.open(self.registry.host())).or_else(|| Some(Arc::clone(&self.activities)))
+            }
         }
     }
 
@@ -196,7 +208,8 @@ impl Login {
         let event = &mut failures.latest;
         event.set("count", std::mem::take(&mut failures.count));
         let facts = event.facts.to_string();
-        self.activities.add(
+        let history = self.local_history(event.association);
+        history.as_ref().unwrap_or(&self.activities).add(
             event.association,
             &event.activity(ActivityKind::LoginFailed, &facts),
         );

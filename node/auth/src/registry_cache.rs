@@ -1,11 +1,12 @@
 //! Local copy of the cluster's registry, in memory and on disk.
 //!
 //! A node starts with the copy on disk, and uses it while the cluster is away. Before a node has joined a
-//! cluster, this is its own registry.
+//! cluster, this is its own registry. Only the front of a process stores it: each group begins with the front's
+//! registry, and follows the cluster in memory.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -20,7 +21,8 @@ use parking_lot::{Mutex, MutexGuard};
 use super::registry_file::{self, StoredRegistry};
 use super::user_limits::UserLimits;
 use crate::limits::{
-    CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, MOVE_POLL, MOVE_WAIT_MAX, REGISTRY_CONFIRMED_SAVE_MS,
+    CONTACT_LOST_RETRY_S, FAILOVER_RETRY_S, MOVE_POLL, MOVE_WAIT_MAX, PROCESS_REGISTRY_WAIT,
+    REGISTRY_CONFIRMED_SAVE_MS,
 };
 
 /// Interval at which the thread checks if the copy on disk has to be rewritten.
@@ -28,8 +30,10 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Registry in memory and on disk.
 pub struct RegistryCache {
-    current: ArcSwap<Registry>,
-    version: AtomicU64,
+    current: Arc<ArcSwap<Registry>>,
+    version: Arc<AtomicU64>,
+    /// True if those two belong to the front, which alone changes them.
+    is_view: bool,
     /// Time of the last contact with the cluster, in Unix milliseconds.
     ///
     /// On disk it is the modification time of the file.
@@ -40,12 +44,22 @@ pub struct RegistryCache {
     host: OnceLock<u64>,
     /// Right to serve the group, if that may have other replicas.
     primary: OnceLock<Arc<dyn Primary>>,
-    is_stopping: AtomicBool,
+    process: Arc<ProcessState>,
     /// Maximum time without contact to the cluster in which the node accepts changes and logins.
     contact_timeout_ms: AtomicI64,
     /// Held during a rewrite of the copy on disk. Lock it before `saved`.
     writes: Mutex<()>,
-    saved: Mutex<Saved>,
+    /// `None` for a group behind the front.
+    saved: Option<Mutex<Saved>>,
+}
+
+/// State that the registries of one process share.
+#[derive(Default)]
+struct ProcessState {
+    /// Registries of the nodes that serve clients.
+    serving: Mutex<Vec<Weak<RegistryCache>>>,
+    /// Address at which the process reaches its own relay port.
+    relay: OnceLock<String>,
 }
 
 /// State of the copy on disk.
@@ -65,17 +79,52 @@ impl RegistryCache {
         // If the clock was set back, the time of the file may be in the future.
         let confirmed_ms = registry_file::confirmed_ms(copy.path())?.min(clock::now_ms());
         Ok(Arc::new(Self {
-            current: ArcSwap::from_pointee(registry),
-            version: AtomicU64::new(1),
+            current: Arc::new(ArcSwap::from_pointee(registry)),
+            version: Arc::new(AtomicU64::new(1)),
+            is_view: false,
             confirmed_ms: AtomicI64::new(confirmed_ms),
             node: AtomicU64::new(0),
             host: OnceLock::new(),
             primary: OnceLock::new(),
-            is_stopping: AtomicBool::new(false),
+            process: Arc::default(),
             contact_timeout_ms: AtomicI64::new(i64::MAX),
             writes: Mutex::default(),
-            saved: Mutex::new(Saved { copy, confirmed_ms }),
+            saved: Some(Mutex::new(Saved { copy, confirmed_ms })),
         }))
+    }
+
+    /// Returns the registry for a group behind this front.
+    ///
+    /// With `is_view` it shows that of the front and follows no member: a backup has no cluster that its groups share.
+    #[must_use]
+    pub fn for_group(&self, is_view: bool) -> Arc<Self> {
+        let (current, version) = if is_view {
+            (Arc::clone(&self.current), Arc::clone(&self.version))
+        } else {
+            (
+                Arc::new(ArcSwap::new(self.current())),
+                Arc::new(AtomicU64::new(1)),
+            )
+        };
+        Arc::new(Self {
+            current,
+            version,
+            is_view,
+            confirmed_ms: AtomicI64::new(self.confirmed_ms.load(Ordering::Acquire)),
+            node: AtomicU64::new(0),
+            host: OnceLock::new(),
+            primary: OnceLock::new(),
+            process: Arc::clone(&self.process),
+            contact_timeout_ms: AtomicI64::new(i64::MAX),
+            writes: Mutex::default(),
+            saved: None,
+        })
+    }
+
+    /// Returns true for the registry of a group, whose front acts for the whole process.
+    #[must_use]
+    pub fn is_behind_front(&self) -> bool {
+        self.saved.is_none()
     }
 
     /// Sets the ID of this node, and the maximum time without contact to the cluster.
@@ -102,16 +151,43 @@ impl RegistryCache {
         host.unwrap_or_else(|| self.node.load(Ordering::Acquire))
     }
 
-    /// Notes that this node has begun to stop.
-    pub fn note_stop(&self) {
-        self.is_stopping.store(true, Ordering::Release);
+    /// Notes if this node serves clients, so that [`Self::wait_for_process`] waits for it.
+    pub fn set_serving(self: &Arc<Self>, is_serving: bool) {
+        let (own, mut serving) = (Arc::downgrade(self), self.process.serving.lock());
+        serving.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&own));
+        serving.extend(is_serving.then_some(own));
     }
 
-    /// Returns true if this node stops to make room for the primary of its own group.
+    /// Waits a moment until all nodes of the process have a revision: the client's next request may reach any of them.
+    pub async fn wait_for_process<S: Future>(&self, revision: u64, sleep: impl Fn(Duration) -> S) {
+        let deadline = clock::monotonic() + PROCESS_REGISTRY_WAIT;
+        let is_behind = |other: Arc<Self>| other.current.load().revision() < revision;
+        let is_awaited = || {
+            self.process
+                .serving
+                .lock()
+                .iter()
+                .filter_map(Weak::upgrade)
+                .any(is_behind)
+        };
+        while is_awaited() && clock::monotonic() < deadline {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Sets the address at which the process reaches its own relay port. Acts only once.
+    pub fn set_own_relay(&self, address: String) {
+        let _ = self.process.relay.set(address);
+    }
+
+    /// Returns the relay address of a node; `None` if it has announced none.
+    ///
+    /// That of the own process needs neither the cluster nor a route through the network.
     #[must_use]
-    pub fn makes_room_for(&self, group: u64) -> bool {
-        let is_own = group == self.host() && self.current().serving_node(group) == group;
-        is_own && self.is_stopping.load(Ordering::Acquire)
+    pub fn relay_of(&self, node: u64) -> Option<String> {
+        let own = self.process.relay.get().filter(|_| node == self.host()).cloned();
+        let address = own.or_else(|| Some(self.current.load().node(node)?.relay.clone()));
+        address.filter(|address| !address.is_empty())
     }
 
     /// Checks that no other replica can have become primary, as far as the monotonic clock tells.
@@ -200,15 +276,15 @@ impl RegistryCache {
     /// `changes` are the differences to the current registry. Without them, the whole file is rewritten.
     pub fn put(&self, registry: Arc<Registry>, changes: Option<Vec<RowChange>>) {
         let (from, to) = (self.current.load().position(), registry.position());
-        if from == to {
+        if from == to || self.is_view {
             return;
         }
         let writes = changes.is_none().then(|| lock(&self.writes));
-        let mut saved = lock(&self.saved);
-        let written = match changes {
+        let mut saved = self.saved.as_ref().map(lock);
+        let written = saved.as_mut().map(|saved| match changes {
             Some(changes) => saved.copy.append(from, changes, to),
-            None => saved.copy.replace(&registry).and_then(|()| self.note(&mut saved)),
-        };
+            None => saved.copy.replace(&registry).and_then(|()| self.note(saved)),
+        });
         // The new registry applies even if writing has failed: the thread of `keep` retries, and logs errors.
         drop(written);
         self.current.store(registry);
@@ -321,7 +397,9 @@ impl RegistryCache {
     /// Describes why the registry cannot be written.
     pub fn save(&self) -> Result<(), String> {
         let _writes = lock(&self.writes);
-        let mut saved = lock(&self.saved);
+        let Some(mut saved) = self.saved.as_ref().map(lock) else {
+            return Ok(());
+        };
         if !saved.copy.is_whole() {
             saved.copy.replace(&self.current())?;
         }
@@ -330,9 +408,10 @@ impl RegistryCache {
 
     /// Rewrites the registry file if many changes follow it. Other threads can append changes meanwhile.
     fn rewrite_if_due(&self) -> Result<(), String> {
+        let Some(file) = &self.saved else { return Ok(()) };
         let _writes = lock(&self.writes);
         let due = {
-            let mut saved = lock(&self.saved);
+            let mut saved = lock(file);
             saved.copy.is_due().then(|| {
                 let registry = self.current();
                 saved.copy.begin_rewrite(registry.position());
@@ -342,9 +421,9 @@ impl RegistryCache {
         let is_due = due.is_some();
         if let Some((path, registry)) = due {
             let bytes = registry_file::write(&path, &registry)?;
-            lock(&self.saved).copy.finish_rewrite(bytes)?;
+            lock(file).copy.finish_rewrite(bytes)?;
         }
-        let mut saved = lock(&self.saved);
+        let mut saved = lock(file);
         let confirmed_ms = self.confirmed_ms.load(Ordering::Acquire);
         if is_due || confirmed_ms - saved.confirmed_ms >= REGISTRY_CONFIRMED_SAVE_MS {
             self.note(&mut saved)?;

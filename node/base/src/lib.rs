@@ -25,6 +25,7 @@ pub mod error_code;
 pub mod fair_queue;
 pub mod history;
 pub mod limits;
+pub mod local_groups;
 pub mod mailbox;
 pub mod metrics;
 pub mod open_sessions;

@@ -65,3 +65,14 @@ pub(crate) const MEMBER_CLOCK_DIFFERENCE_MAX_MS: u64 = 600_000;
 ///
 /// Linux gives a disk as long for a command.
 pub(crate) const WRITE_AGE_MAX_MS: u64 = 30_000;
+
+/// Number of times that a request moves between the front and the groups of a process without a pause.
+///
+/// It moves more often only while their registries disagree about its group.
+pub(crate) const PASSES_QUICK_COUNT: u8 = 3;
+
+/// Pause before each further move, in which the older registry can catch up.
+pub(crate) const PASSES_PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
+
+/// Number of moves after which a request is relayed instead, which takes about two seconds.
+pub(crate) const PASSES_MAX_COUNT: u8 = 200;

@@ -5,7 +5,7 @@
 //! checks of timeouts and accounts look for it.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use filegrid_tree::AssociationId;
@@ -59,6 +59,8 @@ pub struct OpenSession {
     /// Start of the session in Unix milliseconds.
     pub started_ms: i64,
     activity: Mutex<Option<SessionWork>>,
+    /// Start of the running operation in Unix milliseconds.
+    activity_ms: AtomicI64,
     bytes: AtomicU64,
     must_end: AtomicBool,
 }
@@ -72,6 +74,7 @@ impl OpenSession {
             client,
             started_ms: clock::now_ms(),
             activity: Mutex::default(),
+            activity_ms: AtomicI64::new(0),
             bytes: AtomicU64::new(0),
             must_end: AtomicBool::new(false),
         });
@@ -81,7 +84,15 @@ impl OpenSession {
 
     /// Sets the running operation; `None` after it.
     pub fn show(&self, activity: Option<SessionWork>) {
+        self.activity_ms.store(clock::now_ms(), Ordering::Relaxed);
         *lock(&self.activity) = activity;
+    }
+
+    /// Returns the start of the running operation in Unix milliseconds; `None` without one.
+    #[must_use]
+    pub fn activity_ms(&self) -> Option<i64> {
+        let is_active = lock(&self.activity).is_some();
+        is_active.then(|| self.activity_ms.load(Ordering::Relaxed))
     }
 
     /// Returns the running operation.

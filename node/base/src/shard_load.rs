@@ -3,9 +3,10 @@
 //! A shard without a measurement, as in a simulation, does no work that could wait, and keeps all connections
 //! whose changes it commits.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
@@ -27,22 +28,24 @@ const MARGIN_PERCENT: u8 = 15;
 /// Connections that a shard gives away between two measurements, so that it sees the effect in time.
 const MOVES_MAX_COUNT: u8 = 2;
 
-/// Loads in percent, by the number of the shard.
-static LOADS: [AtomicU8; 256] = [const { AtomicU8::new(0) }; 256];
+/// Loads of the shards of one node in percent, by their number.
+pub type ShardLoads = Arc<[AtomicU8]>;
 
 thread_local! {
+    static LOADS: OnceCell<ShardLoads> = const { OnceCell::new() };
     static MINE: Cell<Option<u8>> = const { Cell::new(None) };
     static MOVES_LEFT: Cell<u8> = const { Cell::new(0) };
 }
 
 /// Measures the load of this thread as long as it runs. Returns if the kernel does not report it.
-pub async fn measure(shard: u8) -> Option<()> {
+pub async fn measure(loads: ShardLoads, shard: u8) -> Option<()> {
+    LOADS.with(|own| own.set(Arc::clone(&loads)).ok())?;
     let statistics = File::open("/proc/thread-self/schedstat").ok()?;
     let (mut since, mut before, mut load) = (clock::monotonic(), busy_ns(&statistics)?, 0);
     loop {
         MINE.set(Some(load));
         MOVES_LEFT.set(MOVES_MAX_COUNT);
-        LOADS.get(usize::from(shard))?.store(load, Ordering::Relaxed);
+        loads.get(usize::from(shard))?.store(load, Ordering::Relaxed);
         let is_idle = load < IDLE_PERCENT;
         uring::sleep(if is_idle { IDLE_INTERVAL } else { INTERVAL }).await;
         let (now, busy) = (clock::monotonic(), busy_ns(&statistics).unwrap_or(before));
@@ -73,7 +76,10 @@ pub fn is_free() -> bool {
 /// The caller must move it then, since the moves are counted.
 #[must_use]
 pub fn better_shard(here: usize, committer: usize, shards_count: usize) -> Option<usize> {
-    let load_of = |shard: usize| LOADS.get(shard).map_or(0, |load| load.load(Ordering::Relaxed));
+    let load_of = |shard: usize| {
+        let load = LOADS.with(|loads| Some(loads.get()?.get(shard)?.load(Ordering::Relaxed)));
+        load.unwrap_or(0)
+    };
     match choose(here, committer, shards_count, load_of)? {
         Move::ToCommitter => Some(committer),
         Move::ToRelieve(other) => {

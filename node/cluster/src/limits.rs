@@ -93,3 +93,9 @@ pub const LIST_AFTER_TIMEOUT_MS: u64 = 5000;
 pub(crate) const LIST_SHIPPED_TIMEOUT_MS: u64 = 1000;
 /// `Retry-After` while the metadata cluster cannot serve a listing.
 pub(crate) const LIST_RETRY_S: u64 = 1;
+
+/// Interval at which a request that waits for a group asks its node if a planned change holds the group.
+pub(crate) const HOLD_QUERY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time for the reply to that question.
+pub(crate) const HOLD_QUERY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -64,7 +64,8 @@ pub use self::file_hash::FileHash;
 pub use self::file_writer::{ByteSource, ExtentMap, FileWriter};
 pub use self::found_upload::{FoundUpload, UploadStatus};
 pub use self::gate::{
-    BufferMemory, Client, ClientUse, Failure, Gate, Grant, Memory, SharedGate, StoredUsage, UserFiles,
+    BufferMemory, Client, ClientUse, Failure, Gate, Grant, Memory, RunningUse, SharedGate, StoredUsage,
+    UserFiles,
 };
 pub use self::kept_paths::KeptPath;
 pub use self::links::{

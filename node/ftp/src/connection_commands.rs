@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use filegrid_auth::{LoginAttempt, LoginMethod, LoginName};
+use filegrid_auth::{AccountPrincipal, LoginAttempt, LoginMethod, LoginName};
 use filegrid_base::error::Error;
 use filegrid_base::uring;
 use filegrid_files::limits::{LOGIN_FAILURE_DELAY_MS, LOGIN_FAILURES_MAX_COUNT};
@@ -33,20 +33,8 @@ impl Session {
         self.ftp.login.note_attempt(&attempt, answer.as_ref().err()).await;
         match answer {
             Ok(account) => {
-                if let Err(refusal) = self.begin_session(&account).await {
-                    self.state.login_failed();
-                    return refusal;
-                }
-                self.state.set_logged_in(account.may_write);
-                self.handle.belongs_to(Some(account.clone()));
-                if self.relay.is_none() {
-                    self.handle.list(&self.log, self.protocol().into());
-                }
-                self.account = Some(account);
-                if let Some(permit) = &mut self.connection_permit {
-                    permit.settle();
-                }
-                FtpReply::new(230, "Logged in").into()
+                self.passes = 0;
+                self.accept_login(account).await
             }
             Err(error @ Error::Unavailable { .. }) => {
                 self.state.login_failed();
@@ -67,6 +55,27 @@ impl Session {
                 reply.into()
             }
         }
+    }
+
+    /// Begins the session of an account whose password was right, and returns the reply to PASS.
+    pub(super) async fn accept_login(&mut self, account: AccountPrincipal) -> CommandResult {
+        if let Some(permit) = &mut self.connection_permit {
+            permit.settle();
+        }
+        if let Err(refusal) = self.begin_session(&account).await {
+            self.state.login_failed();
+            return refusal;
+        }
+        if self.departure.is_some() {
+            return CommandResult::Replied;
+        }
+        self.state.set_logged_in(account.may_write);
+        self.handle.belongs_to(Some(account.clone()));
+        if self.relay.is_none() {
+            self.handle.list(&self.log, self.protocol().into());
+        }
+        self.account = Some(account);
+        FtpReply::new(230, "Logged in").into()
     }
 
     /// Executes AUTH, which switches the control connection to TLS.

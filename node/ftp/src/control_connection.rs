@@ -27,6 +27,13 @@ pub(super) struct ControlConnection {
     via: ClientProtocol,
 }
 
+/// Input that a control connection has received ahead, for the shard that continues its session.
+pub(super) struct ReceivedLines {
+    lines: LineParser,
+    queue: VecDeque<(LineEvent, u32)>,
+    ended: bool,
+}
+
 impl ControlConnection {
     /// Creates a control connection. `is_secure` is true if the client uses TLS, perhaps to another node.
     pub(super) fn new(connection: Connection, is_secure: bool) -> Self {
@@ -51,6 +58,19 @@ impl ControlConnection {
         let Connection { stream, watch, .. } = &self.connection;
         let (socket, watch) = (Rc::clone(stream.socket()), Rc::clone(watch));
         (socket, watch, self.connection.inbound.take_unread())
+    }
+
+    /// Takes the connection apart, so that another shard can continue it.
+    pub(super) fn into_parts(self) -> (Connection, ReceivedLines) {
+        let Self {
+            lines, queue, ended, ..
+        } = self;
+        (self.connection, ReceivedLines { lines, queue, ended })
+    }
+
+    /// Continues with the input that another shard has received.
+    pub(super) fn continue_with(&mut self, received: ReceivedLines) {
+        (self.lines, self.queue, self.ended) = (received.lines, received.queue, received.ended);
     }
 
     /// Returns the next line; `None` if the peer has finished sending.

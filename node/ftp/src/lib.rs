@@ -28,6 +28,7 @@ mod last_download;
 pub mod limits;
 pub mod line_reader;
 mod list_commands;
+mod passage;
 mod public_address;
 mod relay_client;
 mod relay_server;
@@ -38,6 +39,7 @@ pub mod session_state;
 mod transfer_commands;
 mod upload;
 
+pub use self::passage::FtpHandoff;
 pub use self::public_address::{PublicAddresses, Rule};
 pub use self::relay_server::relayed_sessions;
 pub use self::service::{FtpService, FtpSettings, Sessions};

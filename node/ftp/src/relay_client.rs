@@ -329,7 +329,7 @@ async fn receive_reply_frame(inbound: &mut StreamReader, received: &mut Vec<u8>)
 }
 
 impl Session {
-    /// Begins the session of an account on the node that has its files.
+    /// Begins the session of an account on the node that has its files, or sets the departure to a group.
     ///
     /// # Errors
     ///
@@ -341,7 +341,13 @@ impl Session {
             .wait_for_move(account.association, MovePhase::Draining, uring::sleep)
             .await?;
         let begun = match registry.remote_home(account.association)? {
-            Some(node) => self.open_relay(node, account).await,
+            Some(home) => match self.ftp.passage.to_group(home, self.passes).await {
+                Some(shard) => {
+                    self.departure = Some((shard, account.clone()));
+                    Ok(())
+                }
+                None => self.open_relay(home, account).await,
+            },
             None => self.enter_gate(account).await,
         };
         begun.map_err(|error| match error {

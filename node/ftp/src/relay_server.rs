@@ -36,7 +36,7 @@ pub fn relayed_sessions(ftp: Rc<FtpService>) -> RelayedFtpHandler {
 async fn serve_relayed(ftp: Rc<FtpService>, arrived: RelayedFtpSession, mut connection: Connection) {
     // The other node has the client's connection, and with it the idle timeout.
     connection.watch.enter(Phase::Busy);
-    let (mut session, pump) = match begin(&ftp, arrived).await {
+    let (session, pump) = match begin(&ftp, arrived).await {
         Ok(begun) => begun,
         Err(error) => {
             tracing::info!(%error, client = %arrived.log.client, "relayed FTP session refused");
@@ -54,7 +54,7 @@ async fn serve_relayed(ftp: Rc<FtpService>, arrived: RelayedFtpSession, mut conn
         }
     };
     // The session must be dropped when it ends: that closes its sockets, and releases its permit.
-    let running = async move { session.run(FtpReply::new(230, "Logged in")).await };
+    let running = session.run(FtpReply::new(230, "Logged in").into());
     join(running, pump.run(connection.inbound, connection.outbound)).await;
 }
 

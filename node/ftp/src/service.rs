@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use filegrid_auth::session_log::{Operation, SessionLog};
 use filegrid_auth::{AccountPrincipal, Login};
+use filegrid_base::local_groups::Passage;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{OpenSession, SessionWork};
 use filegrid_base::uring::{self, Listener};
@@ -20,6 +21,7 @@ use filegrid_net::tls::Tls;
 use filegrid_net::{Acceptor, ConnectionTimer, Drain, HandshakeLimiter, Proxies, TimeoutSweeper};
 
 use super::abort::Abort;
+use super::passage::FtpHandoff;
 use super::public_address::PublicAddresses;
 use super::session::{TOO_MANY, serve};
 use super::session_state::Policy;
@@ -54,6 +56,8 @@ pub struct FtpService {
     pub login: Arc<Login>,
     /// Connections to other nodes.
     pub links: Rc<NodeConnectionPool>,
+    /// Moves sessions between the front and the groups of the process.
+    pub passage: Passage<FtpHandoff>,
     /// Certificates; `None` if the node has no TLS.
     pub tls: Option<Arc<Tls>>,
     /// Settings of the operator.

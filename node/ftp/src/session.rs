@@ -25,6 +25,7 @@ use super::data_connection::{ControlAddresses, DataMode, DataSocketSender};
 use super::last_download::LastDownload;
 use super::line_reader::LineEvent;
 use super::list_commands::{Form, without_options};
+use super::passage::Departure;
 use super::relay_client::{FtpRelay, is_local_command};
 use super::reply::FtpReply;
 use super::service::{FtpService, SessionHandle};
@@ -62,6 +63,10 @@ pub(super) struct Session {
     pub(super) operation: Option<Operation>,
     /// User name of the last login attempt.
     pub(super) attempted_user: Option<String>,
+    /// Set by a login whose files belong to another group of the process.
+    pub(super) departure: Option<Departure>,
+    /// Number of times that the present login has moved between the front and the groups.
+    pub(super) passes: u8,
 }
 
 /// Result of a command.
@@ -116,7 +121,7 @@ pub(super) async fn serve(ftp: Rc<FtpService>, socket: Socket, permit: Connectio
     let mut session = Session::new(ftp, connection, state, ends, log);
     session.handshakes = handshakes;
     session.connection_permit = Some(permit);
-    session.run(FtpReply::new(220, "filegrid")).await;
+    session.run(FtpReply::new(220, "filegrid").into()).await;
 }
 
 /// Switches the control connection to TLS. `early` is the received beginning of the handshake.
@@ -168,44 +173,47 @@ impl Session {
             log,
             operation: None,
             attempted_user: None,
+            departure: None,
+            passes: 0,
         }
     }
 
-    /// Sends the first reply, executes commands, and closes the connection.
-    pub(super) async fn run(&mut self, greeting: FtpReply) {
-        if self.control.reply(&greeting).await.is_ok() {
-            self.run_commands().await;
-        }
-        self.control.end().await;
-    }
-
-    /// Executes commands until the session ends.
-    async fn run_commands(&mut self) {
+    /// Sends the first reply, executes commands, and closes the connection or passes it on.
+    pub(super) async fn run(mut self, mut result: CommandResult) {
         loop {
-            let (reply, failure) = match self.execute_next().await {
-                CommandResult::Reply(reply) => {
-                    let failure = reply.failure();
-                    (Some(reply), failure)
-                }
-                CommandResult::Failed(error) => {
-                    let failure = error.to_string();
-                    (self.refusal(error), Some(failure))
-                }
-                CommandResult::Replied => {
-                    self.log_operation(None, None);
-                    continue;
-                }
-                CommandResult::Disconnect => (
-                    None,
-                    Some("the client disconnected, or the outcome is unknown".to_owned()),
-                ),
-            };
-            self.log_operation(reply.as_ref().map(FtpReply::code), failure.as_deref());
-            let Some(reply) = reply else { return };
-            if self.control.reply(&reply).await.is_err() || reply.closes() {
-                return;
+            if let Some(departure) = self.departure.take() {
+                return self.depart(departure);
             }
+            if !self.conclude(result).await {
+                return self.control.end().await;
+            }
+            result = self.execute_next().await;
         }
+    }
+
+    /// Logs the result of a command, and sends its reply. Returns false if the session ends.
+    async fn conclude(&mut self, result: CommandResult) -> bool {
+        let (reply, failure) = match result {
+            CommandResult::Reply(reply) => {
+                let failure = reply.failure();
+                (Some(reply), failure)
+            }
+            CommandResult::Failed(error) => {
+                let failure = error.to_string();
+                (self.refusal(error), Some(failure))
+            }
+            CommandResult::Replied => {
+                self.log_operation(None, None);
+                return true;
+            }
+            CommandResult::Disconnect => (
+                None,
+                Some("the client disconnected, or the outcome is unknown".to_owned()),
+            ),
+        };
+        self.log_operation(reply.as_ref().map(FtpReply::code), failure.as_deref());
+        let Some(reply) = reply else { return false };
+        self.control.reply(&reply).await.is_ok() && !reply.closes()
     }
 
     /// Writes the running command to the access log, unless it neither transfers nor changes anything.

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use filegrid_base::local_groups::Hold;
 use filegrid_base::mailbox::{Mailbox, Sender};
 use filegrid_base::uring::{self, Listener, Socket};
 use futures::future::{Either, select};
@@ -36,6 +37,8 @@ pub struct Handoff {
     pub permit: ConnectionPermit,
     /// Limits the clients of relayed requests, if the connection comes from another node.
     pub clients: Option<Arc<ConnectionLimiter>>,
+    /// Number of times that the next request has moved between the front and the groups of the process.
+    pub passes: u8,
 }
 
 /// Senders to the mailboxes of all shards, by shard number.
@@ -47,6 +50,8 @@ pub struct Acceptor {
     pub admission: Arc<ConnectionLimiter>,
     /// Reports that the node is stopping.
     pub drain: Rc<Drain>,
+    /// Ends the listening before the drain, while open connections are served as usual.
+    pub hold: Hold,
     /// Trusted proxies, which may name the client of a connection.
     pub proxies: Arc<Proxies>,
 }
@@ -73,7 +78,7 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Accepts connections until draining begins, and then those that are already pending.
+    /// Accepts connections until draining or the hold begins, and then those that are already pending.
     ///
     /// `serve` serves a connection until it closes, and [settles](ConnectionPermit::settle) it. Connections beyond the
     /// limits get the reply `too_many` if the socket accepts it without waiting.
@@ -97,18 +102,18 @@ impl Acceptor {
                     uring::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 }
             }
-            if self.drain.is_draining() {
-                return;
+            if self.drain.is_draining() || self.hold.is_on() {
+                return listener.refuse_more();
             }
-            let (connection, drain) = (pin!(listener.readable()), pin!(self.drain.begun()));
-            select(connection, drain).await;
+            let (drain, hold) = (pin!(self.drain.begun()), pin!(self.hold.until(true)));
+            select(pin!(listener.readable()), select(drain, hold)).await;
         }
     }
 
     /// Takes over connections from other shards until draining begins.
     ///
     /// Connections that are queued by then are still taken over.
-    pub async fn take_over<F>(&self, mut mailbox: Mailbox<Handoff>, serve: impl Fn(Handoff) -> F)
+    pub async fn take_over<T, F>(&self, mut mailbox: Mailbox<T>, serve: impl Fn(T) -> F)
     where
         F: Future<Output = ()> + 'static,
     {

@@ -5,7 +5,7 @@
 //!
 //! # Layout
 //!
-//! `FGG`, 1 for clients or 2 for replication, and the ID of the group (8, little endian).
+//! `FGG`, the kind (1 clients, 2 replication, 3 invitation, 4 query for a hold), and the group (8, little endian).
 
 use filegrid_base::uring::Socket;
 
@@ -23,9 +23,16 @@ pub enum GroupPreface {
     Replication(u64),
     /// Request of a machine that was invited to the cluster.
     Invitation,
+    /// Question if a planned change of primary holds the clients of the group with this ID.
+    ///
+    /// The node replies with [`Self::HELD`] if so, and closes the connection. The reply only prolongs a wait.
+    HoldQuery(u64),
 }
 
 impl GroupPreface {
+    /// Reply to [`Self::HoldQuery`]. No record of TLS begins with it, as the reply of an earlier version may.
+    pub const HELD: u8 = b'H';
+
     /// Encodes the preface. It must be sent in one write.
     #[must_use]
     pub fn write(self) -> Vec<u8> {
@@ -33,6 +40,7 @@ impl GroupPreface {
             Self::Clients(group) => (1, group),
             Self::Replication(group) => (2, group),
             Self::Invitation => (3, 0),
+            Self::HoldQuery(group) => (4, group),
         };
         [MAGIC.as_slice(), &[kind], &group.to_le_bytes()].concat()
     }
@@ -44,6 +52,7 @@ impl GroupPreface {
             1 => Some(Self::Clients(group)),
             2 => Some(Self::Replication(group)),
             3 => Some(Self::Invitation),
+            4 => Some(Self::HoldQuery(group)),
             _ => None,
         }
     }

@@ -45,3 +45,8 @@ pub(crate) const RELAY_HEADER_MAX_BYTES: usize = 16 << 10;
 ///
 /// Afterwards a silent connection counts as direct: clients of some protocols wait for the server's greeting.
 pub const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Silence after which a stopping process takes an FTP or SSH session for idle, and ends it.
+///
+/// A client that is working sends its next command sooner.
+pub const SESSION_QUIET: Duration = Duration::from_secs(2);

@@ -92,11 +92,30 @@ impl StreamReader {
     ///
     /// Fails if the connection is lost or the peer is too slow.
     pub async fn wait_for_request(&mut self) -> Result<bool, Error> {
-        if self.start < self.end {
-            return Ok(true);
+        Ok(self.wait_for_request_unless(|| false).await? == Some(true))
+    }
+
+    /// Works like [`Self::wait_for_request`], but returns `None` as soon as `is_over` holds.
+    ///
+    /// It checks that at first, and whenever the peer has paused.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the connection is lost or the peer is too slow.
+    pub async fn wait_for_request_unless(
+        &mut self,
+        is_over: impl Fn() -> bool,
+    ) -> Result<Option<bool>, Error> {
+        while !is_over() {
+            if self.start < self.end {
+                return Ok(Some(true));
+            }
+            self.release();
+            if let Some(n) = self.receive_unless_paused(0).await? {
+                return Ok(Some(n > 0));
+            }
         }
-        self.release();
-        self.receive(0).await.map(|n| n > 0)
+        Ok(None)
     }
 
     /// Receives more bytes into the buffer and returns their number; 0 if the peer has finished sending.

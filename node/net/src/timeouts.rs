@@ -20,7 +20,7 @@ use filegrid_base::uring::{self, Socket};
 use futures::future::{Either, select};
 
 use crate::Stream;
-use crate::limits::{FIRST_REQUEST_GRACE, RUN_MAX_BYTES, SWEEP_INTERVAL_MS};
+use crate::limits::{FIRST_REQUEST_GRACE, RUN_MAX_BYTES, SESSION_QUIET, SWEEP_INTERVAL_MS};
 
 /// Number of checks without data after which a peer has paused: a quarter to half a second.
 const QUIET_TICKS: u32 = 2;
@@ -159,6 +159,12 @@ impl ConnectionTimer {
             self.run_bytes.set(0);
             uring::yield_now().await;
         }
+    }
+
+    /// Returns true if the connection waits for the peer, and the bytes that it has moved in this phase.
+    #[must_use]
+    pub fn progress(&self) -> (bool, u64) {
+        (self.waiting.get(), self.moved_bytes.get())
     }
 
     /// Returns the phase in which the peer exceeded its timeout, if it did.
@@ -404,6 +410,30 @@ impl TimeoutSweeper {
         });
         self.watches.borrow_mut().push(Rc::downgrade(&watch));
         watch
+    }
+
+    /// Lets the connections between two requests see a pause of their peer now.
+    pub fn nudge_idle(&self) {
+        self.each(|watch| {
+            if watch.phase() == Phase::Idle
+                && let Some(waker) = watch.waker.take()
+            {
+                watch.quiet_ticks.set(QUIET_TICKS);
+                waker.wake();
+            }
+        });
+    }
+
+    /// Returns true if a connection works, or has waited for its next command only for a moment.
+    #[must_use]
+    pub fn has_busy_session(&self) -> bool {
+        let mut is_busy = false;
+        self.each(|watch| {
+            let awaits_command =
+                watch.waiting.get() && matches!(watch.phase(), Phase::Login | Phase::Command);
+            is_busy |= !awaits_command || watch.waited_ticks.get() <= ticks(SESSION_QUIET);
+        });
+        is_busy
     }
 
     /// Closes the connections without a running request. New ones get a moment for their first.

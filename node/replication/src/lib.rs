@@ -45,6 +45,7 @@ mod staging;
 mod system;
 mod term;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -54,6 +55,7 @@ use std::time::{Duration, Instant};
 
 use filegrid_base::stop_signal::StopSignal;
 use filegrid_common::rpc::Security;
+use filegrid_meta::node_api::Overview;
 use filegrid_meta::raft::KnownMembers;
 use futures::future::LocalBoxFuture;
 use tokio::io::{BufReader, BufWriter};
@@ -92,19 +94,45 @@ pub trait Runner: Send + Sync {
     /// Names the part that has stopped by itself.
     fn check(&self, group: u64) -> Result<(), String>;
 
+    /// Waits for a gap between the clients of a group, and holds new ones back from then on.
+    ///
+    /// Without `may_interrupt` it waits for as long as transfers run. Dropping the future ends the hold.
+    fn find_gap(self: Arc<Self>, group: u64, may_interrupt: bool) -> LocalBoxFuture<'static, Gap>;
+
     /// Stops the node of a group, if it has one. Running requests get `drain` to finish.
     ///
     /// Returns true if its logs were closed.
     fn stop(self: Arc<Self>, group: u64, drain: Duration) -> LocalBoxFuture<'static, bool>;
 
-    /// Serves clients although this node is not the primary of its own group.
+    /// Opens the listeners although this node does not serve its own group.
     fn stand_by(self: Arc<Self>) -> LocalBoxFuture<'static, ()>;
+
+    /// Takes the overview that the members have just sent.
+    fn note_overview(&self, overview: &Overview);
 
     /// Returns the bytes in the bins of the associations whose files are in `DATA`.
     fn bin_bytes(&self) -> u64;
 
     /// Ends the process with an error.
     fn fail(&self, error: String);
+}
+
+/// Moment at which the primary of a group can change. New clients wait until this is dropped.
+pub struct Gap {
+    /// Time for whatever still runs.
+    drain: Duration,
+    _hold: Box<dyn Any>,
+}
+
+impl Gap {
+    /// Creates a gap that lasts until `hold` is dropped, and leaves `drain` to whatever still runs.
+    #[must_use]
+    pub fn new(drain: Duration, hold: impl Any) -> Self {
+        Self {
+            drain,
+            _hold: Box::new(hold),
+        }
+    }
 }
 
 /// Identity and settings of a node with replicas.
@@ -171,6 +199,22 @@ pub fn has_other_replicas(data: &Path) -> Result<bool, String> {
     Ok(placement::read(data)?.is_some_and(|file| file.has_others()))
 }
 
+/// Prepares a copy of a `DATA` for a passive start, and returns its replicas of other nodes' groups. Blocks.
+#[must_use]
+pub fn prepare_copies(data: &Path) -> Vec<(u64, PathBuf)> {
+    let copies = placement::with_files(data);
+    for directory in copies
+        .iter()
+        .map(|(_, directory)| directory.as_path())
+        .chain([data])
+    {
+        if let Err(error) = staging::recover(directory) {
+            tracing::warn!(path = %directory.display(), %error, "cannot complete the catch-up of a replica");
+        }
+    }
+    copies
+}
+
 /// Runs all replicas of a node until `stop`, or a failure.
 async fn run(
     options: ReplicaOptions,
@@ -230,6 +274,13 @@ async fn request_overviews(shared: Rc<Shared>) {
     let request = async {
         loop {
             shared.cluster.refresh().await;
+            if let Some(overview) = shared
+                .cluster
+                .overview()
+                .filter(|_| shared.cluster.is_reachable())
+            {
+                shared.options.runner.note_overview(&overview);
+            }
             sleep(OVERVIEW_INTERVAL).await;
         }
     };

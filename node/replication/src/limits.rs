@@ -56,9 +56,6 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Time for which a starting node waits for its configuration, before it serves only others' files.
 pub(crate) const FIRST_OVERVIEW_WAIT: Duration = Duration::from_secs(2);
 
-/// Time that running requests get when the primary moves. New ones wait meanwhile.
-pub const TRANSFER_DRAIN: Duration = Duration::from_secs(2);
-
 /// Time for which a primary tries to pass on its role.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -68,7 +65,7 @@ pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// A failover would take as long.
 pub(crate) const POSITION_TIMEOUT: Duration = PRIMARY_SILENCE_MAX;
-/// Part of that time after which its process starts a standby. A backup that runs has replied by then.
+/// Part of that time after which its process opens the listeners. A backup that runs has replied by then.
 pub(crate) const POSITION_STANDBY_DELAY: Duration = Duration::from_millis(700);
 /// [`POSITION_TIMEOUT`] for a backup whose node is known to run.
 pub(crate) const RUNNING_POSITION_TIMEOUT: Duration = Duration::from_secs(10);

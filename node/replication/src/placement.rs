@@ -64,6 +64,15 @@ pub(crate) fn find_all(options: &ReplicaOptions) -> Result<Stored, String> {
     Ok(stored)
 }
 
+/// Returns the replicas of other nodes' groups in `DATA` that have completed a catch-up. Blocks.
+pub(crate) fn with_files(data: &Path) -> Vec<(u64, PathBuf)> {
+    let shelf = data.join(GROUPS);
+    let names = list(&shelf).unwrap_or_default().1.into_iter();
+    let replicas = names.filter_map(|name| Some((u64::from_str_radix(&name, 16).ok()?, shelf.join(name))));
+    let has_state = |directory: &Path| fs::exists(&directory.join("state")).unwrap_or(true);
+    replicas.filter(|(_, directory)| has_state(directory)).collect()
+}
+
 /// Returns true if the disk of a directory stores no file, although nothing is used up. Blocks.
 pub(crate) fn has_failed(directory: &Path, group: u64) -> bool {
     use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};

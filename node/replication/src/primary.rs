@@ -1,5 +1,7 @@
 //! One epoch of a primary: starts the group's node, keeps the configuration, and passes on the role.
 
+mod end;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,11 +16,12 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
+use self::end::End;
 use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
     CLOSE_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, POSITION_STANDBY_DELAY,
     POSITION_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX, RUNNING_POSITION_TIMEOUT, STOP_GRACE, TICK,
-    TRANSFER_DRAIN, TRANSFER_TIMEOUT,
+    TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
 use crate::position::read_position;
@@ -27,7 +30,7 @@ use crate::replicator::Replicator;
 use crate::rules::{Contact, Situation};
 use crate::system::blocking;
 use crate::term::{Progress, Term};
-use crate::{placement, since, staging, system};
+use crate::{Gap, placement, since, staging, system};
 
 /// Time for which the node that has created a group must be current before it gets the role back.
 #[derive(Default)]
@@ -87,17 +90,6 @@ pub(crate) enum Claim {
     Failover(u64),
     /// Another primary has passed the role to it.
     Succession,
-}
-
-/// Reason why a primary ends.
-enum End {
-    /// Another replica is primary, or this one must ask the cluster.
-    Deposed,
-    /// Another node should serve the group.
-    Transfer,
-    /// The process stops.
-    Exit,
-    Failure(String),
 }
 
 /// Serves the group under the start with a nonce, until the role or the process ends.
@@ -216,7 +208,7 @@ impl Lead {
             Err(_) if self.is_deposed.get() || self.progress.is_refused.load(Ordering::Acquire) => {
                 End::Deposed
             }
-            Err(_) if shared.stop.is_stopped() => End::Exit,
+            Err(_) if shared.stop.is_stopped() => End::Exit(Gap::new(shared.options.drain, ())),
             Err(_) if self.newer_backup.get().is_some() => End::Deposed,
             Err(error) => End::Failure(error),
         };
@@ -239,19 +231,12 @@ impl Lead {
                 replica.report(&format!("cannot serve a group: {error}"));
                 Duration::ZERO
             }
-            End::Transfer => {
+            End::Transfer(gap) => {
                 tracing::info!(group = name, "passing on the role of primary");
                 replica.return_delay.note_move();
-                TRANSFER_DRAIN
+                gap.drain
             }
-            // All clients of the group wait until the role has moved.
-            End::Exit
-                if shared.cluster.is_reachable()
-                    && self.decide(|now| now.successor().is_some()) == Some(true) =>
-            {
-                TRANSFER_DRAIN.min(shared.options.drain)
-            }
-            End::Exit => shared.options.drain,
+            End::Exit(gap) => gap.drain,
         };
         let give_up = async {
             sleep(drain + STOP_GRACE).await;
@@ -260,7 +245,7 @@ impl Lead {
             }
             std::future::pending().await
         };
-        let is_planned = matches!(end, End::Transfer | End::Exit) && !self.peers.borrow().is_empty();
+        let is_planned = matches!(end, End::Transfer(_) | End::Exit(_)) && !self.peers.borrow().is_empty();
         let rows = self.replicator.rows().filter(|_| is_planned);
         let is_closed = tokio::select! {
             biased;
@@ -368,29 +353,6 @@ impl Lead {
             shared.cluster.tick().await;
         }
         None
-    }
-
-    async fn wait_for_end(&self) -> End {
-        let (replica, shared) = (&self.replica, &self.replica.shared);
-        loop {
-            if self.is_deposed.get() {
-                return End::Deposed;
-            }
-            if let Err(error) = shared.options.runner.check(replica.group) {
-                return End::Failure(error);
-            }
-            if self.has_failed_disk.get() {
-                return End::Failure(format!("cannot write to {}", replica.directory().display()));
-            }
-            if shared.stop.is_stopped() {
-                return End::Exit;
-            }
-            let should_transfer = self.decide(|now| now.should_transfer(replica.return_delay.get()));
-            if should_transfer == Some(true) && shared.cluster.is_reachable() {
-                return End::Transfer;
-            }
-            shared.cluster.tick().await;
-        }
     }
 
     /// Passes the role to another replica, if one is in sync. The node must have stopped.

@@ -53,6 +53,8 @@ pub(super) struct Flow {
     budget: Mutex<Option<Reserve>>,
     /// Sessions that wait for the client to read replies.
     blocked: Mutex<Vec<Arc<Backlog>>>,
+    /// Has a further reference for each task that keeps the connection busy without moving bytes.
+    busy: Arc<()>,
     cut: AtomicBool,
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -81,6 +83,7 @@ impl Flow {
             unanswered_reads: AtomicUsize::default(),
             budget: Mutex::default(),
             blocked: Mutex::default(),
+            busy: Arc::default(),
             cut: AtomicBool::default(),
             reader: AtomicWaker::default(),
             writer: AtomicWaker::default(),
@@ -88,14 +91,28 @@ impl Flow {
         }
     }
 
+    /// Makes a stopping process wait for the connection until the result is dropped.
+    pub(super) fn keep_busy(&self) -> Arc<()> {
+        Arc::clone(&self.busy)
+    }
+
+    /// Returns true if the connection has work, however long it has been silent.
+    pub(super) fn has_work(&self) -> bool {
+        Arc::strong_count(&self.busy) > 1 || self.queued() > 0
+    }
+
+    /// Returns the time since the last request or reply.
+    pub(super) fn idle_time(&self) -> Duration {
+        let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
+        clock::monotonic()
+            .duration_since(self.since)
+            .saturating_sub(active)
+    }
+
     /// Resolves after `timeout` without a request or reply. Keep-alive messages do not count.
     pub(super) async fn idle(&self, timeout: Duration) {
         loop {
-            let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
-            let idle = clock::monotonic()
-                .duration_since(self.since)
-                .saturating_sub(active);
-            let Some(rest) = timeout.checked_sub(idle) else {
+            let Some(rest) = timeout.checked_sub(self.idle_time()) else {
                 return;
             };
             tokio::time::sleep(rest + Duration::from_millis(1)).await;

@@ -10,10 +10,12 @@ use std::time::Duration;
 use filegrid_auth::{AccountPrincipal, RegistryCache};
 use filegrid_base::open_sessions::OpenSession;
 use filegrid_files::limits::SESSION_CHECK_INTERVAL_MS;
+use filegrid_net::limits::SESSION_QUIET;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::flow_control::Flow;
 use super::login_turns::LoginTurn;
+use crate::limits::SSH_KEY_EXCHANGE_TIMEOUT;
 
 /// An open connection as other tasks see it.
 pub(super) struct OpenConnection {
@@ -66,6 +68,7 @@ impl OpenConnection {
     /// Records a successful login.
     pub(super) fn logged_in(&self, account: AccountPrincipal) {
         drop(self.start().take());
+        self.flow.touch();
         *self.account.lock() = Some(account);
     }
 
@@ -136,6 +139,15 @@ impl Connections {
                 true
             });
         }
+    }
+
+    /// Returns true if a client is logging in, has work, or has sent a request a moment ago.
+    pub(super) fn has_busy(&self) -> bool {
+        let is_busy = |live: Arc<OpenConnection>| {
+            let quiet = live.account().map_or(SSH_KEY_EXCHANGE_TIMEOUT, |_| SESSION_QUIET);
+            !live.flow.is_cut() && (live.flow.has_work() || live.flow.idle_time() < quiet)
+        };
+        lock(&self.all).iter().filter_map(Weak::upgrade).any(is_busy)
     }
 
     /// Closes all connections.

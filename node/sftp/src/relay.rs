@@ -37,6 +37,11 @@ use super::service::{Client, SessionProtocol, SessionStart};
 /// Others have 0 or 1.
 pub(super) const TOO_MANY_SESSIONS_STATUS: u8 = 2;
 
+/// Types of the SFTP requests that open and close handles.
+const FXP_OPEN: u8 = 3;
+const FXP_CLOSE: u8 = 4;
+const FXP_OPENDIR: u8 = 11;
+
 /// Relays a session to node `node` until its end.
 ///
 /// `timeout` is the timeout for each reply. It does not apply while the registry limits the bandwidth of the account,
@@ -64,6 +69,8 @@ pub(super) async fn relay_session(
         SessionProtocol::Checksum(command) => (RelayPayload::Scp(who, command.write()), ClientProtocol::Sftp),
     };
     metrics::mine().via(via).relayed.add(1);
+    // A command is one transfer. For SFTP, `send` follows the open files.
+    let _busy = (!matches!(speaks, SessionProtocol::Sftp)).then(|| flow.keep_busy());
     let header = RelayHeader {
         peer: SocketAddr::new(log.client, 0),
         request_id: log.id,
@@ -144,8 +151,16 @@ async fn send(
     mut requests: RequestReceiver,
     flow: &Flow,
 ) -> bool {
+    // An open that fails counts too, which only delays a stop.
+    let (mut open_count, mut busy) = (0_usize, None);
     while let Some(bytes) = requests.next().await.filter(|_| !flow.is_cut()) {
         let bytes = bytes.bytes();
+        open_count = match bytes.first().filter(|_| is_framed) {
+            Some(&(FXP_OPEN | FXP_OPENDIR)) => open_count + 1,
+            Some(&FXP_CLOSE) => open_count.saturating_sub(1),
+            _ => open_count,
+        };
+        busy = (open_count > 0).then(|| busy.unwrap_or_else(|| flow.keep_busy()));
         // Queued packets have no length field.
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes();
         let head = if is_framed { &length[..] } else { &[] };
@@ -231,8 +246,6 @@ fn begin(
     let account = shared
         .login
         .account_by_id(who.association, who.account, log.client)?;
-    // A relayed session must not be relayed again: nodes with different registries would form a loop.
-    shared.login.registry().check_home(account.association)?;
     let speaks = match scp {
         None => SessionProtocol::Sftp,
         Some(text) => {

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_auth::Login;
-use filegrid_base::mailbox::Sender;
+use filegrid_base::local_groups::LocalGroups;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::relay::{NodeDialer, RelayedSshSession};
 use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::MovePhase;
+use filegrid_files::SharedGate;
 use filegrid_files::limits::LOGIN_FAILURE_DELAY_MS;
-use filegrid_files::{SharedGate, log_of};
 use filegrid_net::limits::{ACCEPT_RETRY_MS, PROXY_HEADER_TIMEOUT};
 use filegrid_net::{ConnectionLimiter, ConnectionPermit, Parsed, Proxies, parse_proxy_header};
 use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PrivateKey};
@@ -31,7 +31,7 @@ use super::flow_control::Flow;
 use super::host_keys::HostKeys;
 use super::login_turns::{LoginTurn, LoginTurns, neighbourhood};
 use super::open_connections::{Connections, OpenConnection};
-use super::service::SessionStart;
+use super::service::{SessionQueues, SessionStart};
 use super::throttled_stream::ThrottledStream;
 use super::{relay, unix_socket};
 use crate::limits::{
@@ -78,10 +78,10 @@ pub struct ServerParts {
     pub admission: Arc<ConnectionLimiter>,
     /// Buffer memory of the associations, for the requests of relayed sessions.
     pub gate: SharedGate,
-    /// Queues to the shards.
-    pub shards: Vec<Sender<SessionStart>>,
-    /// Number of logs, which determines the shard of an association.
-    pub logs: u8,
+    /// Queues to the shards of this node.
+    pub shards: Arc<SessionQueues>,
+    /// Queues to the shards of the groups behind it.
+    pub groups: Arc<LocalGroups<SessionQueues>>,
     /// Connections to other nodes; `None` on a node without a cluster.
     pub peers: Option<Arc<NodeDialer>>,
     /// Sessions relayed by other nodes.
@@ -97,8 +97,8 @@ pub(super) struct Shared {
     config: Arc<russh::server::Config>,
     pub(super) settings: SftpSettings,
     gate: SharedGate,
-    shards: Vec<Sender<SessionStart>>,
-    logs: u8,
+    shards: Arc<SessionQueues>,
+    groups: Arc<LocalGroups<SessionQueues>>,
     peers: Option<Arc<NodeDialer>>,
     /// Runtimes of the threads that serve connections.
     runtimes: Vec<Handle>,
@@ -125,51 +125,50 @@ impl Shared {
     /// Returns false if no session can start.
     pub(super) fn start(self: &Arc<Self>, start: SessionStart) -> bool {
         let (association, phase) = (start.client.account.association, MovePhase::Draining);
-        if start.client.is_relayed || !self.login.registry().has_reached(association, phase) {
+        let registry = Arc::clone(self.login.registry());
+        let home = registry.remote_home(association).ok().flatten();
+        let is_held = home
+            .and_then(|home| self.groups.get(home))
+            .is_some_and(|(hold, _)| hold.is_on());
+        // A relayed session counts as running: the other node has not held it back.
+        if start.client.is_relayed || !(is_held || registry.has_reached(association, phase)) {
             return self.start_now(start);
         }
-        let shared = Arc::clone(self);
+        let (shared, busy) = (Arc::clone(self), start.flow.keep_busy());
         tokio::spawn(async move {
-            match shared
-                .login
-                .registry()
+            if let Err(error) = registry
                 .wait_for_move(association, phase, tokio::time::sleep)
                 .await
             {
-                Ok(_) => drop(shared.start_now(start)),
-                Err(error) => start.outlet.refuse(error.to_string()),
+                return start.outlet.refuse(error.to_string());
             }
+            if let Ok(Some(home)) = registry.remote_home(association) {
+                shared.groups.wait_for(home).await;
+            }
+            shared.start_now(start);
+            drop(busy);
         });
         true
     }
 
     fn start_now(&self, start: SessionStart) -> bool {
-        if let Some(peers) = &self.peers {
-            match self
-                .login
-                .registry()
-                .remote_home(start.client.account.association)
-            {
-                // A relayed session must not be relayed again: nodes with different registries would form a loop.
-                Ok(Some(_)) if start.client.is_relayed => return false,
-                Ok(Some(node)) => {
-                    let mut memory = self.gate.buffer_memory(start.client.account.association);
-                    start.flow.set_budget(move |bytes| memory.fit(bytes));
-                    tokio::spawn(relay::relay_session(
-                        Arc::clone(peers),
-                        node,
-                        (self.settings.relay_answer, Arc::clone(self.login.registry())),
-                        start,
-                    ));
-                    return true;
-                }
-                Ok(None) => {}
-                Err(_) => return false,
-            }
+        let (registry, association) = (self.login.registry(), start.client.account.association);
+        let home = registry.remote_home(association);
+        if let Some((_, group)) = home.as_ref().ok().and_then(|home| self.groups.get((*home)?)) {
+            return group.send(start);
         }
-        let log = usize::from(log_of(start.client.account.association, self.logs));
-        let shard = self.shards.get(log % self.shards.len().max(1));
-        shard.is_some_and(|shard| shard.send(start).is_ok())
+        match (home, &self.peers) {
+            (Ok(None), _) | (_, None) => self.shards.send(start),
+            // A relayed session must not be relayed again: nodes with different registries would form a loop.
+            (Ok(Some(node)), Some(peers)) if !start.client.is_relayed => {
+                let mut memory = self.gate.buffer_memory(association);
+                start.flow.set_budget(move |bytes| memory.fit(bytes));
+                let timeouts = (self.settings.relay_answer, Arc::clone(registry));
+                tokio::spawn(relay::relay_session(Arc::clone(peers), node, timeouts, start));
+                true
+            }
+            (Ok(Some(_)) | Err(_), Some(_)) => false,
+        }
     }
 }
 
@@ -193,7 +192,7 @@ impl Server {
     pub fn start(parts: ServerParts, socket: Option<OwnedFd>) -> Result<Self, String> {
         let start = |name: &str| RuntimeThread::start(name, async |mut signal| signal.stopped().await);
         let acceptor = start("ssh")?;
-        let threads = (0..parts.shards.len().max(1)).map(|number| start(&format!("ssh-{number}")));
+        let threads = (0..parts.shards.shards.len().max(1)).map(|number| start(&format!("ssh-{number}")));
         let threads = threads.collect::<Result<Vec<_>, _>>()?;
         let (listener, local) = {
             let _entered = acceptor.runtime().enter();
@@ -223,7 +222,7 @@ impl Server {
             settings: parts.settings,
             gate: parts.gate,
             shards: parts.shards,
-            logs: parts.logs,
+            groups: parts.groups,
             peers: parts.peers,
             runtimes: threads.iter().map(|thread| thread.runtime().clone()).collect(),
         });
@@ -240,9 +239,15 @@ impl Server {
         })
     }
 
-    /// Stops accepting connections. Existing ones continue.
+    /// Stops accepting connections. Existing ones continue, and other nodes can still relay sessions.
     pub fn stop_listening(&mut self) {
         self.stop.take();
+    }
+
+    /// Returns true if a client is logging in or working, so that closing its connection would fail a request.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.shared.connections.has_busy()
     }
 
     /// Returns true while all threads run.
@@ -275,37 +280,59 @@ async fn live(
     let accepting = async {
         tokio::select! {
             _ = stopped => {}
-            () = accept_ssh(&shared, listener) => {}
+            () = accept_ssh(&shared, listener.as_ref()) => {}
             () = unix_socket::accept(Arc::clone(&shared), local) => {}
-            () = relay::accept(Arc::clone(&shared), arriving) => {}
+        }
+        // Closing the socket would reset the connections that wait in it.
+        if let Some(Ok(listener)) = listener.map(TcpListener::into_std) {
+            let pending: Vec<_> = std::iter::from_fn(|| listener.accept().ok())
+                .take(SFTP_STARTS_MAX_COUNT)
+                .collect();
+            drop(listener);
+            for (stream, peer) in pending {
+                if let Ok(stream) = stream
+                    .set_nonblocking(true)
+                    .and_then(|()| TcpStream::from_std(stream))
+                {
+                    receive(&shared, stream, peer);
+                }
+            }
         }
     };
     let registry = shared.login.registry();
-    tokio::join!(accepting, shared.connections.close_changed_accounts(registry));
+    tokio::join!(
+        accepting,
+        relay::accept(Arc::clone(&shared), arriving),
+        shared.connections.close_changed_accounts(registry)
+    );
 }
 
-async fn accept_ssh(shared: &Arc<Shared>, listener: Option<TcpListener>) {
+async fn accept_ssh(shared: &Arc<Shared>, listener: Option<&TcpListener>) {
     let Some(listener) = listener else {
         return std::future::pending().await;
     };
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) if shared.settings.proxies.contains(peer.ip()) => {
-                let shared = Arc::clone(shared);
-                tokio::spawn(async move {
-                    let mut stream = stream;
-                    if let Some(client) = client_of(&mut stream, peer).await {
-                        accept(&shared, stream, client);
-                    }
-                });
-            }
-            Ok((stream, peer)) => accept(shared, stream, peer),
+            Ok((stream, peer)) => receive(shared, stream, peer),
             Err(error) => {
                 tracing::debug!(%error, "cannot accept an SSH connection");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
             }
         }
     }
+}
+
+/// Accepts a connection, after the PROXY header if it comes from a trusted proxy.
+fn receive(shared: &Arc<Shared>, mut stream: TcpStream, peer: SocketAddr) {
+    if !shared.settings.proxies.contains(peer.ip()) {
+        return accept(shared, stream, peer);
+    }
+    let shared = Arc::clone(shared);
+    tokio::spawn(async move {
+        if let Some(client) = client_of(&mut stream, peer).await {
+            accept(&shared, stream, client);
+        }
+    });
 }
 
 /// Reads the PROXY header of a connection from a trusted proxy and returns the client's address.

@@ -174,7 +174,7 @@ impl Session {
         let (sftp, flow) = (Rc::clone(&self.sftp), Arc::clone(&self.flow));
         async move {
             sftp.drain.begun().await;
-            uring::sleep(sftp.drain_time).await;
+            uring::sleep(sftp.drain_time()).await;
             flow.cut();
             std::future::pending::<()>().await;
         }
@@ -182,7 +182,7 @@ impl Session {
 
     /// Aborts the session when the time for a shutdown is over.
     fn cut_off_later(&self) {
-        let (flow, time) = (Arc::clone(&self.flow), self.sftp.drain_time);
+        let (flow, time) = (Arc::clone(&self.flow), self.sftp.drain_time());
         uring::spawn(async move {
             uring::sleep(time).await;
             flow.cut();

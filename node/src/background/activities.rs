@@ -145,9 +145,9 @@ impl ActivityWriter {
         }
     }
 
-    /// Returns false for a standby, whose store is empty after each start.
+    /// Returns false for the front of a cluster node.
     fn has_logs(&self) -> bool {
-        !matches!(self.shard.context.role, Role::Standby)
+        !matches!(self.shard.context.role, Role::Front)
     }
 
     /// Returns the home node that gets the activities of an association; `None` for this node.
@@ -286,6 +286,10 @@ impl ActivityWriter {
         drop(registry);
         if let Some(home) = self.remote_home(association) {
             return send_activities(&self.pool, home, association, &records).await;
+        }
+        if !self.has_logs() {
+            // The association has no home node, and so no history.
+            return true;
         }
         // The store reports a full disk and a fenced log.
         let written = self

@@ -28,13 +28,9 @@ pub(super) async fn rotate_keys(shard: &Background) -> Result<(), Error> {
 /// Announces the secrets keys of this node, and seals secrets again with the chosen one.
 pub(super) async fn reseal_secrets(shard: &Background) -> Result<(), Error> {
     let (registrar, mut sealed_at) = (&shard.context.registrar, None);
-    let mut earlier_ids = registrar.secrets().key_ids();
     let step = async move || {
-        // The nodes of other groups in this process read the same file, and get a pause to do so.
         let ids = registrar.secrets().key_ids();
-        if std::mem::replace(&mut earlier_ids, ids.clone()) == ids {
-            auth::announce_secrets_keys(registrar).await?;
-        }
+        auth::announce_secrets_keys(registrar).await?;
         let state = Some((registrar.current().position(), registrar.secrets().key_id(), ids));
         if sealed_at != state {
             while auth::reseal_batch(registrar).await? {}

@@ -47,6 +47,7 @@ use filegrid_store::{Committer, Store};
 use futures::future::{AbortHandle, abortable};
 
 use crate::context::NodeContext;
+use crate::node::Role;
 
 pub(crate) use self::activities::ActivityWriter;
 
@@ -83,7 +84,7 @@ impl Background {
         self.spawn(checksums::compute);
         self.spawn(maintenance::recheck);
         // These remove what is old, damaged or unused, which the user of a backup may need.
-        if !config.is_passive {
+        if !config.is_passive && !matches!(self.context.role, Role::Front) {
             self.spawn(orphan_gc::collect);
             self.spawn(expiry::tidy_events);
             self.spawn(expiry::end_shares);
@@ -104,6 +105,8 @@ impl Background {
         if self.number == 0 {
             self.spawn(group_health::watch);
             self.spawn(expiry::remove_prepared_downloads);
+        }
+        if self.number == 0 && !self.context.registry.is_behind_front() {
             self.spawn(credentials::rotate_keys);
             self.spawn(credentials::reseal_secrets);
             self.spawn(credentials::replace_imported_hashes);

@@ -91,14 +91,12 @@ pub(super) fn open_secrets(config: &Config) -> Result<Arc<SecretBox>, String> {
 
 /// Checks that this node has the secrets key of its cluster, which the first node determines.
 ///
-/// Also begins to follow a replacement of the key.
-pub(super) fn agree_on_secrets_key(context: &NodeContext) -> Result<(), String> {
-    auth::watch_secrets_keys(&context.secrets, &context.registry)?;
+/// `is_admitted` is false without contact to the cluster.
+pub(super) fn agree_on_secrets_key(context: &NodeContext, is_admitted: bool) -> Result<(), String> {
     if context.cluster.is_embedded() {
         return Ok(());
     }
     // Without contact to the cluster, or after a failure, the rotation of signing keys publishes it later.
-    let is_admitted = context.shared.chance.is_none();
     let publish = auth::publish_check_value(&context.registrar, clock::now_s());
     if is_admitted && let Err(error) = futures::executor::block_on(publish) {
         tracing::debug!(%error, "cannot publish the check value of the secrets key");
@@ -157,7 +155,7 @@ pub(super) fn confirm_start_number(
     state: NodeState,
     role: &Role,
 ) -> Result<(NodeState, bool), String> {
-    if cluster.is_embedded() || matches!(role, Role::Standby) {
+    if cluster.is_embedded() || matches!(role, Role::Front) {
         return Ok((state, true));
     }
     // Another replica may have used the number, and written other segments under it.

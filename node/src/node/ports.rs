@@ -1,18 +1,15 @@
 //! Ports of the listeners: their choice, and `DATA/ports.json`.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use filegrid_api::{PublicHostKey, ServicePorts};
 use filegrid_base::uring;
 use filegrid_common::atomic_file::replace;
 use filegrid_sftp::HostKeys;
-use parking_lot::Mutex;
 
 use crate::config::Addresses;
 use crate::limits::{PORT_RELEASE_POLL_MS, PORT_RELEASE_TIMEOUT_MS};
@@ -51,87 +48,39 @@ pub(crate) fn check(mut addresses: Addresses) -> Result<(), String> {
 /// Addresses with their ports, and the sockets of each shard.
 type Sockets = (Addresses, Vec<Addresses<OwnedFd>>);
 
-/// Listening sockets of the process. They open for its first node, when that is ready.
-pub(crate) struct Listeners {
-    addresses: Addresses,
-    shards: u8,
-    /// True if they stay open for the node that replaces the first one.
-    are_kept: bool,
-    kept: Mutex<Option<Sockets>>,
-    is_closed: AtomicBool,
-    /// Ports and host keys for clients. Guests have no listeners, and report those of the process.
-    pub(super) ports: Arc<OnceLock<ServicePorts>>,
-}
-
-impl Listeners {
-    pub(crate) fn new(addresses: Addresses, shards: u8, are_kept: bool) -> Self {
-        Self {
-            addresses,
-            shards,
-            are_kept,
-            kept: Mutex::default(),
-            is_closed: AtomicBool::new(false),
-            ports: Arc::default(),
-        }
-    }
-
-    /// Returns sockets for a node.
-    pub(super) fn open(&self) -> Result<Sockets, String> {
-        let mut kept = self.kept.lock();
-        let (addresses, mut sockets) = kept
-            .take()
-            .map_or_else(|| listen(self.addresses, self.shards), Ok)?;
-        if self.are_kept && !self.is_closed() {
-            let copies: io::Result<_> = sockets.iter_mut().map(duplicate).collect();
-            let copies = copies.map_err(|error| format!("cannot keep a listening socket: {error}"))?;
-            *kept = Some((addresses, copies));
-        }
-        Ok((addresses, sockets))
-    }
-
-    /// Notes the addresses of the open sockets, and the host keys that clients see.
-    pub(super) fn publish(&self, addresses: Addresses, keys: Option<&HostKeys>, old_clients: bool) {
-        let port = |address: Option<SocketAddr>| address.map(|address| address.port());
-        let keys = keys.into_iter().flat_map(|keys| keys.public_keys(old_clients));
-        let keys = keys.map(|(fingerprint, public_key)| PublicHostKey {
-            fingerprint,
-            public_key,
-        });
-        self.ports.get_or_init(|| ServicePorts {
-            http: Some("https")
-                .zip(port(addresses.https))
-                .or(Some("http").zip(port(addresses.http))),
-            sftp_port: port(addresses.sftp),
-            ftp_port: port(addresses.ftp),
-            ftps_port: port(addresses.ftps),
-            host_keys: keys.collect(),
-        });
-    }
-
-    /// Lets the sockets close with the node that has them.
-    pub(crate) fn close(&self) {
-        self.is_closed.store(true, Ordering::Release);
-        self.kept.lock().take();
-    }
-
-    /// Returns true once the process stops.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire)
+/// Returns the ports of the open sockets, and the host keys that clients see.
+pub(super) fn describe(addresses: Addresses, keys: Option<&HostKeys>, old_clients: bool) -> ServicePorts {
+    let port = |address: Option<SocketAddr>| address.map(|address| address.port());
+    let keys = keys.into_iter().flat_map(|keys| keys.public_keys(old_clients));
+    let keys = keys.map(|(fingerprint, public_key)| PublicHostKey {
+        fingerprint,
+        public_key,
+    });
+    ServicePorts {
+        http: Some("https")
+            .zip(port(addresses.https))
+            .or(Some("http").zip(port(addresses.http))),
+        sftp_port: port(addresses.sftp),
+        ftp_port: port(addresses.ftp),
+        ftps_port: port(addresses.ftps),
+        host_keys: keys.collect(),
     }
 }
 
-fn duplicate(sockets: &mut Addresses<OwnedFd>) -> io::Result<Addresses<OwnedFd>> {
-    let mut copies = Addresses::default();
-    for ((_, socket), (_, copy)) in sockets.each().into_iter().zip(copies.each()) {
-        *copy = socket.as_ref().map(OwnedFd::try_clone).transpose()?;
+/// Returns the address at which this machine reaches one of its own listeners.
+pub(super) fn own_address(mut bound: SocketAddr) -> SocketAddr {
+    match bound.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => bound.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => bound.set_ip(Ipv6Addr::LOCALHOST.into()),
+        IpAddr::V4(_) | IpAddr::V6(_) => {}
     }
-    Ok(copies)
+    bound
 }
 
 /// Listens on all addresses. Returns them with their ports, and the sockets of each shard.
 ///
 /// Only the first shard gets one for SFTP. Each socket must be served: closing it resets the connections in its queue.
-fn listen(mut addresses: Addresses, shards: u8) -> Result<Sockets, String> {
+pub(super) fn listen(mut addresses: Addresses, shards: u8) -> Result<Sockets, String> {
     let mut sockets: Vec<Addresses<OwnedFd>> = (0..shards).map(|_| Addresses::default()).collect();
     for (shard, own) in sockets.iter_mut().enumerate() {
         for ((name, address), (_, socket)) in addresses.each().into_iter().zip(own.each()) {

@@ -95,6 +95,11 @@ impl Listener {
         self.poll.readable().await
     }
 
+    /// Refuses further connections at once. Closing the socket takes effect only when the kernel has ended its poll.
+    pub fn refuse_more(&self) {
+        let _ = rustix::net::shutdown(self.poll.as_fd(), rustix::net::Shutdown::Read);
+    }
+
     fn accept_now(&self) -> Result<(OwnedFd, Option<SocketAddr>), Errno> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let (fd, peer) = acceptfrom_with(self.poll.as_fd(), flags)?;

@@ -358,6 +358,12 @@ impl MetadataClient {
         address.unwrap_or_else(|_| Err(STOPPING.to_owned()))
     }
 
+    /// Asks the node at an address if a planned change of primary holds the clients of a group.
+    pub(crate) fn is_held(&self, address: String, group: u64) -> impl Future<Output = bool> {
+        let reply = self.call(move |_| crate::relay::ask_if_held(address, group));
+        reply.map(Result::unwrap_or_default)
+    }
+
     /// Returns true if a shard recently failed to reach the node, and none has reached it since.
     #[must_use]
     pub(crate) fn is_unreachable(&self, node: u64) -> bool {
@@ -520,10 +526,12 @@ async fn live(
     let session = session(way);
     let mut tasks = JoinSet::new();
     tasks.spawn(Arc::clone(&session).run());
-    tasks.spawn(Arc::clone(&session).run_inbox());
-    tasks.spawn(Arc::clone(&session).sync_login_throttle());
-    tasks.spawn(Arc::clone(&session).learn_members());
-    tasks.spawn(Arc::clone(&session).report_level());
+    if !session.context().registry.is_behind_front() {
+        tasks.spawn(Arc::clone(&session).run_inbox());
+        tasks.spawn(Arc::clone(&session).sync_login_throttle());
+        tasks.spawn(Arc::clone(&session).learn_members());
+        tasks.spawn(Arc::clone(&session).report_level());
+    }
     let ended = {
         let failed = async {
             match &serving {

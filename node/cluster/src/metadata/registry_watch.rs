@@ -138,7 +138,10 @@ impl Session {
     ) -> Result<(), String> {
         let us = self.context();
         if !registry.is_taken_over(us.registry.host()) {
-            return if is_all {
+            // The front hands the registry of its process over to a cluster.
+            let is_left =
+                us.registry.is_behind_front() && matches!(self.backend(), MetadataBackend::External(_));
+            return if is_all && !is_left {
                 self.hand_over(&registry).await
             } else {
                 Ok(())
@@ -205,6 +208,8 @@ impl Session {
         };
         let known = timeout(patience, self.wait_known(revision)).await;
         known.map_err(|_| unavailable("the change is committed, but this node has not received it yet"))?;
+        let registry = &self.context().registry;
+        registry.wait_for_process(revision, tokio::time::sleep).await;
         Ok(outcome)
     }
 

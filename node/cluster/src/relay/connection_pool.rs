@@ -41,6 +41,8 @@ pub struct NodeConnection {
     /// Sending direction.
     pub outbound: StreamWriter,
     idle_since: Instant,
+    /// Node at its other end.
+    node: u64,
     /// True if a failover closes it. That needs replication, which may begin later.
     is_watched: bool,
 }
@@ -104,10 +106,13 @@ impl NodeConnectionPool {
     pub async fn get(&self, node: impl Into<Peer>) -> Result<(NodeConnection, bool), Error> {
         let node = node.into();
         while let Some(connection) = self.take_idle(node) {
-            let notices_failover = connection.is_watched
-                || matches!(node, Peer::Process(_))
-                || self.registry.current().replication().is_none();
-            if connection.is_reusable() && notices_failover {
+            let registry = self.registry.current();
+            let is_current = match node {
+                Peer::Home(home) if connection.is_watched => registry.serving_node(home) == connection.node,
+                Peer::Home(_) => registry.replication().is_none(),
+                Peer::Process(_) => true,
+            };
+            if is_current && connection.is_reusable() {
                 return Ok((connection, true));
             }
         }
@@ -129,7 +134,12 @@ impl NodeConnectionPool {
         if self.cluster.is_unreachable(node) && !may_fail_over(&self.registry, node) {
             return Err(unavailable(node, "it could not be reached a moment ago"));
         }
-        match dial_primary(&self.registry, node, uring::sleep, || self.dial(node.into())).await {
+        let is_held = |address| self.cluster.is_held(address, node);
+        match dial_primary(&self.registry, node, uring::sleep, is_held, || {
+            self.dial(node.into())
+        })
+        .await
+        {
             Ok(connection) => {
                 self.cluster.set_unreachable_until(node, None);
                 Ok(connection)
@@ -200,15 +210,6 @@ impl NodeConnectionPool {
         let socket = Socket::connect(local, address).await;
         let socket = Rc::new(socket.map_err(|error| error.to_string())?);
         socket.notice_loss();
-        let is_watched = matches!(peer, Peer::Home(_)) && self.registry.current().replication().is_some();
-        if is_watched {
-            let registry = Arc::clone(&self.registry);
-            uring::spawn(close_after_failover(
-                registry,
-                (peer.id(), route.node),
-                Rc::downgrade(&socket),
-            ));
-        }
         socket
             .send_all(&route.preface)
             .await
@@ -217,6 +218,15 @@ impl NodeConnectionPool {
             self.sweeper.watch(Rc::clone(&socket)),
             self.sweeper.watch(Rc::clone(&socket)),
         );
+        let is_watched = matches!(peer, Peer::Home(_)) && self.registry.current().replication().is_some();
+        if is_watched {
+            uring::spawn(close_after_failover(
+                Arc::clone(&self.registry),
+                (peer.id(), route.node),
+                Rc::downgrade(&socket),
+                [&receiving, &sending].map(Rc::downgrade),
+            ));
+        }
         let session = match &self.tls {
             None => None,
             Some(tls) => {
@@ -237,6 +247,7 @@ impl NodeConnectionPool {
             receiving,
             sending,
             idle_since: clock::monotonic(),
+            node: route.node,
             is_watched,
         })
     }
@@ -251,13 +262,27 @@ impl NodeConnection {
     }
 }
 
-/// Closes a connection when its node no longer serves the files of a home node. It may never reply.
-async fn close_after_failover(registry: Arc<RegistryCache>, (home, node): (u64, u64), socket: Weak<Socket>) {
-    while socket.strong_count() > 0 && registry.current().serving_node(home) == node {
+/// Closes a connection that waits in vain for a node which no longer serves the files of a home node.
+///
+/// After a planned change the end of a download may still be on its way to a slow client, so bytes that flow keep it open.
+async fn close_after_failover(
+    registry: Arc<RegistryCache>,
+    (home, node): (u64, u64),
+    socket: Weak<Socket>,
+    timers: [Weak<ConnectionTimer>; 2],
+) {
+    let mut last = None;
+    while socket.strong_count() > 0 {
         uring::sleep(FAILOVER_POLL).await;
-    }
-    if let Some(socket) = socket.upgrade() {
-        socket.shutdown(Shutdown::Both);
+        let has_moved = registry.current().serving_node(home) != node;
+        let progress = timers
+            .each_ref()
+            .map(|timer| timer.upgrade().map(|timer| timer.progress()));
+        let is_waiting = progress.iter().flatten().any(|(is_waiting, _)| *is_waiting);
+        let is_stalled = last.replace(progress) == Some(progress) && is_waiting;
+        if let Some(socket) = socket.upgrade().filter(|_| has_moved && is_stalled) {
+            return socket.shutdown(Shutdown::Both);
+        }
     }
 }
 

@@ -18,9 +18,10 @@ use filegrid_base::clock;
 use filegrid_net::GroupPreface;
 use futures::future::{Either, select};
 
-use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT};
+use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT, HOLD_QUERY_INTERVAL};
 
 pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
+pub(crate) use self::node_dialer::ask_if_held;
 pub use self::node_dialer::{NodeDialer, NodeLink, PeerWatch, connect_to_node};
 pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
@@ -59,16 +60,15 @@ struct Route {
 }
 
 impl Route {
-    fn to(registry: &RegistryCache, peer: Peer) -> Result<Self, &'static str> {
-        let registry = registry.current();
+    fn to(cache: &RegistryCache, peer: Peer) -> Result<Self, &'static str> {
+        let registry = cache.current();
         let (node, group) = match peer {
             Peer::Home(home) => (registry.serving_node(home), registry.group(home)),
             Peer::Process(node) => (node, None),
         };
-        let address = registry.node(node).map(|node| node.relay.clone());
-        let address = address
-            .filter(|address| !address.is_empty())
-            .ok_or("the node has not announced a relay address; set relay in its configuration")?;
+        let address = cache.relay_of(node);
+        let address =
+            address.ok_or("the node has not announced a relay address; set relay in its configuration")?;
         let preface = group.map(|group| GroupPreface::Clients(group.id).write());
         Ok(Self {
             node,
@@ -85,29 +85,38 @@ fn may_fail_over(registry: &RegistryCache, home: u64) -> bool {
 }
 
 /// Repeats `dial` while the group of a home node may be changing its primary.
-async fn dial_primary<T, P: Future, D: Future<Output = Result<T, String>>>(
+///
+/// `is_held` asks the node at an address if it holds the group for a planned change, which takes longer than a failover.
+async fn dial_primary<T, P: Future, H: Future<Output = bool>, D: Future<Output = Result<T, String>>>(
     registry: &RegistryCache,
     home: u64,
     pause: impl Fn(Duration) -> P,
+    is_held: impl Fn(String) -> H,
     dial: impl Fn() -> D,
 ) -> Result<T, String> {
-    let deadline = clock::monotonic() + FAILOVER_WAIT;
+    let begun = clock::monotonic();
+    let (mut deadline, mut next_query) = (begun + FAILOVER_WAIT, begun + HOLD_QUERY_INTERVAL);
     loop {
-        // The primary begins when this node has ended, and that waits for its requests.
-        if registry.makes_room_for(home) {
-            return Err("its primary is about to start here".to_owned());
-        }
         let node = registry.current().serving_node(home);
         // A lost machine does not refuse connections.
-        let has_changed = async {
-            while registry.current().serving_node(home) == node && !registry.makes_room_for(home) {
+        let has_changed = || async {
+            while registry.current().serving_node(home) == node {
                 pause(FAILOVER_POLL).await;
             }
         };
-        match select(pin!(dial()), pin!(has_changed)).await {
+        match select(pin!(dial()), pin!(has_changed())).await {
             Either::Left((Err(_), _)) if may_fail_over(registry, home) && clock::monotonic() < deadline => {}
             Either::Left((dialed, _)) => return dialed,
             Either::Right(_) => continue,
+        }
+        if let Some(address) = registry
+            .relay_of(node)
+            .filter(|_| clock::monotonic() >= next_query)
+        {
+            next_query = clock::monotonic() + HOLD_QUERY_INTERVAL;
+            if let Either::Left((true, _)) = select(pin!(is_held(address)), pin!(has_changed())).await {
+                deadline = clock::monotonic() + FAILOVER_WAIT;
+            }
         }
         pause(FAILOVER_POLL).await;
     }

@@ -10,11 +10,12 @@ use filegrid_auth::RegistryCache;
 use filegrid_base::limits::RELAY_SILENCE_MAX;
 use filegrid_base::uring::{allow_pauses, has_lost_peer, notice_loss};
 use filegrid_common::rpc::{Identity, Reader, Security, Writer};
-use tokio::io::AsyncWriteExt as _;
+use filegrid_net::GroupPreface;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::{Route, dial_primary};
-use crate::limits::RELAY_CONNECT_MS;
+use crate::limits::{HOLD_QUERY_TIMEOUT, RELAY_CONNECT_MS};
 
 /// Connection to another node, which may read at any pace.
 pub struct NodeLink {
@@ -57,7 +58,8 @@ impl NodeDialer {
     ///
     /// Returns a message with the cause.
     pub async fn dial(&self, node: u64, first: &[u8]) -> Result<NodeLink, String> {
-        dial_primary(&self.registry, node, tokio::time::sleep, || {
+        let is_held = |address| ask_if_held(address, node);
+        dial_primary(&self.registry, node, tokio::time::sleep, is_held, || {
             self.dial_once(node, first)
         })
         .await
@@ -102,6 +104,17 @@ pub async fn connect_to_node(
 ) -> io::Result<(Reader, Writer)> {
     let stream = open_socket(security, address, preface).await?;
     security.connect_to(&identity_of(node), stream).await
+}
+
+/// Returns true if the node at an address holds the clients of a group for a planned change of primary.
+pub(crate) async fn ask_if_held(address: String, group: u64) -> bool {
+    let ask = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(&GroupPreface::HoldQuery(group).write()).await?;
+        stream.read_u8().await
+    };
+    let reply = tokio::time::timeout(HOLD_QUERY_TIMEOUT, ask).await;
+    matches!(reply, Ok(Ok(GroupPreface::HELD)))
 }
 
 fn identity_of(node: u64) -> Identity {

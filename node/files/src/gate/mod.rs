@@ -46,7 +46,7 @@ pub use self::buffers::BufferMemory;
 pub(crate) use self::buffers::MIDDLE_BYTES;
 pub use self::grant::Grant;
 pub use self::operator::StoredUsage;
-pub use self::presence::ClientUse;
+pub use self::presence::{ClientUse, RunningUse};
 use self::presence::{Presence, PresenceList};
 pub use self::resources::Memory;
 pub(crate) use self::write_only::OwnChange;

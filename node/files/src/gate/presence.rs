@@ -1,7 +1,8 @@
-//! Requests and sessions that use the files of an association on this node. Its move waits for them.
+//! Requests and sessions that use the files of an association on this node. Planned changes wait for them.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use filegrid_base::error::Error;
 use filegrid_base::metrics::ClientProtocol;
@@ -38,6 +39,31 @@ pub enum ClientUse {
     Brief,
     /// One has been running for seconds.
     Lasting,
+}
+
+/// Request or busy session that a change of primary would break.
+#[derive(Debug, Clone, Copy)]
+pub struct RunningUse {
+    /// Time since it has begun.
+    pub age: Duration,
+    /// Time since its present transfer has begun.
+    pub transfer_age: Duration,
+}
+
+impl RunningUse {
+    fn since(begun_ms: i64, transfer_ms: i64, now_ms: i64) -> Self {
+        let age = |since_ms: i64| Duration::from_millis(u64::try_from(now_ms - since_ms).unwrap_or(0));
+        Self {
+            age: age(begun_ms),
+            transfer_age: age(transfer_ms),
+        }
+    }
+
+    /// Returns true if it has been running for seconds, so that it will probably not end soon.
+    #[must_use]
+    pub fn is_lasting(&self) -> bool {
+        use_for(i64::try_from(self.age.as_millis()).unwrap_or(i64::MAX)) == ClientUse::Lasting
+    }
 }
 
 impl Presence {
@@ -114,12 +140,12 @@ impl UserFiles {
     }
 }
 
-/// Returns the sessions of FTP, SFTP and SCP.
-fn sessions_of(association: AssociationId) -> impl Iterator<Item = Arc<OpenSession>> {
+/// Returns the sessions of FTP, SFTP and SCP of some associations.
+fn sessions_of(is_wanted: impl Fn(AssociationId) -> bool) -> impl Iterator<Item = Arc<OpenSession>> {
     use ClientProtocol::{Ftp, Ftps, Scp, Sftp};
     open_sessions::all().into_iter().filter(move |session| {
-        session.client.association == Some(association)
-            && matches!(session.client.protocol, Ftp | Ftps | Sftp | Scp)
+        matches!(session.client.protocol, Ftp | Ftps | Sftp | Scp)
+            && session.client.association.is_some_and(&is_wanted)
     })
 }
 
@@ -129,7 +155,7 @@ impl SharedGate {
     pub fn client_use(&self, association: AssociationId) -> ClientUse {
         let now_ms = clock::now_ms();
         // A transfer may stall for longer than a session needs to count as idle.
-        let transfers = sessions_of(association).filter(|session| session.activity().is_some());
+        let transfers = sessions_of(|key| key == association).filter(|session| session.activity().is_some());
         let mut most = transfers
             .map(|session| use_for(now_ms - session.started_ms))
             .max();
@@ -144,9 +170,37 @@ impl SharedGate {
         most.unwrap_or(ClientUse::Idle)
     }
 
+    /// Returns all requests and busy sessions of this node. Streams of events are left out: they end by themselves.
+    #[must_use]
+    pub fn running_uses(&self) -> Vec<RunningUse> {
+        let now_ms = clock::now_ms();
+        let sessions = sessions_of(|key| matches!(self.registry.remote_home(key), Ok(None)));
+        let transfer = |session: Arc<OpenSession>| {
+            Some(RunningUse::since(
+                session.started_ms,
+                session.activity_ms()?,
+                now_ms,
+            ))
+        };
+        let mut uses: Vec<_> = sessions.filter_map(transfer).collect();
+        let is_running = |presence: &Arc<Presence>| {
+            !presence.is_stream.load(Ordering::Relaxed) && presence.client_use(now_ms) != ClientUse::Idle
+        };
+        for list in self.presences.lock().iter() {
+            let list = list.lock();
+            let begun = list
+                .iter()
+                .filter_map(Weak::upgrade)
+                .filter(is_running)
+                .map(|one| one.entered_ms);
+            uses.extend(begun.map(|begun_ms| RunningUse::since(begun_ms, begun_ms, now_ms)));
+        }
+        uses
+    }
+
     /// Ends the sessions of an association that leaves, so that their clients connect again.
     pub fn end_sessions(&self, association: AssociationId) {
-        sessions_of(association).for_each(|session| session.end());
+        sessions_of(|key| key == association).for_each(|session| session.end());
     }
 
     /// Reads the locks and the downloads by share links of an association that has arrived.

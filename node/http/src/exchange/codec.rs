@@ -67,6 +67,11 @@ pub struct RequestHead {
 }
 
 impl RequestHead {
+    /// Returns the bytes that the client has sent.
+    pub(super) fn as_received(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Returns the method.
     ///
     /// A `POST` to `/api/uploads` may name another one, for clients that cannot send `PATCH`.

@@ -10,6 +10,8 @@ use filegrid_base::access_log::RequestId;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::DRAIN_RETRY_S;
+use filegrid_base::local_groups::Passage;
+use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
 use filegrid_base::{clock, shard_load};
@@ -38,10 +40,18 @@ pub const TOO_MANY_CONNECTIONS: &[u8] =
 /// Detail for a request that had begun when the node stopped.
 const CUT_OFF: &str = "the node is stopping, and has executed this request completely or not at all";
 
+/// Sent on an idle connection of another node, which then opens a new one for its next request.
+///
+/// Closing the connection would lose a request that is on its way. Such a request skips this interim response.
+const GO_AWAY: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+
 /// Handler of requests.
 pub trait Service: 'static {
     /// True if each request gets a line in the access log.
     const IS_LOGGED: bool = true;
+
+    /// True if the groups of the process have this service too, so that a connection can move to them.
+    const IS_MOVABLE: bool = false;
 
     /// Returns true if a request earns its connection a lasting place on a full listener.
     fn settles(&self, _head: &RequestHead) -> bool {
@@ -75,6 +85,8 @@ pub struct Shard {
     pub drain: Rc<Drain>,
     /// Senders that move connections to other shards.
     pub peers: ShardSenders,
+    /// Moves connections between the front and the groups of the process.
+    pub passage: Rc<Passage<Handoff>>,
     /// Limits concurrent TLS handshakes.
     pub handshakes: Rc<HandshakeLimiter>,
     /// Trusted proxies, which may name the client of a request.
@@ -117,7 +129,7 @@ pub async fn serve_plain<S: Service>(
     let socket = Rc::new(socket);
     let watch = shard.sweeper.watch(Rc::clone(&socket));
     let connection = Connection::new(socket, None, watch, Vec::new());
-    serve(shard, service, connection, None, permit).await;
+    serve(shard, service, connection, None, (permit, 0)).await;
 }
 
 /// Serves a TLS connection from its handshake until it closes.
@@ -154,7 +166,7 @@ pub async fn serve_plain_or_tls<S: Service>(
             drop(connection);
             serve_handshake(shard, service, &tls, (socket, watch, early), permit).await;
         }
-        None => serve(shard, service, connection, None, permit).await,
+        None => serve(shard, service, connection, None, (permit, 0)).await,
     }
 }
 
@@ -172,7 +184,7 @@ async fn serve_handshake<S: Service>(
             if accepted.is_acme_challenge {
                 return close_idle(&connection);
             }
-            serve(shard, service, connection, None, permit).await;
+            serve(shard, service, connection, None, (permit, 0)).await;
         }
         Err(HandshakeError::Plain(unread)) => {
             let error = Error::BadRequest("this port requires TLS; use https://".to_owned());
@@ -197,36 +209,54 @@ pub(crate) async fn serve_relayed<S: Service>(
         clients,
         next: Some(first),
     };
-    serve(shard, service, connection, Some(relay), permit).await;
+    serve(shard, service, connection, Some(relay), (permit, 0)).await;
 }
 
 /// Continues a connection from another shard.
-pub async fn resume<S: Service>(shard: Rc<Shard>, service: Rc<S>, handoff: Handoff) {
-    match Socket::from_fd(handoff.fd, handoff.peer) {
-        Ok(socket) => {
-            let socket = Rc::new(socket);
-            let watch = shard.sweeper.watch(Rc::clone(&socket));
-            if handoff.clients.is_some() {
-                watch.trust_relay();
-            }
-            let connection = Connection::new(socket, handoff.session, watch, handoff.unread);
-            let relay = handoff.clients.map(|clients| Relay { clients, next: None });
-            serve(shard, service, connection, relay, handoff.permit).await;
+pub async fn resume<S: Service>(shard: Rc<Shard>, service: Rc<S>, mut handoff: Handoff) {
+    let relay = handoff
+        .clients
+        .take()
+        .map(|clients| Relay { clients, next: None });
+    let passes = handoff.passes;
+    if let Some((connection, permit)) = Connection::resume(handoff, &shard.sweeper) {
+        if relay.is_some() {
+            connection.watch.trust_relay();
         }
-        Err(error) => tracing::debug!(%error, "cannot take over a connection from another shard"),
+        serve(shard, service, connection, relay, (permit, passes)).await;
     }
 }
 
 /// Serves requests until the connection closes. `relay` is set if another node relays them.
+///
+/// `passes` counts how often the first request has moved between the front and the groups.
 async fn serve<S: Service>(
     shard: Rc<Shard>,
     service: Rc<S>,
     mut connection: Connection,
     mut relay: Option<Relay>,
-    mut permit: ConnectionPermit,
+    (mut permit, mut passes): (ConnectionPermit, u8),
 ) {
-    let mut changes = Changes::default();
+    let (mut changes, passage) = (Changes::default(), &shard.passage);
+    let is_movable = S::IS_MOVABLE && relay.is_none();
     loop {
+        if relay.as_ref().is_none_or(|relay| relay.next.is_none()) {
+            connection.watch.enter(Phase::Idle);
+            // A connection that breaks between two requests affects neither.
+            match connection
+                .inbound
+                .wait_for_request_unless(|| passage.is_held())
+                .await
+            {
+                Ok(Some(true)) => {}
+                Ok(Some(false)) | Err(_) => return close_idle(&connection),
+                Ok(None) if is_movable => return pass(connection, permit, passage.to_front(), &[], passes),
+                Ok(None) if connection.inbound.bytes().is_empty() => {
+                    let _ = connection.outbound.send(GO_AWAY, b"").await;
+                }
+                Ok(None) => {}
+            }
+        }
         let mut origin = None;
         if let Some(relay) = &mut relay {
             origin = next_origin(&mut connection, relay).await;
@@ -243,8 +273,19 @@ async fn serve<S: Service>(
             permit.settle();
         }
         let draining = shard.drain.is_draining();
-        let mut exchange = exchange(connection, &shard.proxies, head, origin, !draining);
+        let is_last = draining
+            || if is_movable {
+                passage.is_leaving()
+            } else {
+                passage.is_held()
+            };
+        let mut exchange = exchange(connection, &shard.proxies, head, origin, !is_last);
+        exchange.passage = is_movable.then(|| (Rc::clone(passage), std::mem::take(&mut passes)));
         let result = answer(&*service, &mut exchange, draining).await;
+        if let Some((destination, passes)) = exchange.departure.take() {
+            let head = exchange.head.as_received();
+            return pass(exchange.connection, permit, Some(destination), head, passes);
+        }
         if let Err(error) = &result {
             exchange.log.fail(error);
         }
@@ -260,7 +301,8 @@ async fn serve<S: Service>(
         let keep = exchange.keep && done && discard_body(&mut exchange).await.is_ok();
         connection = exchange.connection;
         // A further request that has been read gets its refusal.
-        if !keep || (shard.drain.is_draining() && connection.inbound.bytes().is_empty()) {
+        let ends_here = shard.drain.is_draining() && !(is_movable && passage.is_held());
+        if !keep || (ends_here && connection.inbound.bytes().is_empty()) {
             if exchange.state == ResponseState::Done {
                 linger(connection).await;
             }
@@ -268,9 +310,17 @@ async fn serve<S: Service>(
         }
         if let Some(committer) = changes.count(exchange.committer)
             && let Some(target) = shard_load::better_shard(shard.number, committer, shard.peers.len())
-            && shard.peers.get(target).is_some_and(|peer| !peer.is_closed())
+            && let Some(peer) = shard.peers.get(target).filter(|peer| !peer.is_closed())
         {
-            return hand_over(connection, relay, permit, &shard, target);
+            let (handoff, clients) = (
+                connection.into_handoff(permit, &[], 0),
+                relay.map(|relay| relay.clients),
+            );
+            // A send fails only if the shard has stopped; the connection is closed then.
+            if let Some(handoff) = handoff {
+                drop(peer.send(Handoff { clients, ..handoff }));
+            }
+            return;
         }
     }
 }
@@ -451,6 +501,8 @@ fn exchange(
         files: None,
         origin,
         session: None,
+        passage: None,
+        departure: None,
     }
 }
 
@@ -528,29 +580,16 @@ async fn linger(mut connection: Connection) {
     }
 }
 
-fn hand_over(
-    mut connection: Connection,
-    relay: Option<Relay>,
+/// Moves a connection to the front or a group, which reads `head` again. It closes if that has stopped.
+fn pass(
+    connection: Connection,
     permit: ConnectionPermit,
-    shard: &Shard,
-    target: usize,
+    to: Option<Sender<Handoff>>,
+    head: &[u8],
+    passes: u8,
 ) {
-    let (unread, stream) = (connection.inbound.take_unread(), Rc::clone(&connection.stream));
-    drop(connection);
-    let Some((socket, session)) = Rc::into_inner(stream).map(Stream::into_parts) else {
-        return;
-    };
-    let address = socket.peer();
-    let fd = Rc::into_inner(socket).and_then(|socket| socket.into_fd().ok());
-    if let (Some(fd), Some(peer)) = (fd, shard.peers.get(target)) {
-        // A send fails only if the shard has stopped; the connection is closed then.
-        drop(peer.send(Handoff {
-            fd,
-            peer: address,
-            session,
-            unread,
-            permit,
-            clients: relay.map(|relay| relay.clients),
-        }));
+    let handoff = connection.into_handoff(permit, head, passes.saturating_add(1));
+    if let Some((to, handoff)) = to.zip(handoff) {
+        drop(to.send(handoff));
     }
 }

@@ -47,6 +47,17 @@ impl Exchange {
         Ok(files)
     }
 
+    /// Leaves the request to the group with an ID if that runs in this process, or else to the front.
+    ///
+    /// Returns false if this shard must handle or relay it. After true the caller must return without touching the
+    /// body or the response: the connection then moves, and the request begins again.
+    pub async fn pass_to(&mut self, group: u64) -> bool {
+        if let Some((passage, passes)) = &self.passage {
+            self.departure = passage.to_group(group, *passes).await.map(|to| (to, *passes));
+        }
+        self.departure.is_some()
+    }
+
     /// Returns the files of the request.
     ///
     /// # Errors

@@ -34,11 +34,13 @@ use filegrid_auth::client_limits::Direction;
 use filegrid_base::clock;
 use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
+use filegrid_base::local_groups::Passage;
+use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::open_sessions::{OpenSession, SessionWork};
 use filegrid_files::limits::LISTING_PIECE_BYTES;
 use filegrid_files::{Memory, Sink, UserFiles};
-use filegrid_net::{Connection, Phase, StreamWriter};
+use filegrid_net::{Connection, Handoff, Phase, StreamWriter};
 
 use crate::limits::{REQUEST_BODY_MIN_RATE, REQUEST_BODY_TIMEOUT, UNREAD_BODY_MAX_BYTES};
 
@@ -100,6 +102,10 @@ pub struct Exchange {
     origin: Option<Origin>,
     /// Entry in the operator's list of sessions, if the request may run for long.
     session: Option<Arc<OpenSession>>,
+    /// Way to the groups of the process, and the number of moves so far; `None` if the connection must stay.
+    passage: Option<(Rc<Passage<Handoff>>, u8)>,
+    /// Shard that gets the connection with this request, and the number of moves so far.
+    departure: Option<(Sender<Handoff>, u8)>,
 }
 
 impl Exchange {

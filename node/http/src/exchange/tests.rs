@@ -64,6 +64,7 @@ fn talk(request: &'static [u8]) -> String {
             sweeper: sweeper.clone(),
             drain: drain.clone(),
             peers: Rc::new(Vec::new()),
+            passage: Rc::default(),
             handshakes: HandshakeLimiter::new(1),
             proxies: Arc::default(),
         };
@@ -73,6 +74,7 @@ fn talk(request: &'static [u8]) -> String {
         let serve = move |socket, permit| serve_plain(shard.clone(), service.clone(), socket, permit);
         let acceptor = Acceptor {
             admission: ConnectionLimiter::new(9, 9),
+            hold: filegrid_base::local_groups::Hold::default(),
             drain: drain.clone(),
             proxies: Arc::default(),
         };
@@ -192,12 +194,14 @@ fn a_connection_moves_with_its_unread_requests() {
                 sweeper,
                 drain: drain.clone(),
                 peers,
+                passage: Rc::default(),
                 handshakes: HandshakeLimiter::new(1),
                 proxies: Arc::default(),
             });
             let service = Rc::new(Named(number));
             let acceptor = Rc::new(Acceptor {
                 admission: admission.clone(),
+                hold: filegrid_base::local_groups::Hold::default(),
                 drain: drain.clone(),
                 proxies: Arc::default(),
             });

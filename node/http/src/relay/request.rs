@@ -67,7 +67,7 @@ pub async fn remote_home(
     Ok(node)
 }
 
-/// Relays a request to a node, and its response to the client.
+/// Relays a request to a node, and its response to the client. A group of this process gets the connection instead.
 ///
 /// # Errors
 ///
@@ -78,6 +78,9 @@ pub async fn relay_request(
     node: u64,
     exchange: &mut Exchange,
 ) -> Result<(), Error> {
+    if exchange.pass_to(node).await {
+        return Ok(());
+    }
     // The other node lists the request for the operator.
     exchange.log().is_relayed = true;
     let relayed = relay(pool, node, exchange).await;

@@ -20,8 +20,8 @@ use super::tokio_bridge::copy_both_ways;
 use crate::exchange::{self, Service, next_relay_header, serve_relayed};
 use crate::limits::RELAY_PIPE_BYTES;
 
-/// Passes a connection to the threads that its preface names, or closes it.
-pub type GroupRouter = Arc<dyn Fn(GroupPreface, Handoff) + Send + Sync>;
+/// Passes a connection to the threads that its preface names, or closes it. Returns one that the front must serve.
+pub type GroupRouter = Arc<dyn Fn(Option<GroupPreface>, Handoff) -> Option<Handoff> + Send + Sync>;
 
 /// Serves the connection of a node that sends an association, for a version of its move.
 pub type MoveHandler = Box<dyn Fn(AssociationId, u64, Connection) -> LocalBoxFuture<'static, ()>>;
@@ -42,10 +42,8 @@ pub struct RelayServer<S> {
     pub tls: Option<Arc<NodeTls>>,
     /// Limits the connections of clients, regardless of the node to which they are connected.
     pub clients: Arc<ConnectionLimiter>,
-    /// ID of the group that this server serves.
-    pub group: u64,
-    /// Takes the connections for other groups, and those for replication.
-    pub others: Option<GroupRouter>,
+    /// Takes the connections for groups and for replication; `None` except on the front of a node with replicas.
+    pub router: Option<GroupRouter>,
 }
 
 impl<S: Service> RelayServer<S> {
@@ -56,24 +54,28 @@ impl<S: Service> RelayServer<S> {
         let timer = self.shard.sweeper.watch(Rc::clone(&socket));
         let preface = GroupPreface::receive(&socket, &timer).await;
         drop(timer);
-        let Some(preface) = preface.filter(|preface| *preface != GroupPreface::Clients(self.group)) else {
+        let Some(router) = &self.router else {
             return self.serve_clients(socket, permit).await;
         };
         let peer = socket.peer();
-        if let (Some(others), Some(Ok(fd))) = (&self.others, Rc::into_inner(socket).map(Socket::into_fd)) {
-            let handoff = Handoff {
-                fd,
-                peer,
-                session: None,
-                unread: Vec::new(),
-                permit,
-                clients: None,
-            };
-            others(preface, handoff);
+        let Some(Ok(fd)) = Rc::into_inner(socket).map(Socket::into_fd) else {
+            return;
+        };
+        let handoff = Handoff {
+            fd,
+            peer,
+            session: None,
+            unread: Vec::new(),
+            permit,
+            clients: None,
+            passes: 0,
+        };
+        if let Some(declined) = router(preface, handoff) {
+            self.resume(declined).await;
         }
     }
 
-    /// Serves a connection that the server of another group has passed on.
+    /// Serves a connection whose preface the front has read.
     pub async fn resume(self: Rc<Self>, handoff: Handoff) {
         if let Ok(socket) = Socket::from_fd(handoff.fd, handoff.peer) {
             self.serve_clients(Rc::new(socket), handoff.permit).await;

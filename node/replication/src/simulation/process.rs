@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use filegrid_base::stop_signal::{StopSender, StopSignal};
 use filegrid_common::rpc::Security;
+use filegrid_meta::node_api::Overview;
 use futures::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
@@ -16,7 +17,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use super::node::Node;
 use super::world::{Mistake, healthy, makes, world};
 use crate::file_ops::create_directories;
-use crate::{ReplicaOptions, Runner, Term, placement};
+use crate::{Gap, ReplicaOptions, Runner, Term, placement};
 
 /// `DATA` on each disk.
 pub(super) const DATA: &str = "/data";
@@ -128,6 +129,13 @@ impl Runner for Host {
             Ok(())
         }
     }
+
+    /// The clients of a run never rest, so the stop must cope with them.
+    fn find_gap(self: Arc<Self>, _: u64, _: bool) -> LocalBoxFuture<'static, Gap> {
+        Box::pin(async { Gap::new(Duration::from_secs(1), ()) })
+    }
+
+    fn note_overview(&self, _: &Overview) {}
 
     fn stop(self: Arc<Self>, group: u64, drain: Duration) -> LocalBoxFuture<'static, bool> {
         let node = world().machine(self.node).nodes.borrow_mut().remove(&group);

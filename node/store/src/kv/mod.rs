@@ -10,6 +10,7 @@ mod damage;
 mod fjall;
 mod known_directories;
 mod lsm_tree;
+mod no_rows;
 mod row_changes;
 mod row_table;
 #[cfg(any(test, feature = "simulation"))]
@@ -20,6 +21,7 @@ mod write_buffer;
 
 pub use self::damage::is_panic_of_damage;
 pub use self::fjall::FjallStore;
+pub use self::no_rows::NoRows;
 pub(crate) use self::row_changes::NotingView;
 pub use self::row_changes::{Moment, RowChanges, RowSlot};
 #[cfg(any(test, feature = "simulation"))]

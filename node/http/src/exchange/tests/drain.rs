@@ -75,11 +75,13 @@ impl Server {
             sweeper,
             drain: Drain::new(),
             peers: Rc::new(vec![mailbox().0, mailbox().0]),
+            passage: Rc::default(),
             handshakes: HandshakeLimiter::new(1),
             proxies: Arc::default(),
         });
         let acceptor = Acceptor {
             admission: ConnectionLimiter::new(9, 9),
+            hold: filegrid_base::local_groups::Hold::default(),
             drain: Rc::clone(&shard.drain),
             proxies: Arc::default(),
         };
