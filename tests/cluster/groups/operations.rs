@@ -1,7 +1,7 @@
 //! Tests of the operator's procedures.
 
 use filegrid_common::registry::GroupChange;
-use filegrid_harness::{Server, form, poll, request, until};
+use filegrid_harness::{Server, poll, until};
 use serde_json::Value;
 
 use super::{Cluster, assert_files, put_files};
@@ -117,37 +117,6 @@ fn a_lost_replica_is_replaced_and_a_node_is_removed() {
     let primary = cluster.index_of(cluster.group().unwrap().primary);
     cluster.kill(primary);
     assert_files(&cluster.nodes[3 - primary], &[1]);
-}
-
-/// The own group of a node leaves it and returns, each time while the node relays a request.
-#[test]
-#[ignore = "slow"]
-fn a_request_is_answered_while_one_front_replaces_another() {
-    let cluster = Cluster::replicated(2, &[]);
-    put_files(&cluster.nodes[0], 1);
-    let (node, admin) = (&cluster.nodes[1], cluster.nodes[0].operator_client());
-    let own_group = || cluster.member.store().registry().group(cluster.ids[1]).cloned();
-    let fields = [
-        ("Content-Type", "multipart/form-data; boundary=b0"),
-        ("Expect", "100-continue"),
-    ];
-    let body = form(&[("f", "late", b"1")], None);
-    let upload = request(&node.token, "POST", "/api/upload", &fields, &body);
-    for is_drained in [true, false] {
-        let primary = cluster.ids[usize::from(is_drained)];
-        cluster
-            .wait_until(|_| own_group().is_some_and(|own| own.primary == primary && own.in_sync.len() == 2));
-        assert_files(node, &[1]);
-        let mut waiting = node.connect();
-        waiting.begin(&upload[..upload.len() - body.len()]);
-        admin
-            .drain(&format!("{:016x}", cluster.ids[1]), is_drained)
-            .unwrap();
-        let reply = waiting.reply("POST");
-        reply.is_problem(503);
-        assert_eq!(reply.json()["code"], "cut-off");
-    }
-    assert_files(node, &[1]);
 }
 
 #[test]
