@@ -34,6 +34,8 @@ export async function checkCluster(browser) {
 
   await visit(page, "Overview");
   await act(page, "berlin-2", "Take out of service");
+  // All processes of this test share one machine.
+  await see(page.getByRole("dialog"), "would lose its last running replica in sync");
   await press(page.getByRole("dialog"), "Take out of service");
   await see(rowWith(page, "berlin-2"), "Out of service");
   await visit(page, "Associations");
@@ -51,6 +53,10 @@ export async function checkOutage(browser) {
   await see(page, "berlin-2: the node has no contact with the cluster.");
   await rowWith(page, "berlin-1").filter({ hasText: "1 of 2" }).waitFor();
   await checkState(page, "console with a silent node");
+  await page.getByRole("link", { name: "berlin-2", exact: true }).click();
+  await rowWith(page, "berlin-1").filter({ hasText: "its node is down" }).waitFor();
+  await checkState(page, "console with the copies of a silent node");
+  await visit(page, "Overview");
   await page.context().setOffline(true);
   await see(page, "The state of the nodes is unknown.");
   assert.equal(await page.getByText(ALL_IS_WELL).count(), 0);
