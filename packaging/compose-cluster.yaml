@@ -7,7 +7,8 @@
 x-common: &common
   image: filegrid:0.4.0
   restart: unless-stopped
-  stop_grace_period: 60s
+  # A node waits up to drain_s for a gap, as long for running transfers, and 20 seconds to pass on its primaries.
+  stop_grace_period: 90s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

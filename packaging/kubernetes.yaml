@@ -127,7 +127,7 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: { matchLabels: { app: filegrid } }
-      # Covers the wait before the stop, drain_s for running transfers, and 20 seconds to pass on the primaries.
+      # Covers preStop, twice drain_s for a gap and for running transfers, and 20 seconds to pass on the primaries.
       terminationGracePeriodSeconds: 150
       containers:
         - name: filegrid
