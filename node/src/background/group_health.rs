@@ -18,12 +18,15 @@ use crate::limits::{GROUP_START_GRACE, MEMBERS_SILENCE_MAX, OUTAGE_GRACE, PROBE_
 /// Keeps the state of the groups in the health of the node current.
 pub(super) async fn watch(shard: &Background) -> Result<(), Error> {
     let (context, health) = (&*shard.context, &shard.context.health);
+    if context.registry.is_behind_front() {
+        return Ok(());
+    }
     let (node, is_front) = (context.registry.host(), health.is_standby());
     let (mut judge, mut prober) = (Judge::default(), Prober::default());
     if is_front {
         health.note_outage(Some(Outage::CutOff));
     }
-    let step = async || {
+    let mut step = async || {
         let registry = context.registry.current();
         // Only a front hears of the other nodes. Any other node takes them all to run.
         let is_silent = is_front && is_silent(&health.cluster());
@@ -47,8 +50,10 @@ pub(super) async fn watch(shard: &Background) -> Result<(), Error> {
         let (groups, outage) = judge.judge(&view, groups, &registry, clock::monotonic());
         health.note_groups(groups);
         health.note_outage(outage);
-        Ok(())
+        Ok::<(), Error>(())
     };
+    // A node that has started is ready without the pause.
+    step().await?;
     shard.repeat("check of the groups", SHORT_PAUSE, step).await
 }
 
