@@ -2,13 +2,14 @@
 //!
 //! A script runs in a directory of its own, and transfers the files that its arguments name. It gets these variables:
 //!
-//! - `HOST`, and `TOKEN` or `LOGIN` with `PASSWORD`
+//! - `HOST`, the key `ASSOCIATION`, its `TOKEN`, and the `PASSWORD` of its accounts
 //! - `LIST`: the names of the files, separated by commas
 //! - `KIB`: the rate of a slow transfer in KiB/s
 //! - `PAUSE`: set if a session pauses between its files, for so many seconds
 
 /// Functions that all scripts can use. `HOME` has the certificate of the server, and the configuration of OpenSSH.
 pub(super) const FUNCTIONS: &str = r#"
+    LOGIN=${KIB:+slow-}client@$ASSOCIATION
     curl() {
         command curl --silent --show-error --fail-early --fail-with-body --cacert "$HOME/certificate.pem" \
             ${KIB:+--limit-rate ${KIB}k} ${PAUSE:+--rate 5/s} "$@"
@@ -117,12 +118,15 @@ const KEPT_ALIVE: Pace = Pace {
     variables: &[("PAUSE", "0.2")],
 };
 
+/// Rate of slow transfers in KiB/s.
+pub(super) const SLOW_KIB: &str = "150";
+
 /// A transfer lasts four seconds.
 const SLOW: Pace = Pace {
     name: "slow",
     files: 1,
     file_bytes: 600 << 10,
-    variables: &[("KIB", "150")],
+    variables: &[("KIB", SLOW_KIB)],
 };
 
 /// The clients, which all run at the same time.

@@ -12,6 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::balancer::{self, FIRST_NETWORK, PUBLIC_ADDRESS};
+use super::clients::SLOW_KIB;
 use super::load::{CLIENT_ADDRESS, CLIENT_HOST, Customer, Load};
 use super::{PATIENCE, note};
 use crate::netns::net::{HUB, Net};
@@ -48,13 +49,6 @@ impl Installation {
     /// Installs and starts a single server with two customers, from the programs of a release or of this version.
     pub(super) fn new(release: Option<&Path>) -> Self {
         let (net, directory) = (Arc::new(Net::new(CLIENT_HOST)), tempfile::tempdir().unwrap());
-        // Large socket buffers would take a whole download at once, and hide a slow client from the node.
-        for host in (1..=CLIENT_HOST).chain([HUB]) {
-            for name in ["tcp_rmem", "tcp_wmem"] {
-                let path = Path::new("/proc/sys/net/ipv4").join(name);
-                net.at(host, || std::fs::write(path, "4096 65536 65536").unwrap());
-            }
-        }
         let mut first = Machine::new(&net, 1, directory.path().join("host-1"));
         if let Some(release) = release {
             release.clone_into(&mut first.programs);
@@ -208,12 +202,16 @@ impl Installation {
     }
 
     fn add_credentials(&self, key: &str) {
-        // Logins succeed only if the nodes get the address of the client from the balancer.
-        let account = self.ctl(&format!(
-            "account create client --association {key} --root / --password-stdin --key {} \
-             --allowed-networks {CLIENT_ADDRESS}",
-            self.load.home.join("key.pub").display()
-        ));
+        // Socket buffers would take a whole download at once, so the node itself must slow it down.
+        let slow = format!("--download-bytes-per-second {SLOW_KIB}KiB");
+        for (name, options) in [("client", ""), ("slow-client", &slow)] {
+            // Logins succeed only if the nodes get the address of the client from the balancer.
+            self.ctl(&format!(
+                "account create {name} --association {key} --root / --password-stdin --key {} \
+                 --allowed-networks {CLIENT_ADDRESS} {options}",
+                self.load.home.join("key.pub").display()
+            ));
+        }
         let user = self.ctl(&format!("api-user create {key} --scopes all"));
         let mut login = Command::new("curl");
         login.args(["-sSk", "--noproxy", "*", "--max-time", "30"]);
@@ -237,7 +235,6 @@ impl Installation {
         });
         self.load.customers.lock().unwrap().push(Customer {
             key: key.to_owned(),
-            login: account["login"].as_str().unwrap().to_owned(),
             token,
         });
     }

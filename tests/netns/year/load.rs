@@ -26,7 +26,6 @@ const CLIENT_TIMEOUT_S: &str = "90";
 #[derive(Clone)]
 pub(super) struct Customer {
     pub key: String,
-    pub login: String,
     pub token: String,
 }
 
@@ -229,7 +228,7 @@ impl Load {
         command.envs(variables.iter().copied()).envs([
             ("HOST", PUBLIC_ADDRESS),
             ("TOKEN", &customer.token),
-            ("LOGIN", &customer.login),
+            ("ASSOCIATION", &customer.key),
             ("PASSWORD", PASSWORD),
             ("LIST", &names.join(",")),
         ]);

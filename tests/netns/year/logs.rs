@@ -3,8 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Beginnings of the warnings that planned work may cause.
-const EXPECTED_WARNINGS: [&str; 0] = [];
+/// Warnings that planned work may cause.
+const EXPECTED_WARNINGS: [&str; 3] = [
+    // The other processes notice that a machine has stopped.
+    "lost a backup",
+    "metadata cluster unreachable",
+    // The limit of the test's process.
+    "lowered connections_max",
+];
 
 /// The logs of all machines that an installation has had, and the log of the balancer.
 pub(super) struct Logs {
