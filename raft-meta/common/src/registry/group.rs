@@ -73,6 +73,18 @@ pub struct Group {
     /// Nodes that have reported since a restore. The row may be old until all replicas have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported: Option<BTreeSet<u64>>,
+    /// Replica that moves to another node. It is dropped once the group has its copies without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<ReplicaMove>,
+}
+
+/// Move of a replica from one node to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaMove {
+    /// Node that loses its replica.
+    pub from: u64,
+    /// Node that gets one.
+    pub to: u64,
 }
 
 impl Group {
@@ -154,6 +166,8 @@ pub enum GroupChange {
     AddReplica(u64),
     /// Gives the group one replica less.
     RemoveReplica(u64),
+    /// Adds a replica, and lets the primary drop another one later. The wanted number stays.
+    MoveReplica(ReplicaMove),
     /// Makes the replica of a node the primary and the only one in sync, whatever it lacks.
     ForcePrimary(u64),
 }

@@ -10,8 +10,8 @@ use super::limits::is_default;
 use super::{
     Access, AccountChange, AccountLogins, AssociationChange, Author, ConfigurationChange, ConsoleRole, Edit,
     GroupChange, Limits, LimitsChange, LoginChange, MoveCommand, NamedOperator, NewAccount, NewUser,
-    RegistryCommand, ReplicaCommand, Replication, Resource, ResourceChange, ResourceKind, Row, Scope, Scopes,
-    SshKey, UserChange, Webhook, WebhookChange,
+    RegistryCommand, ReplicaCommand, ReplicaMove, Replication, Resource, ResourceChange, ResourceKind, Row,
+    Scope, Scopes, SshKey, UserChange, Webhook, WebhookChange,
 };
 use crate::cluster_version::Level;
 
@@ -339,6 +339,7 @@ fn of_move(command: &MoveCommand) -> Level {
 fn of_group_change(change: &GroupChange) -> Level {
     match change {
         GroupChange::AddReplica(_) | GroupChange::RemoveReplica(_) | GroupChange::ForcePrimary(_) => Level::V0_3,
+        GroupChange::MoveReplica(ReplicaMove { from: _, to: _ }) => Level::V0_4,
         GroupChange::Replica { node: _, version: _, command } => match command {
             ReplicaCommand::BecomePrimary { replica: _, start: _ }
             | ReplicaCommand::TransferPrimary { to: _, has_lost: _ }

@@ -47,7 +47,7 @@ pub use self::command::{
 };
 pub use self::configuration::{Configuration, ConfigurationChange, ManagedObject, ObjectId};
 pub use self::error::RegistryError;
-pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, Replication};
+pub use self::group::{ANY_REPLICA, Group, GroupChange, ReplicaCommand, ReplicaMove, Replication};
 pub use self::key::SigningKey;
 pub use self::limits::{Limits, LimitsChange, parse_network};
 pub use self::logins::{AccountLogins, AppPassword, LoginChange, OneTimeCode, ProviderIdentity, Totp};

@@ -6,7 +6,8 @@ use super::{ResolvedCommand, done, replaced};
 use crate::limits::REPLICAS_MAX_COUNT;
 use crate::registry::group::VERSIONS_PER_RESTORE;
 use crate::registry::{
-    ANY_REPLICA, Group, GroupChange, Registry, RegistryError, ReplicaCommand, Replication, Row, RowChange,
+    ANY_REPLICA, Group, GroupChange, Registry, RegistryError, ReplicaCommand, ReplicaMove, Replication, Row,
+    RowChange,
 };
 
 impl Registry {
@@ -66,7 +67,9 @@ impl Registry {
                 self.add_learner(&mut new, *node)?;
                 self.keep_count(&mut new)?;
             }
-            GroupChange::RemoveReplica(node) if *node == id => {
+            GroupChange::RemoveReplica(node) | GroupChange::MoveReplica(ReplicaMove { from: node, .. })
+                if *node == id =>
+            {
                 return Err(conflict(
                     old,
                     "keeps a replica on the node that has created it; remove the node",
@@ -76,6 +79,8 @@ impl Registry {
                 drop_replica(&mut new, *node)?;
                 self.keep_count(&mut new)?;
             }
+            GroupChange::MoveReplica(moving) if old.moving == Some(*moving) => return Ok(done(Vec::new())),
+            GroupChange::MoveReplica(moving) => self.move_replica(&mut new, *moving)?,
         }
         Ok(done(vec![RowChange::Put(Row::Group(new))]))
     }
@@ -106,6 +111,7 @@ impl Registry {
                     is_forced: false,
                     losses: 0,
                     reported: None,
+                    moving: None,
                 })
             }
             // The cluster was restored from a time before the group.
@@ -164,10 +170,27 @@ impl Registry {
         Ok(())
     }
 
+    fn move_replica(&self, group: &mut Group, moving: ReplicaMove) -> Result<(), RegistryError> {
+        let ReplicaMove { from, to } = moving;
+        let refusal = if group.moving.is_some() {
+            "moves another replica; wait for that, or cancel it with `filegridctl group remove`".to_owned()
+        } else if !group.has_replica(from) {
+            format!("has no replica on the node {from:016x}")
+        } else if group.has_replica(to) {
+            format!("already has a replica on the node {to:016x}")
+        } else if group.nodes().count() > usize::from(REPLICAS_MAX_COUNT) {
+            "has too many replicas; remove one first".to_owned()
+        } else {
+            group.moving = Some(moving);
+            return self.add_learner(group, to);
+        };
+        Err(conflict(group, &refusal))
+    }
+
     /// Makes the present number of replicas the one that the primary keeps.
     fn keep_count(&self, group: &mut Group) -> Result<(), RegistryError> {
         // One more than the maximum lets the operator add a replica before another one goes.
-        let count = u8::try_from(group.nodes().count()).ok();
+        let count = u8::try_from(group.nodes().count() - usize::from(group.moving.is_some())).ok();
         let count = count.filter(|count| *count <= REPLICAS_MAX_COUNT + 1);
         let count = count.ok_or_else(|| conflict(group, "has too many replicas; remove one first"))?;
         group.replicas = (count != self.replication().unwrap_or_default().replicas).then_some(count);
@@ -190,6 +213,9 @@ fn drop_replica(group: &mut Group, node: u64) -> Result<(), RegistryError> {
     }
     group.in_sync.remove(&node);
     group.learners.remove(&node);
+    group
+        .moving
+        .take_if(|moving| [moving.from, moving.to].contains(&node));
     Ok(())
 }
 

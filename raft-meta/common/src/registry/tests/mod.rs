@@ -4,6 +4,7 @@ mod account;
 mod association;
 mod bounds;
 mod configuration;
+mod group;
 mod key;
 mod limits;
 mod node;
