@@ -8,6 +8,7 @@
 //!
 //! Until the switch the learner keeps its old state whole, in case the primary is lost.
 
+use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::io;
 use std::ops::Range;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use filegrid_base::limits::BLOCK_BYTES;
-use filegrid_store::Fingerprints;
+use filegrid_store::{Fingerprints, StoredFiles as _};
 use filegrid_tree::View;
 use futures::channel::oneshot;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -27,9 +28,11 @@ use crate::connection::LinkRef;
 use crate::file_ops::{Files, list};
 use crate::frame::{FileOp, Listed, Request, RowRange, payload_of, scan_rows};
 use crate::limits::{
-    CATCH_UP_PARALLEL_COUNT, CHECKED_ROWS_TIMEOUT, CHUNK_BYTES, LAST_ROUND_MAX, ROUNDS_MAX_COUNT,
+    CATCH_UP_PARALLEL_COUNT, CHECKED_ROWS_TIMEOUT, CHUNK_BYTES, LAST_ROUND_MAX, MEASURE_DELAY,
+    ROUNDS_MAX_COUNT,
 };
 use crate::link::{Changed, Payload, Phase, WHOLE};
+use crate::progress::CatchUpProgress;
 use crate::system::blocking;
 use crate::system::fs::File;
 use crate::{position, since, system};
@@ -63,14 +66,49 @@ impl Pace {
     }
 }
 
+/// The round that copies existing files. Only that one is paced, and counts as progress.
+#[derive(Clone, Copy)]
+struct FirstRound<'a> {
+    pace: &'a Pace,
+    progress: &'a CatchUpProgress,
+}
+
 /// Makes the replica at the end of a link current. From then on the store waits for it.
-pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace) -> io::Result<()> {
+pub(crate) async fn catch_up(link: &LinkRef, pace: &Pace, progress: &CatchUpProgress) -> io::Result<()> {
+    tokio::select! {
+        biased;
+        copied = copy_all(link, FirstRound { pace, progress }) => copied,
+        never = measure(&link.replicator.root, progress) => match never {},
+    }
+}
+
+/// Finds the size of all files that the first round passes, unless the catch-up is short.
+async fn measure(root: &Path, progress: &CatchUpProgress) -> Infallible {
+    tokio::time::sleep(MEASURE_DELAY).await;
+    let (mut directories, mut total_bytes) = (logs_in(root).await.unwrap_or_default(), 0);
+    while let Some(directory) = directories.pop() {
+        let path = root.join(&directory);
+        let measured = blocking(move || {
+            let (files, below) = list(&path)?;
+            let sizes = files.iter().filter_map(|name| Files.size(&path.join(name)).ok());
+            Ok((sizes.sum::<u64>(), below))
+        });
+        // The catch-up itself fails at a directory that cannot be read.
+        let (bytes, below) = measured.await.unwrap_or_default();
+        total_bytes += bytes;
+        directories.extend(below.iter().map(|name| directory.join(name)));
+    }
+    progress.set_total(total_bytes);
+    std::future::pending().await
+}
+
+async fn copy_all(link: &LinkRef, round: FirstRound<'_>) -> io::Result<()> {
     let root = link.replicator.root.clone();
     let lineage = blocking(move || position::lineage_payload(&root)).await?;
     link.call(&Request::Begin, lineage.into()).await?;
     link.with(|link| link.enter(Phase::Copying(Changed::new())))?;
-    send_rows(link, pace, Request::Rows, CHUNK_BYTES).await?;
-    compare_all(link, pace).await?;
+    send_rows(link, round.pace, Request::Rows, CHUNK_BYTES).await?;
+    compare_all(link, round).await?;
     // With relaxed durability all segments were copied, and the learner would read each small file.
     if !link.replicator.is_relaxed {
         link.call(&Request::Rescue, Bytes::new()).await?;
@@ -140,14 +178,21 @@ fn closed() -> io::Error {
     io::Error::other("the tree is closed")
 }
 
+/// Returns the directories of the logs, relative to the root of their replica.
+async fn logs_in(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let root = root.to_owned();
+    let names = blocking(move || list(&root)).await?.1.into_iter();
+    Ok(names
+        .filter(|name| name.starts_with("shard-"))
+        .map(PathBuf::from)
+        .collect())
+}
+
 /// Compares all directories of the logs, level by level.
-async fn compare_all(link: &LinkRef, pace: &Pace) -> io::Result<()> {
-    let root = link.replicator.root.clone();
-    let mut level: Vec<_> = blocking(move || list(&root)).await?.1;
-    level.retain(|name| name.starts_with("shard-"));
-    let mut level: Vec<_> = level.into_iter().map(PathBuf::from).collect();
+async fn compare_all(link: &LinkRef, round: FirstRound<'_>) -> io::Result<()> {
+    let mut level = logs_in(&link.replicator.root).await?;
     while !level.is_empty() {
-        let compared = stream::iter(&level).map(|directory| compare(link, directory, pace));
+        let compared = stream::iter(&level).map(|directory| compare(link, directory, round));
         level = compared
             .buffer_unordered(CATCH_UP_PARALLEL_COUNT)
             .try_concat()
@@ -157,25 +202,31 @@ async fn compare_all(link: &LinkRef, pace: &Pace) -> io::Result<()> {
 }
 
 /// Copies the files of a directory that the learner lacks. Returns the directories in it.
-async fn compare(link: &LinkRef, directory: &Path, pace: &Pace) -> io::Result<Vec<PathBuf>> {
+async fn compare(link: &LinkRef, directory: &Path, round: FirstRound<'_>) -> io::Result<Vec<PathBuf>> {
     let (replicator, path) = (Arc::clone(&link.replicator), link.replicator.root.join(directory));
-    let (files, directories) = blocking(move || {
+    let (files, sizes, directories) = blocking(move || {
         let view = replicator.rows().ok_or_else(closed)?.snapshot();
         let fingerprints = Fingerprints::new(view.as_ref(), &Files, &path).map_err(io::Error::other)?;
         let (files, directories) = list(&path)?;
+        let size_of = |name: &String| Files.size(&path.join(name)).unwrap_or(0);
+        let sizes: Vec<u64> = files.iter().map(size_of).collect();
         let is_trusted = !(replicator.is_relaxed && path.ends_with("log"));
         let files = files
             .into_iter()
             .map(|name| (is_trusted.then(|| fingerprints.of(&name)).flatten(), name));
         let files: Vec<Listed> = files.map(|(fingerprint, name)| (name, fingerprint)).collect();
-        Ok((files, directories))
+        Ok((files, sizes, directories))
     })
     .await?;
     let request = Request::Compare(directory.to_owned());
     let wanted = link.call(&request, serde_json::to_vec(&files)?.into()).await?;
     let wanted: Vec<usize> = serde_json::from_slice(&wanted)?;
+    let wanted_bytes: u64 = wanted.iter().filter_map(|index| sizes.get(*index)).sum();
+    round
+        .progress
+        .note_equal(sizes.iter().sum::<u64>().saturating_sub(wanted_bytes));
     for (name, _) in wanted.iter().filter_map(|index| files.get(*index)) {
-        copy_file(link, &directory.join(name), WHOLE, Some(pace)).await?;
+        copy_file(link, &directory.join(name), WHOLE, Some(round)).await?;
     }
     Ok(directories.iter().map(|name| directory.join(name)).collect())
 }
@@ -193,7 +244,12 @@ async fn copy_changed(link: &LinkRef, phase: Phase) -> io::Result<()> {
     test,
     allow(clippy::arc_with_non_send_sync, reason = "the simulation has one thread")
 )]
-async fn copy_file(link: &LinkRef, path: &Path, range: Range<u64>, pace: Option<&Pace>) -> io::Result<()> {
+async fn copy_file(
+    link: &LinkRef,
+    path: &Path,
+    range: Range<u64>,
+    round: Option<FirstRound<'_>>,
+) -> io::Result<()> {
     let (replicator, local) = (Arc::clone(&link.replicator), link.replicator.root.join(path));
     let opened = blocking(move || {
         let is_complete = replicator
@@ -235,12 +291,12 @@ async fn copy_file(link: &LinkRef, path: &Path, range: Range<u64>, pace: Option<
         if !is_read {
             tracing::error!(path = %path.display(), offset, "cannot read some blocks of a file; replace this disk");
             // The learner may need the latest records to start.
-            if !is_rescued || pace.is_none() {
+            if !is_rescued || round.is_none() {
                 return Err(io::Error::from_raw_os_error(libc::EIO));
             }
         }
-        if let Some(pace) = pace {
-            pace.spend(payload.len()).await;
+        if let Some(round) = round {
+            round.pace.spend(payload.len()).await;
         }
         let op = FileOp::Write {
             path: path.to_owned(),
@@ -248,12 +304,16 @@ async fn copy_file(link: &LinkRef, path: &Path, range: Range<u64>, pace: Option<
             length,
             is_durable: false,
         };
-        link.call(&Request::File(op), payload).await
+        link.call(&Request::File(op), payload).await?;
+        if let Some(round) = round {
+            round.progress.note_copied(length as u64);
+        }
+        Ok(())
     };
     let chunks = stream::iter((range.start..end).step_by(CHUNK_BYTES)).map(copy_chunk);
     chunks
         .buffer_unordered(CATCH_UP_PARALLEL_COUNT)
-        .try_for_each(async |_| Ok(()))
+        .try_for_each(async |()| Ok(()))
         .await?;
     call(Request::File(FileOp::Sync(path.to_owned()))).await?;
     // Clients wait for the switch, which would take long with all blobs.

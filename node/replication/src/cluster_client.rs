@@ -6,10 +6,11 @@ use std::time::Instant;
 
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{LearnerTimes, Overview};
+use filegrid_meta::node_api::{LearnerTimes, NodeReport, Overview};
 use tokio::sync::{Mutex, Notify};
 
 use crate::limits::{MEMBER_TIMEOUT, OVERVIEW_AGE_MAX, TICK};
+use crate::reporter::Reporter;
 use crate::since;
 use crate::system::{self, Network};
 
@@ -24,12 +25,14 @@ pub(crate) struct ClusterClient {
     turn: Mutex<()>,
     /// Learners of this node, which each request reports.
     pub learners: RefCell<LearnerTimes>,
-    /// Wakes the replicas after a change of the overview, or of a link.
+    /// All else that each request reports.
+    pub reporter: Reporter,
+    /// Wakes the replicas after a change of a configuration or a link, and when a node comes or goes.
     pub changed: Notify,
 }
 
 impl ClusterClient {
-    pub(crate) fn new(network: Network, node: u64) -> Self {
+    pub(crate) fn new(network: Network, node: u64, zone: &str) -> Self {
         Self {
             network,
             node,
@@ -37,6 +40,7 @@ impl ClusterClient {
             heard: Cell::new(None),
             turn: Mutex::default(),
             learners: RefCell::default(),
+            reporter: Reporter::new(zone),
             changed: Notify::new(),
         }
     }
@@ -58,15 +62,31 @@ impl ClusterClient {
         let _ = tokio::time::timeout(TICK, self.changed.notified()).await;
     }
 
+    fn report(&self) -> NodeReport {
+        let learners = self.learners.borrow().clone();
+        self.reporter
+            .report(learners, &self.overview().unwrap_or_default())
+    }
+
     /// Requests a new overview. The session of the node reports a cluster that is away.
     pub(crate) async fn refresh(&self) {
         let request = async {
             let _turn = self.turn.lock().await;
-            let learners = self.learners.borrow().clone();
-            let overview = self.network.overview(&learners).await?;
+            let overview = self.network.overview(&self.report()).await?;
             self.heard.set(Some(system::now()));
-            if self.overview().as_deref() != Some(&overview) {
-                self.overview.replace(Some(Rc::new(overview)));
+            self.reporter.remember_sites(&overview);
+            // Progress and free space change with each reply, and no replica waits for them.
+            let is_same = self.overview().is_some_and(|old| {
+                (old.replication, &old.groups, &old.nodes, &old.running)
+                    == (
+                        overview.replication,
+                        &overview.groups,
+                        &overview.nodes,
+                        &overview.running,
+                    )
+            });
+            self.overview.replace(Some(Rc::new(overview)));
+            if !is_same {
                 self.changed.notify_waiters();
             }
             Some(())

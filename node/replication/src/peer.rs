@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use filegrid_base::metrics;
+use filegrid_meta::node_api::Obstacle;
 use filegrid_store::ReplicaPosition;
 use tokio::time::sleep;
 
@@ -14,7 +15,9 @@ use crate::catch_up::catch_up;
 use crate::connection::{LinkRef, ReplicaConnection};
 use crate::limits::{CATCH_UP_BACKOFF, RECONNECT_PAUSE};
 use crate::primary::Lead;
+use crate::progress::CatchUpProgress;
 use crate::replicator::Replicator;
+use crate::reporter::cause_of;
 use crate::rules::{Contact, PeerView, Rule, may_release};
 use crate::scrub::check_rows;
 use crate::system::is_broken;
@@ -25,6 +28,7 @@ pub(crate) struct Peer {
     node: u64,
     contact: Cell<Contact>,
     since: Cell<Instant>,
+    progress: Rc<CatchUpProgress>,
     /// Last version for which its promotion was requested since it has connected.
     pub promoted_at: Cell<Option<u64>>,
     /// ID and position that it has sent with its last connection; `None` before the first one.
@@ -37,6 +41,7 @@ impl Peer {
             node,
             contact: Cell::new(Contact::Down),
             since: Cell::new(system::now()),
+            progress: Rc::default(),
             promoted_at: Cell::new(None),
             greeted: RefCell::default(),
         })
@@ -47,6 +52,7 @@ impl Peer {
             has_wrong_clock: replicator.has_wrong_clock(self.node),
             contact: self.contact.get(),
             age: since(self.since.get()),
+            blocked: self.progress.blocked_for(),
         }
     }
 
@@ -66,6 +72,7 @@ impl Peer {
         let (shared, group) = (&lead.replica.shared, lead.replica.group);
         let (name, node) = (format!("{group:016x}"), format!("{:016x}", self.node));
         let (mut backoff, mut is_fenced) = (CATCH_UP_BACKOFF, false);
+        shared.cluster.reporter.watch(group, self.node, &self.progress);
         loop {
             let overview = shared.cluster.overview().unwrap_or_default();
             let address = overview
@@ -75,10 +82,16 @@ impl Peer {
             let (place, term) = ((self.node, address), (group, epoch));
             let connection =
                 ReplicaConnection::open(&lead.replicator, shared, place, term, lead.is_comparing.get());
-            let Ok(mut connection) = connection.await else {
-                sleep(RECONNECT_PAUSE).await;
-                continue;
+            let mut connection = match connection.await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    let (address, cause) = (address.to_owned(), cause_of(&error));
+                    self.note_obstacle(&lead, Obstacle::CannotConnect { address, cause });
+                    sleep(RECONNECT_PAUSE).await;
+                    continue;
+                }
             };
+            self.progress.begin();
             if !std::mem::replace(&mut is_fenced, true) && lead.is_serving.get() {
                 lead.replicator.note_late_contact();
             }
@@ -98,9 +111,33 @@ impl Peer {
                 backoff.reset();
             } else {
                 tracing::info!(group = name, node, %error, "lost the connection to a replica");
+                self.note_obstacle(
+                    &lead,
+                    Obstacle::Failed {
+                        cause: cause_of(&error),
+                    },
+                );
             }
             self.release(&lead).await;
             sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Notes a failed attempt, and warns once of an obstacle that lasts although the node of the replica runs.
+    fn note_obstacle(&self, lead: &Lead, obstacle: Obstacle) {
+        let (cluster, group) = (&lead.replica.shared.cluster, lead.replica.group);
+        let overview = cluster.overview().unwrap_or_default();
+        self.progress
+            .block(obstacle.clone(), overview.running.contains(&self.node));
+        // Only the learner knows why it has closed the connection.
+        let reported = overview.catch_ups.get(&group).and_then(|all| all.get(&self.node));
+        let obstacle = match (obstacle, reported.and_then(|reported| reported.obstacle.clone())) {
+            (Obstacle::Failed { .. }, Some(refusal)) if refusal.is_refusal() => refusal,
+            (own, _) => own,
+        };
+        if cluster.is_reachable() && self.progress.take_warning(obstacle.code()) {
+            let (group, node) = (format!("{group:016x}"), format!("{:016x}", self.node));
+            tracing::warn!(group, node, %obstacle, "a replica cannot catch up");
         }
     }
 
@@ -113,6 +150,7 @@ impl Peer {
         } else {
             self.catch_up(lead, link).await?;
         }
+        self.progress.finish();
         self.set(lead, Contact::Current(id));
         match &shared.scrub_pace {
             Some(pace) if !is_broken(Rule::CatchUpFirst) => check_rows(link, pace).await,
@@ -128,7 +166,7 @@ impl Peer {
         }
         let begun = system::now();
         if !is_broken(Rule::CatchUpFirst) {
-            catch_up(link, &shared.catch_up_pace).await?;
+            catch_up(link, &shared.catch_up_pace, &self.progress).await?;
         }
         tracing::info!(
             group = format!("{:016x}", lead.replica.group),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use filegrid_common::registry::{Group, ReplicaCommand};
-use filegrid_meta::node_api::Overview;
+use filegrid_meta::node_api::{Layout, Overview};
 
 use crate::limits::LEARNER_SILENCE_MAX;
 use crate::system::is_broken;
@@ -40,6 +40,8 @@ pub(crate) struct PeerView {
     pub contact: Contact,
     /// Time since it has become or ceased to be current, or since the epoch has begun.
     pub age: Duration,
+    /// Time for which its catch-ups have failed without getting further.
+    pub blocked: Duration,
     /// True if the clock of its node differs from that of most members.
     pub has_wrong_clock: bool,
 }
@@ -83,7 +85,21 @@ impl Situation<'_> {
     }
 
     fn is_leaving(&self, node: u64) -> bool {
-        self.overview.nodes.get(&node).is_some_and(|node| node.is_leaving)
+        self.overview.is_leaving(node)
+    }
+
+    /// Returns true if the replica of a node moves to another node that stays in the cluster.
+    fn is_moving_away(&self, node: u64) -> bool {
+        let moving = self.group.moving;
+        moving.is_some_and(|moving| moving.from == node && !self.is_leaving(moving.to))
+    }
+
+    /// Returns the nodes whose replicas are in sync, and are meant to stay.
+    fn staying(&self) -> Vec<u64> {
+        let in_sync = self.group.in_sync.keys().copied();
+        in_sync
+            .filter(|node| !self.is_leaving(*node) && !self.is_moving_away(*node))
+            .collect()
     }
 
     /// Returns the removal of the replicas that a recovery waits for.
@@ -125,58 +141,67 @@ impl Situation<'_> {
         self.group.wanted(self.overview.replication).into()
     }
 
-    /// Returns a node whose replica is no longer needed.
+    /// Returns a node whose replica is no longer needed. It is never that of the primary.
     fn surplus(&self) -> Option<u64> {
-        let group = self.group;
-        let staying = group
-            .in_sync
-            .keys()
-            .filter(|node| !self.is_leaving(**node))
-            .count();
+        let (group, is_complete) = (self.group, self.staying().len() >= self.wanted());
+        let redundant = self.redundant();
         let is_surplus = |node: &u64| match (group.in_sync.contains_key(node), self.is_leaving(*node)) {
             // After a transfer, the old primary is the quickest way back to two copies.
-            (false, true) => staying >= self.wanted() || self.is_away(*node, LEARNER_SILENCE_MAX),
-            (true, true) => staying >= self.wanted(),
+            (false, true) => is_complete || self.is_away(*node, LEARNER_SILENCE_MAX),
+            (true, true) => is_complete,
             _ if *node == group.id => false,
-            (false, false) => staying >= self.wanted(),
-            (true, false) => staying > self.wanted(),
+            (false, false) => is_complete || self.has_move_failed(*node),
+            (true, false) => redundant == Some(*node),
         };
         self.others().find(is_surplus)
+    }
+
+    /// Returns the node of a replica in sync that the group can do without, which may be the primary.
+    fn redundant(&self) -> Option<u64> {
+        let (group, staying) = (self.group, self.staying());
+        let moved = group
+            .in_sync
+            .keys()
+            .copied()
+            .find(|node| self.is_moving_away(*node));
+        if moved.is_some() {
+            return moved.filter(|_| staying.len() >= self.wanted());
+        }
+        // A new leader may not know the zones yet.
+        (staying.len() > self.wanted() && !self.overview.is_partial)
+            .then(|| Layout::new(self.overview).least_useful(group, &staying))?
+    }
+
+    /// Returns true if a replica moves to a learner that has not got further for too long.
+    fn has_move_failed(&self, learner: u64) -> bool {
+        let patience = self.missing_max().max(LEARNER_SILENCE_MAX);
+        let is_blocked = |peer: &PeerView| peer.contact == Contact::Down && peer.blocked >= patience;
+        self.group.moving.is_some_and(|moving| moving.to == learner)
+            && self.peers.get(&learner).is_some_and(is_blocked)
+    }
+
+    fn missing_max(&self) -> Duration {
+        Duration::from_secs(self.overview.replication.unwrap_or_default().replace_after_s)
     }
 
     /// Returns the node for another replica, if the group lacks one.
     fn new_place(&self) -> Option<u64> {
         let (group, overview) = (self.group, self.overview);
-        let is_free = |id: u64| {
-            let accepts = overview
-                .nodes
-                .get(&id)
-                .is_some_and(|node| !node.drained && !node.relay.is_empty());
-            accepts && overview.running.contains(&id) && !group.has_replica(id)
-        };
-        if is_free(group.id) {
+        if !group.has_replica(group.id) && overview.accepts_replicas(group.id) {
             return Some(group.id);
         }
-        let missing_max = Duration::from_secs(overview.replication?.replace_after_s);
-        let is_lost = |node| self.is_away(node, missing_max);
-        if group
+        let (lost, mut kept): (Vec<_>, Vec<_>) = group
             .nodes()
-            .filter(|node| !self.is_leaving(*node) && !is_lost(*node))
-            .count()
-            >= self.wanted()
-        {
+            .partition(|node| self.is_leaving(*node) || self.is_away(*node, self.missing_max()));
+        // The two ends of a move are one copy.
+        if let Some(moving) = group.moving.filter(|moving| kept.contains(&moving.to)) {
+            kept.retain(|node| *node != moving.from);
+        }
+        // A new leader knows only some of the nodes that could take a replica.
+        if kept.len() >= self.wanted() || overview.replication.is_none() || overview.is_partial {
             return None;
         }
-        let load = |node| {
-            overview
-                .groups
-                .values()
-                .filter(|group| group.has_replica(node))
-                .count()
-        };
-        // Primaries that choose at the same moment take different nodes: each the next one after its group.
-        let free = overview.nodes.keys().copied().filter(|node| is_free(*node));
-        free.min_by_key(|node| (load(*node), node.wrapping_sub(group.id)))
+        Layout::new(overview).new_place(group, &kept, &lost)
     }
 
     /// Returns the best replica that can become primary now.
@@ -186,13 +211,20 @@ impl Situation<'_> {
                 && matches!(self.contact(*node), Contact::Up | Contact::Current(_))
         };
         let ready = self.others().filter(is_ready);
-        ready.min_by_key(|node| (self.is_drained(*node), *node != self.group.id))
+        ready.min_by_key(|node| {
+            (
+                self.is_drained(*node),
+                *node != self.group.id,
+                self.is_moving_away(*node),
+            )
+        })
     }
 
-    /// Returns true if the primary should move: its node is drained, or the creator of the group is back.
+    /// Returns true if the primary should move.
     ///
-    /// That one needs no relay for its own clients. It must have been current for `return_delay`, and have the
-    /// right time: other nodes would refuse its tokens.
+    /// Its node is drained, its replica is to be dropped, or the creator of the group is back. In the last two cases
+    /// the successor must have been current for `return_delay`, and have the right time: other nodes would refuse
+    /// its tokens.
     pub(crate) fn should_transfer(&self, return_delay: Duration) -> bool {
         let Some(successor) = self.successor().filter(|node| !self.is_drained(*node)) else {
             return false;
@@ -201,6 +233,10 @@ impl Situation<'_> {
             matches!(peer.contact, Contact::Current(_)) && peer.age >= return_delay && !peer.has_wrong_clock
         };
         let is_steady = self.peers.get(&successor).is_some_and(is_steady);
-        self.is_drained(self.group.primary) || (successor == self.group.id && is_steady)
+        let is_better = successor == self.group.id || self.redundant() == Some(self.group.primary);
+        self.is_drained(self.group.primary) || (is_better && is_steady)
     }
 }
+
+#[cfg(test)]
+mod tests;

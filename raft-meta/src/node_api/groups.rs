@@ -1,5 +1,9 @@
 //! Overview of the groups, which nodes request twice a second. So the leader knows which ones run.
 
+mod layout;
+mod report;
+mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -11,17 +15,17 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub use self::layout::{Improvement, Layout, Overlap, SharedDomain};
+pub use self::report::{CatchUp, LearnerTimes, NodeReport, Obstacle, ServedGroup, Site};
+use self::requests::RecentRequests;
 use super::{NodeService, member_level};
 use crate::raft::Client;
 
-/// Time without a request after which a node does not count as running.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Request for the overview as operators get it. It neither counts as a sign of life nor as a report.
+pub const READ_OVERVIEW: &[u8] = b"\"read\"";
 
 /// Time for a member to show that it knows groups.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Learners of a node by group, each with the Unix time in milliseconds of its last change, if any.
-pub type LearnerTimes = BTreeMap<u64, Option<i64>>;
 
 /// Groups and nodes, at least as new as any member had them before the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +44,24 @@ pub struct Overview {
     /// Learners of each running node. Only operators get them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub learners: BTreeMap<u64, LearnerTimes>,
+    /// True while a new leader may not have heard of all nodes that run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
+    /// Zone and host of each node that has reported them, also if it is down.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sites: BTreeMap<u64, Site>,
+    /// Bytes that a new replica may take on each running node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub room_bytes: BTreeMap<u64, u64>,
+    /// Bytes of the files and bins of each group that is served.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub group_bytes: BTreeMap<u64, u64>,
+    /// Reports about learners by group and node. [`Overview::catch_up`] completes them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub catch_ups: BTreeMap<u64, BTreeMap<u64, CatchUp>>,
+    /// Bytes of the largest associations of each group. Only operators get them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub association_bytes: BTreeMap<AssociationId, u64>,
 }
 
 impl Overview {
@@ -60,9 +82,55 @@ impl Overview {
             groups: registry.groups().map(|group| (group.id, group.clone())).collect(),
             nodes: registry.taken_over().map(|id| (id, node(id))).collect(),
             running,
-            moves: Vec::new(),
-            learners: BTreeMap::new(),
+            ..Self::default()
         }
+    }
+
+    /// Returns the number of replicas of a group that are in sync, and whose nodes run.
+    #[must_use]
+    pub fn living_copies(&self, group: &Group) -> usize {
+        let nodes = group.in_sync.keys();
+        nodes.filter(|node| self.running.contains(node)).count()
+    }
+
+    /// Returns true if the node of a group's primary runs.
+    #[must_use]
+    pub fn has_primary(&self, group: &Group) -> bool {
+        self.running.contains(&group.primary)
+    }
+
+    /// Returns true if the operator removes a node, or has removed it.
+    #[must_use]
+    pub fn is_leaving(&self, node: u64) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.is_leaving)
+    }
+
+    /// Returns true if a node runs, has a relay, and is not drained.
+    #[must_use]
+    pub fn accepts_replicas(&self, node: u64) -> bool {
+        let is_open = |node: &Node| !node.drained && !node.relay.is_empty();
+        self.nodes.get(&node).is_some_and(is_open) && self.running.contains(&node)
+    }
+
+    /// Returns the progress or the obstacle of a learner.
+    #[must_use]
+    pub fn catch_up(&self, group: &Group, learner: u64) -> CatchUp {
+        if !self.running.contains(&learner) {
+            return Obstacle::NodeDown.into();
+        }
+        if !self.has_primary(group) {
+            return Obstacle::NoPrimary.into();
+        }
+        let reported = self.catch_ups.get(&group.id).and_then(|all| all.get(&learner));
+        reported.cloned().unwrap_or_default()
+    }
+
+    /// Returns the groups whose copies share a zone or a host although a node elsewhere could take one.
+    #[must_use]
+    pub fn shared_domains(&self) -> BTreeMap<u64, SharedDomain> {
+        let layout = Layout::new(self);
+        let shared = |group: &u64| Some((*group, layout.shared_domain(*group)?));
+        self.groups.keys().filter_map(shared).collect()
     }
 
     /// Returns a node that is stopped, does not know groups or has no relay, unless it is being removed.
@@ -85,38 +153,37 @@ pub async fn member_without_groups(client: &Client, members: &[Destination]) -> 
     None
 }
 
-/// Time and content of the last request of each node.
-#[derive(Default)]
-pub(super) struct Requests(Mutex<BTreeMap<u64, (Instant, LearnerTimes)>>);
+/// Requests for the overview that this member has answered.
+pub(super) type Requests = Mutex<RecentRequests>;
 
 impl NodeService {
     /// Returns the overview, if this member leads.
     pub(crate) async fn overview(&self, from: &Identity, request: &[u8]) -> Result<Overview, RpcError> {
         self.member().check_leader().map_err(RpcError::NotLeader)?;
         self.catch_up().await?;
-        let registry = self.store().registry();
-        let mut requests = self.requests.0.lock();
-        requests.retain(|_, (time, _)| time.elapsed() < SILENCE_MAX);
+        let (registry, term) = (self.store().registry(), self.member().status().term);
+        let node = from.node_id().filter(|_| request != READ_OVERVIEW);
         // The request of a node before 0.4 is empty.
-        let mut learners: LearnerTimes = serde_json::from_slice(request).unwrap_or_default();
-        learners.retain(|group, _| registry.group(*group).is_some());
-        requests.extend(from.node_id().map(|node| (node, (Instant::now(), learners))));
+        let report = serde_json::from_slice(request).ok();
+        let mut requests = self.requests.lock();
+        let now = Instant::now();
+        requests.advance(term, now);
+        if let Some(node) = node {
+            requests.note(node, report, now);
+        }
         let has_groups = registry.replication().is_some() || registry.groups().next().is_some();
-        if from.node_id().is_some() && !has_groups {
+        if node.is_some() && !has_groups {
             return Ok(Overview {
-                running: requests.keys().copied().collect(),
+                running: requests.running(),
                 ..Overview::default()
             });
         }
-        let mut overview = Overview::of(&registry, requests.keys().copied().collect());
-        if from.node_id().is_none() {
+        let mut overview = Overview::of(&registry, requests.running());
+        requests.complete(&mut overview, node.is_none(), now);
+        if node.is_none() {
             let all = registry.associations().map(|state| state.association());
             overview.moves = all
                 .filter_map(|row| Some((row.key, row.moving.clone()?)))
-                .collect();
-            let reports = requests.iter().filter(|(_, (_, learners))| !learners.is_empty());
-            overview.learners = reports
-                .map(|(node, (_, learners))| (*node, learners.clone()))
                 .collect();
         }
         Ok(overview)
