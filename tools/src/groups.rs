@@ -1,18 +1,16 @@
 //! Groups: lists them, enables them, and changes their replicas.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::Duration;
 
-use filegrid_common::calendar;
 use filegrid_common::registry::{Group, GroupChange, RegistryCommand, Replication};
 use filegrid_meta::node_api::{GROUPS, Overview, member_without_groups};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{OperatorClient, RETRY_PAUSE_MS, TIMEOUT_S, reply_within};
-use crate::moves::describe_move;
+use crate::group_list::{describe_age, name, settings_line, show_all, show_one};
 use crate::output::CommandOutput;
+use crate::pending_work::{PendingWork, ProgressLines};
 
 /// Time in which a new leader hears of all running nodes.
 const NODES_WAIT: Duration = Duration::from_secs(5);
@@ -20,6 +18,18 @@ const NODES_WAIT: Duration = Duration::from_secs(5);
 impl OperatorClient {
     pub(crate) async fn overview(&self) -> Result<Overview, String> {
         self.request(GROUPS, Vec::new()).await
+    }
+
+    /// Returns an overview in which no node counts as down only because the leader is new.
+    pub(crate) async fn complete_overview(&self) -> Result<Overview, String> {
+        let deadline = Instant::now() + NODES_WAIT;
+        loop {
+            let overview = self.overview().await?;
+            if !overview.is_partial || overview.groups.is_empty() || Instant::now() >= deadline {
+                return Ok(overview);
+            }
+            sleep(Duration::from_millis(RETRY_PAUSE_MS)).await;
+        }
     }
 
     pub(crate) async fn change(&self, command: &RegistryCommand) -> Result<(), String> {
@@ -33,7 +43,7 @@ impl OperatorClient {
     ///
     /// Message with the cause, if no member replies.
     pub async fn list_groups(&self) -> Result<CommandOutput, String> {
-        Ok(show(&self.overview().await?))
+        Ok(show_all(&self.complete_overview().await?))
     }
 
     /// Enables groups, if all members and nodes know them.
@@ -113,15 +123,14 @@ impl OperatorClient {
             ));
         }
         self.change(&RegistryCommand::ChangeGroup { id, change }).await?;
-        let mut overview = self.overview().await?;
-        overview.groups.retain(|other, _| *other == id);
-        Ok(show(&overview))
+        Ok(show_one(&self.complete_overview().await?, id))
     }
 
     /// Returns the overview once a new leader knows which nodes run.
     async fn settled_overview(&self) -> Result<Overview, String> {
+        // A leader of 0.3 does not say that it is new.
         sleep(Duration::from_secs(2)).await;
-        self.overview().await
+        self.complete_overview().await
     }
 
     /// Makes the replica of a node the primary of a group, and accepts the loss of all that it lacks.
@@ -174,6 +183,17 @@ impl OperatorClient {
     ///
     /// Message with the cause, also if the node still has replicas after that time.
     pub async fn remove_node(&self, node: u64, patience: Option<Duration>) -> Result<CommandOutput, String> {
+        self.remove_node_showing(node, patience, ProgressLines::new(false))
+            .await
+    }
+
+    /// Works like [`OperatorClient::remove_node`], and shows what it waits for.
+    pub(crate) async fn remove_node_showing(
+        &self,
+        node: u64,
+        patience: Option<Duration>,
+        mut progress: ProgressLines,
+    ) -> Result<CommandOutput, String> {
         // With groups all members know the command, and one of them may be lost together with the node.
         if !self
             .overview()
@@ -186,24 +206,25 @@ impl OperatorClient {
         let begun = Instant::now();
         let text = loop {
             let overview = self.overview().await?;
-            let left = overview
-                .groups
-                .values()
-                .filter(|group| group.has_replica(node))
-                .count();
+            let left = overview.groups.values().filter(|group| group.has_replica(node));
+            let pending = PendingWork::of_groups(&overview, left.clone()).map(|pending| pending.text);
+            let (left, pending) = (left.count(), pending.unwrap_or_default());
             match patience {
                 _ if !overview.groups.contains_key(&node) => {
                     break "is drained; it has no group, so its files stay there";
                 }
-                _ if left == 0 => break "has no replicas, and can be switched off",
+                _ if left == 0 => {
+                    break "has no replicas, and can be switched off; `cluster rebalance` spreads its associations";
+                }
                 None => break "is being removed; `group list` shows where its replicas go",
                 Some(patience) if begun.elapsed() >= patience => {
                     return Err(format!(
-                        "node {node:016x} still has {left} replicas: they move when enough other nodes have caught up"
+                        "node {node:016x} still has {left} replicas, and its removal continues: {pending}"
                     ));
                 }
-                Some(_) => sleep(Duration::from_millis(RETRY_PAUSE_MS)).await,
+                Some(_) => progress.note(&format!("{left} replicas are left; {pending}")),
             }
+            sleep(Duration::from_millis(RETRY_PAUSE_MS)).await;
         };
         Ok(CommandOutput::new(
             format!("node {node:016x} {text}\n"),
@@ -216,111 +237,4 @@ impl OperatorClient {
 fn running_in_sync(overview: &Overview, group: &Group) -> Option<u64> {
     let mut in_sync = group.in_sync.keys().copied().filter(|_| group.is_confirmed());
     in_sync.find(|node| overview.running.contains(node))
-}
-
-/// Returns the time of the last change that a running learner has.
-fn last_change(overview: &Overview, group: u64, node: u64) -> Option<String> {
-    let is_learner = overview.groups.get(&group)?.learners.contains(&node);
-    let time_ms = (*overview.learners.get(&node)?.get(&group)?).filter(|_| is_learner)?;
-    Some(calendar::in_seconds(time_ms))
-}
-
-/// Returns a line about the age of a learner; empty if that is unknown.
-fn describe_age(overview: &Overview, group: u64, node: u64) -> String {
-    let describe = |time| {
-        format!("  the replica of group {group:016x} on node {node:016x} has no changes after {time}\n")
-    };
-    last_change(overview, group, node)
-        .map(describe)
-        .unwrap_or_default()
-}
-
-fn name(id: u64) -> String {
-    format!("{id:016x}")
-}
-
-fn settings_line(settings: Replication) -> String {
-    let Replication {
-        replicas,
-        replace_after_s,
-        min_in_sync,
-    } = settings;
-    format!("replicas {replicas}, replace_after_s {replace_after_s}, min_in_sync {min_in_sync}\n")
-}
-
-fn show(overview: &Overview) -> CommandOutput {
-    let not_enabled = || "groups are not enabled: each file has one copy\n".to_owned();
-    let (mut text, mut groups) = (
-        overview.replication.map_or_else(not_enabled, settings_line),
-        Vec::<Value>::new(),
-    );
-    let described = |node: &u64| {
-        name(*node)
-            + if overview.running.contains(node) {
-                ""
-            } else {
-                " (down)"
-            }
-    };
-    for group in overview.groups.values() {
-        let backups: Vec<_> = group
-            .in_sync
-            .keys()
-            .copied()
-            .filter(|node| *node != group.primary)
-            .collect();
-        let learners: Vec<_> = group.learners.iter().copied().collect();
-        let (in_sync, wanted) = (group.in_sync.len(), group.wanted(overview.replication));
-        // Writing to a String cannot fail.
-        let _ = write!(
-            text,
-            "group {}: {in_sync} of {wanted} copies; primary {}",
-            name(group.id),
-            described(&group.primary)
-        );
-        for (role, nodes) in [("backups", &backups), ("learners", &learners)] {
-            if !nodes.is_empty() {
-                let _ = write!(
-                    text,
-                    "; {role} {}",
-                    nodes.iter().map(described).collect::<Vec<_>>().join(", ")
-                );
-            }
-        }
-        if group.is_reduced(overview.replication) {
-            text.push_str("; warning: fewer copies than the setting, `group add` gives it another one");
-        }
-        text.push_str(if group.is_confirmed() {
-            "\n"
-        } else {
-            "; waits for its replicas after a restore\n"
-        });
-        text.extend(
-            learners
-                .iter()
-                .map(|node| describe_age(overview, group.id, *node)),
-        );
-        let changed = |node: &u64| Some((name(*node), last_change(overview, group.id, *node)?));
-        let changed: BTreeMap<_, _> = learners.iter().filter_map(changed).collect();
-        let names = |nodes: &[u64]| nodes.iter().copied().map(name).collect::<Vec<_>>();
-        groups.push(json!({
-            "id": name(group.id), "epoch": group.epoch, "primary": name(group.primary), "backups": names(&backups),
-            "learners": names(&learners), "in_sync": in_sync, "wanted": wanted, "confirmed": group.is_confirmed(),
-            "learners_changed_at": changed,
-        }));
-    }
-    let moves = overview
-        .moves
-        .iter()
-        .map(|(key, moving)| describe_move(*key, moving));
-    let moves: Vec<_> = moves
-        .map(|output| {
-            text += &output.text;
-            output.json
-        })
-        .collect();
-    CommandOutput::new(
-        text,
-        json!({ "replication": overview.replication, "groups": groups, "moves": moves }),
-    )
 }
