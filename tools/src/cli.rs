@@ -10,6 +10,7 @@ mod limits;
 mod may_stop;
 mod named_operator;
 mod node;
+mod rebalance;
 mod secrets_key;
 
 use std::net::IpAddr;
@@ -32,6 +33,7 @@ use self::history::History;
 use self::import::Import;
 use self::named_operator::NamedOperator;
 use self::node::Node;
+use self::rebalance::Rebalance;
 use self::secrets_key::SecretsKey;
 use crate::admin_client::AdminClient;
 use crate::apply::ApplyOptions;
@@ -325,6 +327,8 @@ enum Cluster {
     RaiseVersion,
     /// Keep copies of all files on several nodes from now on.
     EnableGroups,
+    /// Show the moves that put copies into different zones, and even out replicas and associations.
+    Rebalance(Rebalance),
     /// Change a setting of the groups.
     #[command(subcommand)]
     Set(ClusterSetting),
@@ -455,6 +459,7 @@ impl Cli {
             Cluster::RaiseVersion if !has_members()? => self.admin_client()?.raise_version(),
             Cluster::RaiseVersion => self.with_client(async |operator| operator.raise_version().await),
             Cluster::EnableGroups => self.with_client(async |operator| operator.enable_groups().await),
+            Cluster::Rebalance(options) => options.run(self),
             Cluster::Set(setting) => self.with_client(async |operator| setting.run(operator).await),
             Cluster::Rejected => self.with_client(async |operator| operator.rejected().await),
             Cluster::Status => self.with_client(async |operator| operator.status().await),

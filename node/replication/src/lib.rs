@@ -14,6 +14,7 @@
 //! | `position`, `former` | the comparison that protects newer replicas; a replica that its group has dropped |
 //! | `scrub`, `rescue` | the search for its damage; its protection from the primary's |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
+//! | `reporter`, `progress` | what a node tells the members: site, room, sizes; the state of a catch-up |
 //! | `system`, `simulation` | clock, threads, disks and network; a cluster from a seed in their place |
 
 mod backup;
@@ -30,10 +31,12 @@ mod peer;
 mod placement;
 mod position;
 mod primary;
+mod progress;
 mod replica;
 mod replica_file;
 mod replicated_store;
 mod replicator;
+mod reporter;
 mod rescue;
 mod room;
 mod rules;
@@ -145,6 +148,8 @@ pub struct ReplicaOptions {
     pub more_data: Vec<PathBuf>,
     /// Checksum of each setting that must be equal on all nodes of a group, by its name.
     pub shared_settings: BTreeMap<String, u32>,
+    /// Failure domain of the node; may be empty.
+    pub zone: String,
     /// Name of the cluster.
     pub cluster: String,
     /// Its members.
@@ -223,13 +228,14 @@ async fn run(
     mut connections: mpsc::UnboundedReceiver<Incoming>,
 ) {
     let shared = Rc::new(Shared {
-        cluster: ClusterClient::new(Network::new(&options), options.node),
+        cluster: ClusterClient::new(Network::new(&options), options.node, &options.zone),
         catch_up_pace: Pace::new(options.catch_up_bytes_per_s),
         scrub_pace: (options.scrub_bytes_per_s > 0).then(|| Pace::new(options.scrub_bytes_per_s)),
         options,
         stop,
     });
     spawn_local(request_overviews(Rc::clone(&shared)));
+    spawn_local(measure_space(Rc::clone(&shared)));
     let (mut replicas, mut tasks, mut handshakes) = (BTreeMap::new(), JoinSet::new(), JoinSet::new());
     while !shared.stop.is_stopped() {
         let (overview, node) = (shared.cluster.overview().unwrap_or_default(), shared.options.node);
@@ -270,7 +276,14 @@ async fn run(
     }
 }
 
+async fn measure_space(shared: Rc<Shared>) {
+    shared.cluster.reporter.keep_measuring(&shared.options).await;
+}
+
 async fn request_overviews(shared: Rc<Shared>) {
+    // With its first request the node can be chosen for a replica.
+    let room = shared.cluster.reporter.measure_room(&shared.options);
+    let _ = timeout(OVERVIEW_INTERVAL, room).await;
     let request = async {
         loop {
             shared.cluster.refresh().await;

@@ -44,6 +44,30 @@ pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) const CATCH_UP_BACKOFF: filegrid_common::backoff::Backoff =
     filegrid_common::backoff::Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
+/// Time for which a replica must fail to catch up while its node runs, before that is a warning.
+pub(crate) const OBSTACLE_WARNING_DELAY: Duration = Duration::from_secs(15);
+
+/// Time for which a new catch-up is reported with the error of the last one, unless it gets further.
+pub(crate) const FAILURE_SHOWN_MAX: Duration = Duration::from_secs(30);
+
+/// Length of an error in a report, which all nodes get twice a second.
+pub(crate) const CAUSE_MAX_BYTES: usize = 200;
+
+/// Duration of a catch-up after which the primary measures all its files, to report the progress.
+pub(crate) const MEASURE_DELAY: Duration = Duration::from_millis(500);
+
+/// Time over which the rate of a catch-up is measured. Equal files pass much faster than copied ones.
+pub(crate) const RATE_WINDOW: Duration = Duration::from_secs(60);
+
+/// Time between two samples of that rate.
+pub(crate) const RATE_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval at which a node measures its room and the sizes of its groups. That reads rows of each association.
+pub(crate) const SPACE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Number of a group's largest associations whose sizes a node reports. A rebalance moves small ones first.
+pub(crate) const REPORTED_ASSOCIATIONS_COUNT: usize = 32;
+
 /// Interval at which a node requests the configurations.
 pub(crate) const OVERVIEW_INTERVAL: Duration = Duration::from_millis(500);
 

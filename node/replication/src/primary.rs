@@ -153,6 +153,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
     }
     // The same directory is about to be opened again.
     let closed = async {
+        shared.cluster.reporter.forget_primary(replica.group).await;
         while lead.replicator.rows().is_some() {
             sleep(TICK).await;
         }
@@ -298,6 +299,8 @@ impl Lead {
         recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
         self.replica.shared.runner().start(term).await?;
         self.is_serving.set(true);
+        let reporter = &self.replica.shared.cluster.reporter;
+        reporter.note_primary(self.replica.group, &self.replicator);
         let (directory, newer) = (self.replica.directory(), self.replica.newer.clone());
         // A mark that stays only keeps the directory for longer.
         let _ = blocking(move || newer.clear(&directory)).await;

@@ -427,7 +427,9 @@ impl Replica {
                 replica.shared.scrub_pace.as_ref(),
                 replica.shared.options.scrub_pause,
             );
-            match session.serve(greeting, id, &heard, scrub).await {
+            let ended = session.serve(greeting, id, &heard, scrub).await;
+            replica.shared.cluster.reporter.note_end(replica.group, &ended);
+            match ended {
                 Ended::Failure(error) if NewerChanges::is_cause_of(&error) => {
                     replica.report(&error.to_string());
                 }

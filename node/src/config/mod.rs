@@ -272,6 +272,9 @@ fn check_ranges(raw: &RawConfig) -> Result<(), String> {
             return Err(format!("{key}: out of range; expected {min} to {max}"));
         }
     }
+    if raw.zone.len() > 64 || raw.zone.trim() != raw.zone || raw.zone.contains(char::is_control) {
+        return Err("zone: expected a name of at most 64 bytes, such as rack-a".to_owned());
+    }
     if raw.log_reserve_segments < 2 {
         return Err("log_reserve_segments: expected at least 2, for deletes and compaction".to_owned());
     }

@@ -90,6 +90,8 @@ pub struct RawConfig {
     pub relay_address: String,
     /// Maximum time without an answer of another node.
     pub relay_answer_s: u64,
+    /// Failure domain of this node, such as its rack; copies go to different ones.
+    pub zone: String,
     /// Rate in MiB per second at which this node copies existing data to replicas that catch up.
     pub catch_up_mib_s: u32,
     /// True if a primary relies on the monotonic clock, and saves a round trip for each request.
@@ -222,6 +224,7 @@ impl Default for RawConfig {
             relay: "off".to_owned(),
             relay_address: String::new(),
             relay_answer_s: 120,
+            zone: String::new(),
             catch_up_mib_s: 100,
             read_lease: false,
             redirect: false,

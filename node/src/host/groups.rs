@@ -106,6 +106,7 @@ impl Nodes {
             members: members.clone(),
             security,
             low_water_bytes: config.low_water_bytes,
+            zone: config.raw.zone.clone(),
             catch_up_bytes_per_s: u64::from(config.raw.catch_up_mib_s) << 20,
             scrub_bytes_per_s: u64::from(config.raw.scrub_mib_s) << 20,
             scrub_pause: config.scrub_pause(),

@@ -141,6 +141,7 @@ pub use self::stored_blobs::{
 };
 pub use self::usage::{
     AccountQuota, AssociationUsage, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Usage,
+    stored_bytes,
 };
 
 /// Returns the directory of a log and its large blobs.

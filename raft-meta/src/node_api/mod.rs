@@ -21,7 +21,10 @@ mod tree_pages;
 mod tree_rows;
 
 pub use self::change_id::{BadChangeId, ChangeId};
-pub use self::groups::{LearnerTimes, Overview, member_without_groups};
+pub use self::groups::{
+    CatchUp, Improvement, Layout, LearnerTimes, NodeReport, Obstacle, Overlap, Overview, READ_OVERVIEW,
+    ServedGroup, SharedDomain, Site, member_without_groups,
+};
 pub(crate) use self::levels::member_level;
 pub use self::levels::{ClusterLevels, ProcessLevel, check_raise, check_version, report_level};
 pub use self::login_throttle::LoginReports;
@@ -61,7 +64,7 @@ pub const REGISTRY: Method = Method(Method::APPLICATION.0 + 1);
 pub const LOGIN_REPORTS: Method = Method(Method::APPLICATION.0 + 32);
 /// Returns the [`Overview`] of the groups as JSON. Only the leader replies.
 ///
-/// The request is empty, or has the [`LearnerTimes`] of a node as JSON.
+/// The request is empty, [`READ_OVERVIEW`], or a [`NodeReport`] as JSON.
 pub const GROUPS: Method = Method(Method::APPLICATION.0 + 49);
 /// Returns the protocol levels that a member knows, as JSON.
 ///

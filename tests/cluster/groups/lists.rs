@@ -31,7 +31,7 @@ fn items(node: &Server, path: &str) -> Vec<Value> {
 }
 
 impl Cluster {
-    fn name(&self, node: usize) -> String {
+    pub(super) fn name(&self, node: usize) -> String {
         format!("{:016x}", self.ids[node])
     }
 

@@ -108,6 +108,7 @@ fn assert_copy_waits_for_room(returns: bool) {
             .ok_or_else(|| node.log())
     });
     assert_eq!(blobs(&node.data().join(replica)).len(), 0);
+    cluster.wait_for_learner_obstacle(1, 0, "no-room");
     std::fs::remove_file(foreign).unwrap();
     cluster.wait_for_groups();
     let bin = until(200, || node.ask(&node.token, "GET", "/bin", &Value::Null)).json();

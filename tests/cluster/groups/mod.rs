@@ -9,6 +9,7 @@ mod monitoring;
 mod moves;
 mod operations;
 mod partners;
+mod placement;
 mod secrets_key;
 mod snapshots;
 mod survival;

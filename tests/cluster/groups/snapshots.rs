@@ -97,6 +97,7 @@ fn replicas_that_have_parted_are_both_kept_until_the_operator_chooses() {
     poll_eq!(cluster.nodes[1].metric("filegrid_replicas_newer"), 1.0);
     assert_eq!(cluster.group().unwrap().in_sync.len(), 1);
 
+    cluster.wait_for_learner_obstacle(0, 1, "newer-changes");
     let (group, learner) = (cluster.ids[0], cluster.ids[1]);
     let age = format!("group {group:016x} on node {learner:016x} has no changes after 20");
     let operator = cluster.member.operator();

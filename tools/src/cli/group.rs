@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use filegrid_common::registry::GroupChange;
+use filegrid_common::registry::{GroupChange, ReplicaMove};
 
 use super::{Cli, node_number};
 use crate::admin_client::AdminClient;
@@ -32,6 +32,18 @@ pub(super) enum Group {
         #[arg(value_parser = node_number)]
         node: u64,
     },
+    /// Move a replica to another node. The old one is dropped when the new one is in sync.
+    Move {
+        /// Group ID: that of the node that has created it.
+        #[arg(value_parser = node_number)]
+        group: u64,
+        /// Node that has the replica.
+        #[arg(value_parser = node_number)]
+        from: u64,
+        /// Node that gets it. `group remove` for that node cancels the move.
+        #[arg(value_parser = node_number)]
+        to: u64,
+    },
     /// Make a replica primary when all others are lost or switched off. Changes that it lacks are lost.
     #[command(allow_missing_positional = true)]
     ForcePrimary {
@@ -55,6 +67,10 @@ impl Group {
         match *self {
             Self::List => operator.list_groups().await,
             Self::Add { group, node } => operator.change_group(group, GroupChange::AddReplica(node)).await,
+            Self::Move { group, from, to } => {
+                let change = GroupChange::MoveReplica(ReplicaMove { from, to });
+                operator.change_group(group, change).await
+            }
             Self::Remove { group, node } => {
                 operator
                     .change_group(group, GroupChange::RemoveReplica(node))

@@ -8,6 +8,7 @@ use super::may_stop::{Drain, MayStop};
 use super::{Cli, node_id, node_number};
 use crate::admin_client::AdminClient;
 use crate::output::CommandOutput;
+use crate::pending_work::ProgressLines;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Node {
@@ -52,7 +53,8 @@ impl Node {
             Self::Undrain { id } => client()?.drain(&node_id(id)?, false),
             Self::Remove { id, lost, wait } => {
                 let patience = (!lost).then_some(Duration::from_secs(*wait));
-                cli.with_client(async |operator| operator.remove_node(*id, patience).await)
+                let progress = ProgressLines::new(!cli.json);
+                cli.with_client(async |operator| operator.remove_node_showing(*id, patience, progress).await)
             }
         }
     }

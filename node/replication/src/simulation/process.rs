@@ -88,6 +88,7 @@ fn options(node: u64) -> ReplicaOptions {
         data: DATA.into(),
         more_data: Vec::new(),
         shared_settings: BTreeMap::new(),
+        zone: String::new(),
         cluster: String::new(),
         members: Vec::new().into(),
         security: Security::Plain,

@@ -52,6 +52,14 @@ pub(crate) fn random_id() -> io::Result<u64> {
     random_node().map_err(io::Error::other)
 }
 
+/// Returns an ID that the processes and containers of this machine share; empty if the kernel has none.
+///
+/// Clones of a virtual machine would share `/etc/machine-id`, and containers would not.
+pub(crate) fn host_id() -> String {
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    boot_id.chars().filter(char::is_ascii_hexdigit).take(16).collect()
+}
+
 /// Returns an ID that no other disk has.
 pub(crate) fn new_replica_id() -> io::Result<u64> {
     random_id()

@@ -5,7 +5,7 @@ use std::io;
 use filegrid_cluster::relay::connect_to_node;
 use filegrid_common::rpc::{Dialer, Identity, Reader, Security, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{GROUPS, LearnerTimes, Overview};
+use filegrid_meta::node_api::{GROUPS, NodeReport, Overview, READ_OVERVIEW};
 use filegrid_meta::raft::Client;
 use filegrid_net::GroupPreface;
 pub(crate) use filegrid_net::Handoff as Incoming;
@@ -43,9 +43,9 @@ impl Network {
         if matches!(self.security, Security::Plain) {
             return None;
         }
-        let mut overview = timeout(2 * MEMBER_TIMEOUT, self.overview(&LearnerTimes::new()))
-            .await
-            .ok()??;
+        let request = self.request_overview(READ_OVERVIEW.to_vec());
+        let overview = timeout(2 * MEMBER_TIMEOUT, request).await.ok()?;
+        let mut overview = overview.filter(|overview| !overview.groups.is_empty())?;
         let address = overview.nodes.remove(&node)?.relay;
         let connected = timeout(CONNECT_TIMEOUT, self.connect(node, &address, node)).await;
         matches!(connected, Ok(Ok(_))).then_some(address)
@@ -66,12 +66,13 @@ impl Network {
     }
 
     /// Requests the overview from the leader. Members of earlier versions refuse that.
-    pub(crate) async fn overview(&self, learners: &LearnerTimes) -> Option<Overview> {
-        let reply = self.members.call_leader_with_timeout(
-            GROUPS,
-            serde_json::to_vec(learners).ok()?.into(),
-            MEMBER_TIMEOUT,
-        );
+    pub(crate) async fn overview(&self, report: &NodeReport) -> Option<Overview> {
+        self.request_overview(serde_json::to_vec(report).ok()?).await
+    }
+
+    async fn request_overview(&self, request: Vec<u8>) -> Option<Overview> {
+        let members = &self.members;
+        let reply = members.call_leader_with_timeout(GROUPS, request.into(), MEMBER_TIMEOUT);
         serde_json::from_slice(&reply.await.ok()?).ok()
     }
 

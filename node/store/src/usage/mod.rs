@@ -22,11 +22,13 @@ mod quota;
 mod rows;
 mod sizes;
 mod table;
+mod totals;
 mod uploads;
 
 use filegrid_tree::{AssociationId, FileRow, TreePath};
 
 pub use self::quota::{AccountQuota, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner};
+pub use self::totals::stored_bytes;
 
 pub(super) use self::count::count_existing;
 pub(super) use self::path_bounds::{BoundedTree, write_bound};

@@ -16,6 +16,10 @@ pub(crate) use self::network::{Incoming, Network};
 use crate::rules::Rule;
 use crate::simulation::world::{Mistake, below, delay, makes, world};
 
+pub(crate) fn host_id() -> String {
+    String::new()
+}
+
 pub(crate) fn now() -> Instant {
     let lost_time = world().here().map(|machine| machine.lost_time.get());
     clock::monotonic() - lost_time.unwrap_or_default()

@@ -7,7 +7,7 @@ use filegrid_base::clock;
 use filegrid_common::registry::{GroupChange, RegistryCommand, ReplicaCommand};
 use filegrid_common::rpc::{Reader, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
-use filegrid_meta::node_api::{LearnerTimes, Overview};
+use filegrid_meta::node_api::{NodeReport, Overview};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::time::sleep;
 
@@ -78,7 +78,7 @@ impl Network {
 
     pub(crate) async fn learn_members(&self) {}
 
-    pub(crate) async fn overview(&self, _: &LearnerTimes) -> Option<Overview> {
+    pub(crate) async fn overview(&self, _: &NodeReport) -> Option<Overview> {
         travel(self.node, MEMBERS).await;
         let overview = {
             let world = world();
