@@ -120,7 +120,7 @@ addTexts({
   replicaRole: ["Role", "Rolle"],
   role_primary: ["Primary", "Primär"],
   role_backup: ["Backup", "Reserve"],
-  role_learner: ["Catching up", "Holt auf"],
+  role_learner: ["Not in sync", "Nicht aktuell"],
   catchUp: ["Progress", "Fortschritt"],
   isCatchingUp: [
     "{name}: its copy of the group of {group} is not in sync: {progress}.",
