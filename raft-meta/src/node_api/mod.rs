@@ -36,7 +36,7 @@ pub use self::row_digest::{
     CompareRequest, Digest, Digester, RowRange, RowsPage, next_name, read_digests, write_digests,
 };
 pub use self::service::NodeService;
-pub use self::survey::{Activity, MemberState, Survey, describe_catch_up};
+pub use self::survey::{Activity, MemberState, Survey};
 pub use self::tree_pages::{ListRequest, TreeEntry, TreePage};
 pub use self::tree_rows::TreeRowsRequest;
 

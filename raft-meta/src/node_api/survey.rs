@@ -8,12 +8,12 @@ use filegrid_common::rpc::{Destination, Method, Transport};
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::{GROUPS, Overview};
+use super::{GROUPS, Overview, READ_OVERVIEW};
 use crate::limits::{MEMBER_LAG_MAX_COUNT, SURVEY_TIMEOUT};
 use crate::raft::{Client, Member, Status};
 
-/// Body of a request for the overview that reports nothing, and gets the fields for operators.
-pub(super) const READ_ONLY: &[u8] = b"\"read\"";
+/// Reason why a partial overview allows no conclusion.
+pub(super) const NEW_LEADER: &str = "the new leader of the members has not heard of all nodes yet";
 
 /// What a member does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,13 +112,13 @@ impl Survey {
     #[must_use]
     pub fn awaited_catch_ups(&self, node: u64) -> Vec<String> {
         let overview = match &self.overview {
+            Ok(overview) if overview.is_partial => return vec![NEW_LEADER.to_owned()],
             Ok(overview) => overview,
             Err(cause) => return vec![format!("the state of the replicas is unknown, because {cause}")],
         };
-        let is_awaited =
-            |group: &&Group| group.learners.contains(&node) && overview.running.contains(&group.primary);
+        let is_awaited = |group: &&Group| group.learners.contains(&node) && overview.has_primary(group);
         let describe = |group: &Group| {
-            let progress = describe_catch_up(overview, group, node);
+            let progress = overview.catch_up(group, node);
             format!(
                 "the replica of group {:016x} is not in sync: {progress}",
                 group.id
@@ -131,17 +131,6 @@ impl Survey {
             .map(describe)
             .collect()
     }
-}
-
-/// Returns the progress or the obstacle of a learner, as a sentence.
-#[must_use]
-pub fn describe_catch_up(overview: &Overview, _group: &Group, learner: u64) -> String {
-    if overview.running.contains(&learner) {
-        "it is catching up"
-    } else {
-        "its node does not run"
-    }
-    .to_owned()
 }
 
 /// Status of each member that has replied, with the address at which it has.
@@ -172,7 +161,7 @@ fn best_informed(replies: &Replies) -> Option<&Status> {
 }
 
 async fn request_overview(transport: &dyn Transport, leader: &Destination) -> Result<Overview, String> {
-    let request = transport.call(leader, GROUPS, Bytes::from_static(READ_ONLY));
+    let request = transport.call(leader, GROUPS, Bytes::from_static(READ_OVERVIEW));
     let reply = timeout(SURVEY_TIMEOUT, request).await;
     let reply = reply.map_err(|_| "the leader of the members does not reply".to_owned())?;
     let reply = reply.map_err(|error| format!("the leader of the members has failed ({error})"))?;

@@ -7,7 +7,7 @@ use filegrid_base::metrics::{Alarm, NodeReport};
 use filegrid_base::page::Page;
 use filegrid_common::registry::{Node, Registry};
 use filegrid_http::exchange::Exchange;
-use filegrid_meta::node_api::{Activity, MemberState, Overview, Survey, describe_catch_up};
+use filegrid_meta::node_api::{Activity, MemberState, Overview, Survey};
 use serde::{Deserialize, Serialize};
 
 use super::Admin;
@@ -74,7 +74,7 @@ impl Admin {
         }
         let overview = survey.overview.as_ref().ok();
         let is_down = |id: u64| match overview.filter(|overview| overview.groups.contains_key(&id)) {
-            Some(overview) => !overview.running.contains(&id),
+            Some(overview) => !overview.is_partial && !overview.running.contains(&id),
             None => nodes
                 .iter()
                 .flatten()
@@ -119,6 +119,8 @@ fn alarms_of_members(survey: &Survey, error: Option<&Error>) -> Vec<Alarm> {
 fn complete(status: &mut StatusJson, node: &Node, registry: &Registry, overview: Option<&Overview>) {
     status.name.clone_from(&node.name);
     status.is_leaving = node.is_leaving;
+    let site = overview.and_then(|overview| overview.sites.get(&node.id));
+    status.zone = site.map(|site| site.zone.clone()).unwrap_or_default();
     for group in registry.groups().filter(|group| group.has_replica(node.id)) {
         let is_learner = group.learners.contains(&node.id);
         let role = match (is_learner, group.primary == node.id) {
@@ -130,7 +132,7 @@ fn complete(status: &mut StatusJson, node: &Node, registry: &Registry, overview:
         status.replicas.push(ReplicaJson {
             group: format!("{:016x}", group.id),
             role,
-            progress: progress.map(|overview| describe_catch_up(overview, group, node.id)),
+            progress: progress.map(|overview| overview.catch_up(group, node.id).to_string()),
         });
     }
     if node.is_leaving {

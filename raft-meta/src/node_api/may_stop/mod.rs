@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use filegrid_common::registry::{Group, MovePhase};
 use serde::{Deserialize, Serialize};
 
-use super::{Activity, Overview, Survey, describe_catch_up};
+use super::survey::NEW_LEADER;
+use super::{Activity, Overview, Survey};
 
 /// Processes that would stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,6 +106,7 @@ impl Survey {
     /// A message if the cluster has no such node or member.
     pub fn may_stop(&self, machine: Machine) -> Result<StopVerdict, String> {
         let overview = match &self.overview {
+            Ok(overview) if overview.is_partial => return Ok(StopVerdict::unknown(NEW_LEADER)),
             Ok(overview) => overview,
             Err(cause) => return Ok(StopVerdict::unknown(cause)),
         };
@@ -154,10 +156,7 @@ impl Survey {
         let is_here =
             |address: &str| machine.is_whole && host_of(address).is_some_and(|host| hosts.contains(&host));
         // A removed node may have left its address to another one.
-        let is_gone = |id: u64| {
-            let is_leaving = overview.nodes.get(&id).is_some_and(|node| node.is_leaving);
-            is_leaving && !overview.running.contains(&id)
-        };
+        let is_gone = |id: u64| overview.is_leaving(id) && !overview.running.contains(&id);
         let nodes = overview
             .nodes
             .values()
@@ -217,7 +216,7 @@ impl Stop<'_> {
 
     /// Returns the number of replicas that a group has or will get on other nodes.
     fn attainable(&self, group: &Group) -> usize {
-        let is_staying = |id: &u64| self.overview.nodes.get(id).is_some_and(|node| !node.is_leaving);
+        let is_staying = |id: &u64| !self.overview.is_leaving(*id);
         let (here, elsewhere): (Vec<u64>, Vec<u64>) =
             group.nodes().partition(|node| self.nodes.contains(node));
         let wanted = usize::from(group.wanted(self.overview.replication));
@@ -241,7 +240,7 @@ impl Stop<'_> {
         let left = group.in_sync.keys().filter(|node| self.is_left(**node)).count();
         let needed = usize::from(overview.replication.unwrap_or_default().min_in_sync);
         let describe = |node: &u64| {
-            let progress = describe_catch_up(overview, group, *node);
+            let progress = overview.catch_up(group, *node);
             format!("; the replica on node {node:016x} is not in sync: {progress}")
         };
         let learners = group.learners.iter().filter(|node| !self.nodes.contains(node));
