@@ -174,6 +174,25 @@ impl Config {
         }
     }
 
+    /// Returns this configuration for a member that founds a cluster of one.
+    pub(crate) fn alone(&self) -> Self {
+        let address = self
+            .listen
+            .as_ref()
+            .map(|listen| match listen.advertise.as_str() {
+                "" => listen.address.to_string(),
+                advertised => advertised.to_owned(),
+            });
+        Self {
+            members: vec![Destination {
+                member: self.id,
+                address: address.unwrap_or_default(),
+            }],
+            join: Vec::new(),
+            ..self.clone()
+        }
+    }
+
     /// Returns the members of a new cluster, or `None` if a leader must add this member.
     #[must_use]
     pub fn first_members(&self) -> Option<BTreeMap<u64, String>> {

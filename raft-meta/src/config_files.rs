@@ -5,6 +5,12 @@ use std::net::SocketAddr;
 use filegrid_common::registry::Replication;
 use filegrid_common::rpc::Destination;
 
+/// Returns a member as it stands in a configuration.
+#[must_use]
+pub fn listed(member: &Destination) -> String {
+    format!("{}@{}", member.member, member.address)
+}
+
 /// Returns the settings that members and the operator share. Certificates are beside the file.
 #[must_use]
 pub fn common_settings(cluster: &str, members: &[String]) -> toml::Table {

@@ -61,6 +61,7 @@ fn run(cli: Cli) -> Result<(), String> {
         }
         tracing::info!("stopping");
         manager.stop(Duration::ZERO);
+        member.hand_over().await;
         if let Some(probes) = probes {
             probes.abort();
             let _ = probes.await;

@@ -19,9 +19,11 @@ use crate::growth;
 use crate::limits::{LOG_BATCH_MAX_BYTES, LOG_CACHE_MAX_BYTES, LOG_SEGMENT_BYTES};
 use crate::log::disk::RealDisk;
 use crate::log::{Log, LogOptions};
+use crate::member_list::MemberList;
 use crate::node_api::NodeService;
 use crate::operator_api::OperatorService;
-use crate::raft::{Client, Member, MemberOptions, MemberService};
+use crate::raft::{Member, MemberOptions, MemberService};
+use crate::rescue::RescueRequest;
 use crate::state_machine::StateMachine;
 
 /// A running member. Use [`Self::stop`] for an orderly end; a drop only stops the listener.
@@ -58,20 +60,33 @@ impl MemberServer {
     ///
     /// A message with the cause.
     pub async fn start(config: &Config) -> Result<Self, String> {
-        let data = config.data.clone();
+        let (data, cluster) = (config.data.clone(), config.cluster.clone());
         let opened = tokio::task::spawn_blocking(move || -> Result<_, String> {
             let lock = open_data_dir(&data)?;
+            let rescue = RescueRequest::read(&data)?.filter(|rescue| rescue.cluster == cluster);
+            if let Some(rescue) = &rescue {
+                rescue.set_old_state_aside(&data)?;
+            }
             let store = MetadataStore::open(&data.join("rows"));
             let store = store.map_err(|error| format!("cannot open {}: {error}", data.display()))?;
-            Ok((lock, Arc::new(store)))
+            Ok((lock, Arc::new(store), rescue))
         });
-        let (lock, store) = opened.await.map_err(|error| error.to_string())??;
+        let (lock, store, rescue) = opened.await.map_err(|error| error.to_string())??;
+        let config = &if rescue.is_some() {
+            config.alone()
+        } else {
+            config.clone()
+        };
         let machine = Arc::clone(&store);
         let service =
             |member: &Member| OperatorService::new(NodeService::new(member.clone(), store), &config.cluster);
         let mut server = Self::start_with(config, lock, machine, service).await?;
         let follow = follow_cluster_version(server.nodes().clone(), config.data.clone());
         server.listener.spawn(follow);
+        if let Some(rescue) = rescue {
+            let complete = rescue.complete(server.nodes().clone(), config.data.clone());
+            server.listener.spawn(complete);
+        }
         if let Some(listen) = &config.listen {
             let dialer = || {
                 Dialer::new(
@@ -81,8 +96,8 @@ impl MemberServer {
                 )
             };
             if !config.join.is_empty() {
-                let cluster = Client::new(dialer(), config.join.clone());
-                let join = growth::join(server.member.clone(), server.address.clone(), cluster);
+                let (member, address) = (server.member.clone(), server.address.clone());
+                let join = growth::join(member, address, dialer(), config.join.clone());
                 server.listener.spawn(join);
             }
             if config.replicas > 0 {
@@ -132,6 +147,7 @@ impl<S: Service> MemberServer<S> {
             id: config.id,
             address: address(config, listener.as_ref()),
             first_members: config.first_members(),
+            configured: [config.members.as_slice(), &config.join].concat(),
             timing: config.timing,
             retention: config.retention,
         };
@@ -147,6 +163,10 @@ impl<S: Service> MemberServer<S> {
             _lock: lock,
         };
         if let Some(listener) = listener {
+            let (list, member) = (MemberList::in_data(&config.data), server.member.clone());
+            server
+                .listener
+                .spawn(member.remember_members(list, config.cluster.clone()));
             let application = Arc::clone(&server.service);
             let service = MemberService::new(server.member.clone(), application);
             let (id, cluster) = (config.id, config.cluster.clone());

@@ -10,6 +10,7 @@
 //! DIR/member-1/…             for each process: authority.pem, certificate.pem, key.pem and its configuration
 //! ```
 
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -109,6 +110,51 @@ impl AuthorityDirectory {
             .map_or(1, |last: u64| last.saturating_add(1))
     }
 
+    /// Returns the texts of the authority and of the shared keys by their paths, for another machine.
+    ///
+    /// # Errors
+    ///
+    /// Message with the file and the cause.
+    pub fn export(&self) -> Result<BTreeMap<String, String>, String> {
+        let names = exported_names().filter(|name| self.directory.join(name).exists());
+        names
+            .map(|name| read(&self.directory.join(&name)).map(|text| (name, text)))
+            .collect()
+    }
+
+    /// Continues with the result of [`Self::export`] in a new directory.
+    ///
+    /// Unless `is_kept` is true, the keys stay in memory, and the directory only receives new certificates.
+    ///
+    /// # Errors
+    ///
+    /// Message with the file and the cause.
+    pub fn import(directory: &Path, files: &BTreeMap<String, String>, is_kept: bool) -> Result<Self, String> {
+        let text = |name: &str| {
+            files
+                .get(name)
+                .ok_or_else(|| format!("cannot import an authority: {name} is missing"))
+        };
+        let authority = CertificateAuthority::from_key(text(KEY)?);
+        let authority = authority.map_err(|error| format!("cannot import an authority: {error}"))?;
+        for name in exported_names().filter(|name| is_kept && files.contains_key(name)) {
+            let path = directory.join(&name);
+            make_directory(path.parent().unwrap_or(directory))?;
+            write_new(&path, text(&name)?)?;
+        }
+        Ok(Self {
+            directory: directory.to_owned(),
+            certificate: text(CERTIFICATE)?.clone(),
+            authority,
+        })
+    }
+
+    /// Returns true if a directory has the key of an authority.
+    #[must_use]
+    pub fn has_key(directory: &Path) -> bool {
+        directory.join(KEY).exists()
+    }
+
     /// Opens an authority that exists.
     ///
     /// # Errors
@@ -185,6 +231,14 @@ impl AuthorityDirectory {
         }
         read(&path)
     }
+}
+
+fn exported_names() -> impl Iterator<Item = String> {
+    let host_keys = HOST_KEY_NAMES.map(|(name, _)| format!("{HOST_KEYS}/{name}"));
+    [KEY, CERTIFICATE, SECRETS_KEY]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(host_keys)
 }
 
 fn read(path: &Path) -> Result<String, String> {

@@ -7,6 +7,8 @@
 //! DATA/log/         the Raft log
 //! DATA/rows/        the rows of the state machine
 //! DATA/version      the lowest version that can read the directory, unless all can
+//! DATA/members.json the members, and the highest number that one has had
+//! DATA/rescue.json  request of `filegrid rescue`, until it is completed
 //! DATA/ports.json   ports in use, if the member listens
 //! ```
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filegrid_common::rpc::{CallError, Destination, Dialer, ItemStream, Method, RpcError, Transport};
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{self, Wrapped};
@@ -15,7 +17,8 @@ use super::retry::{AttemptError, retry};
 use super::status::Status;
 use super::type_config::Commands;
 use crate::limits::{
-    COMMAND_MAX_BYTES, MEMBERS_CHANGE_TIMEOUT_S, PING_AFTER_S, PING_TIMEOUT_S, REPLY_TIMEOUT_S,
+    COMMAND_MAX_BYTES, MEMBERS_CHANGE_TIMEOUT_S, OTHER_ADDRESS_TIMEOUT, PING_AFTER_S, PING_TIMEOUT_S,
+    REPLY_TIMEOUT_S,
 };
 
 const ANSWER_MAX: Duration = Duration::from_secs(REPLY_TIMEOUT_S);
@@ -67,22 +70,54 @@ impl<C: Transport> Client<C> {
         &self.carrier
     }
 
-    /// Returns the configured members, and those that the cluster has named.
+    /// Returns the members as the cluster has last named them, or else the configured ones.
     pub fn members(&self) -> Vec<Destination> {
-        self.known.all()
+        self.known.present()
     }
 
-    /// Keeps learning the members that are not configured, and the return of silent ones. Never returns.
+    /// Asks all known members at once, learns the present ones, and prefers the first that replies.
+    ///
+    /// Returns the first status that names a leader, or else any status.
+    pub async fn find_members(&self) -> Option<Status> {
+        let all = self.known.all();
+        let ask = |member: Destination| async move {
+            let status = self.ping(&member).await;
+            (member, status)
+        };
+        let (mut replies, mut any) = (all.into_iter().map(ask).collect::<FuturesUnordered<_>>(), None);
+        let (member, status) = loop {
+            match replies.next().await {
+                Some((member, Some(status))) if status.leader.is_some() => break (member, status),
+                Some((_, status)) => any = any.or(status.filter(|status| !status.members.is_empty())),
+                None => return any,
+            }
+        };
+        self.known.learn(&member, &status);
+        let proven = async { while !self.known.unproven().is_empty() && replies.next().await.is_some() {} };
+        let _ = timeout(OTHER_ADDRESS_TIMEOUT, proven).await;
+        for silent in self.known.unproven() {
+            self.known.note_silence(&silent);
+        }
+        self.known.learn(&member, &status);
+        self.known.prefer(&member);
+        self.known.store().await;
+        Some(status)
+    }
+
+    /// Keeps learning the present members, and the return of silent ones. Never returns.
     pub async fn learn_members(&self) {
         loop {
             sleep(LEARN_INTERVAL).await;
-            let (silent, Ok(member)) = (self.known.silent(), self.any()) else {
+            let (doubtful, Ok(member)) = (self.known.doubtful(), self.any()) else {
                 continue;
             };
-            let pings = join_all(silent.iter().map(|member| self.ping(member)));
-            if let (Some(status), _) = tokio::join!(biased; self.ping(&member), pings) {
-                self.known.learn(&member, &status);
-            }
+            let learn = async {
+                if let Some(status) = self.ping(&member).await {
+                    self.known.learn(&member, &status);
+                    self.known.store().await;
+                }
+            };
+            tokio::join!(biased; learn, join_all(doubtful.iter().map(|member| self.ping(member))));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Chooses the member for a request, by what the earlier requests of a process have shown.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::status::Status;
+use crate::blocking::spawn_blocking;
 use crate::limits::SILENT_MEMBER_AVOIDED_S;
+use crate::member_list::MemberList;
 
 /// Members of a cluster, with its leader and those that do not reply.
 ///
@@ -19,16 +22,29 @@ pub struct KnownMembers(Arc<Mutex<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The configured members, then those that the cluster has named.
+    /// The present members with one address each, then the configured addresses that are not among them.
     members: Vec<Destination>,
-    configured_count: usize,
+    present_count: usize,
+    configured: Vec<Destination>,
+    /// Members as the cluster has named them; empty until it has.
+    named: Vec<Destination>,
+    memory: Option<Memory>,
     /// Index at which the search for a member begins.
     next: usize,
     leader: Option<Destination>,
     /// Time of each member's last reply.
-    heard: BTreeMap<u64, Instant>,
+    heard: HashMap<Destination, Instant>,
     /// Time of the last failure of each member that has not replied since.
-    silent: BTreeMap<u64, Instant>,
+    silent: HashMap<Destination, Instant>,
+}
+
+/// File that keeps the present members for the next start.
+#[derive(Debug)]
+struct Memory {
+    path: PathBuf,
+    cluster: String,
+    /// Members with which the next start would begin.
+    stored: Vec<Destination>,
 }
 
 /// Way of a request to the leader.
@@ -42,8 +58,27 @@ pub(super) enum Route {
 
 impl Known {
     fn is_silent(&self, member: &Destination) -> bool {
-        let failed = self.silent.get(&member.member);
+        let failed = self.silent.get(member);
         failed.is_some_and(|failed| failed.elapsed() < Duration::from_secs(SILENT_MEMBER_AVOIDED_S))
+    }
+
+    fn present(&self) -> &[Destination] {
+        self.members.get(..self.present_count).unwrap_or_default()
+    }
+
+    fn set_present(&mut self, present: Vec<Destination>) {
+        let others = self.configured.iter().filter(|one| !present.contains(one));
+        self.members = present.iter().chain(others).cloned().collect();
+        self.present_count = present.len();
+    }
+
+    /// Returns the configured addresses of present members for which the cluster has other addresses.
+    fn overriding(&self) -> impl Iterator<Item = &Destination> {
+        let differs = |one: &&Destination| {
+            let mut named = self.named.iter();
+            named.any(|other| other.member == one.member && other.address != one.address)
+        };
+        self.configured.iter().filter(differs)
     }
 
     fn choose(&mut self) -> Option<Destination> {
@@ -58,7 +93,8 @@ impl Known {
 impl From<Vec<Destination>> for KnownMembers {
     fn from(members: Vec<Destination>) -> Self {
         Self(Arc::new(Mutex::new(Known {
-            configured_count: members.len(),
+            present_count: members.len(),
+            configured: members.clone(),
             members,
             ..Known::default()
         })))
@@ -66,11 +102,63 @@ impl From<Vec<Destination>> for KnownMembers {
 }
 
 impl KnownMembers {
+    /// Begins with the members in a file, and stores the members there whenever the cluster names other ones.
+    ///
+    /// The configured members remain as a last resort. If they have changed, or the name of the cluster has, the file
+    /// is ignored. So is a file that cannot be read or written.
+    #[must_use]
+    pub fn remembered(configured: Vec<Destination>, cluster: &str, path: PathBuf) -> Self {
+        let stored = MemberList::read(&path).and_then(|list| list.members_for(cluster, &configured));
+        let stored = stored.unwrap_or_else(|| configured.clone());
+        let mut known = Known {
+            configured,
+            ..Known::default()
+        };
+        known.set_present(stored.clone());
+        let cluster = cluster.to_owned();
+        known.memory = Some(Memory {
+            path,
+            cluster,
+            stored,
+        });
+        Self(Arc::new(Mutex::new(known)))
+    }
+
+    /// Writes the present members to the file if they have changed. The next call repeats a failed attempt.
+    pub(super) async fn store(&self) {
+        let (path, list, earlier) = {
+            let known = &mut *self.0.lock();
+            let present = known.present().to_vec();
+            let Some(memory) = known.memory.as_mut().filter(|memory| memory.stored != present) else {
+                return;
+            };
+            let list = MemberList::new(&memory.cluster, &known.configured, &present);
+            (
+                memory.path.clone(),
+                list,
+                std::mem::replace(&mut memory.stored, present),
+            )
+        };
+        if let Ok(Err(error)) = spawn_blocking(move || list.write(&path)).await {
+            tracing::debug!(%error, "cannot store the list of members");
+            if let Some(memory) = &mut self.0.lock().memory {
+                memory.stored = earlier;
+            }
+        }
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.lock().members.len()
     }
 
-    pub(super) fn all(&self) -> Vec<Destination> {
+    /// Returns the present members.
+    pub(super) fn present(&self) -> Vec<Destination> {
+        self.0.lock().present().to_vec()
+    }
+
+    /// Returns each address at which a member may reply.
+    #[must_use]
+    pub fn all(&self) -> Vec<Destination> {
         self.0.lock().members.clone()
     }
 
@@ -110,12 +198,12 @@ impl KnownMembers {
 
     pub(super) fn note_reply(&self, member: &Destination) {
         let mut known = self.0.lock();
-        known.silent.remove(&member.member);
-        known.heard.insert(member.member, Instant::now());
+        known.silent.remove(member);
+        known.heard.insert(member.clone(), Instant::now());
     }
 
     pub(super) fn note_silence(&self, member: &Destination) {
-        self.0.lock().silent.insert(member.member, Instant::now());
+        self.0.lock().silent.insert(member.clone(), Instant::now());
         self.avoid(member);
     }
 
@@ -123,28 +211,42 @@ impl KnownMembers {
     pub(super) fn retry_leader(&self) {
         let known = &mut *self.0.lock();
         if let Some(leader) = &known.leader {
-            known.silent.remove(&leader.member);
+            known.silent.remove(leader);
         }
     }
 
     pub(super) fn has_replied_since(&self, member: &Destination, time: Instant) -> bool {
         let known = self.0.lock();
-        known
-            .heard
-            .get(&member.member)
-            .is_some_and(|heard| *heard >= time)
+        known.heard.get(member).is_some_and(|heard| *heard >= time)
     }
 
-    /// Returns the members that have not replied since their last failure.
-    pub(super) fn silent(&self) -> Vec<Destination> {
+    /// Returns the addresses that have not replied since their last failure, or that the cluster does not name.
+    pub(super) fn doubtful(&self) -> Vec<Destination> {
         let known = self.0.lock();
-        let is_silent = |member: &&Destination| known.silent.contains_key(&member.member);
-        known.members.iter().filter(is_silent).cloned().collect()
+        let is_unnamed = |member: &Destination| !known.named.is_empty() && !known.named.contains(member);
+        let is_doubtful = |member: &&Destination| known.silent.contains_key(*member) || is_unnamed(member);
+        known.members.iter().filter(is_doubtful).cloned().collect()
     }
 
-    /// Replaces the members that are not configured by those that a member has named.
+    /// Returns the configured addresses that override those of the cluster, and have not replied yet.
+    pub(super) fn unproven(&self) -> Vec<Destination> {
+        let known = self.0.lock();
+        let is_untried =
+            |one: &&Destination| !known.heard.contains_key(*one) && !known.silent.contains_key(*one);
+        known.overriding().filter(is_untried).cloned().collect()
+    }
+
+    /// Makes further requests go to a member.
+    pub(super) fn prefer(&self, member: &Destination) {
+        let mut known = self.0.lock();
+        known.next = known.members.iter().position(|one| one == member).unwrap_or(0);
+    }
+
+    /// Takes the present members from the status of a member.
+    ///
+    /// A configured address, which may be that of a tunnel, overrides the address in the status unless it is silent.
     pub(super) fn learn(&self, from: &Destination, status: &Status) {
-        let (mut known, mut named) = (self.0.lock(), status.destinations());
+        let (mut known, named) = (self.0.lock(), status.destinations());
         // Replies that were forwarded do not show that another member leads.
         if known
             .leader
@@ -156,13 +258,83 @@ impl KnownMembers {
                 .find(|one| Some(one.member) == status.leader)
                 .cloned();
         }
-        let count = known.configured_count;
-        let before = known.members.split_off(count);
-        named.retain(|other| known.members.iter().all(|one| one.member != other.member));
-        let has_changed = named != before;
-        known.members.extend(named);
-        if has_changed {
-            known.next = known.members.iter().position(|one| one == from).unwrap_or(0);
+        // A member without a leader may be new, or may have been removed.
+        if status.leader.is_none() || named.is_empty() {
+            return;
         }
+        known.named = named;
+        let usable = |named: &Destination| {
+            let mut overriding = known.overriding().filter(|one| !known.silent.contains_key(*one));
+            overriding
+                .find(|one| one.member == named.member)
+                .unwrap_or(named)
+                .clone()
+        };
+        let present: Vec<_> = known.named.iter().map(usable).collect();
+        if present != known.present() {
+            known.set_present(present);
+            drop(known);
+            self.prefer(from);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::members;
+    use crate::raft::MemberStatus;
+
+    fn list(text: &str) -> Vec<Destination> {
+        members(&text.split(' ').map(str::to_owned).collect::<Vec<_>>()).unwrap()
+    }
+
+    fn tell(known: &KnownMembers, text: &str) {
+        let member = |one: Destination| MemberStatus {
+            id: one.member,
+            address: one.address,
+            voter: true,
+            entries: None,
+        };
+        let status = Status {
+            leader: Some(1),
+            members: list(text).into_iter().map(member).collect(),
+            ..Status::default()
+        };
+        known.learn(&list(text)[0], &status);
+    }
+
+    #[tokio::test]
+    async fn a_configured_address_overrides_that_of_the_cluster_until_it_is_silent() {
+        let known = KnownMembers::from(list("1@tunnel 9@gone"));
+        tell(&known, "1@a 2@b");
+        assert_eq!(known.present(), list("1@tunnel 2@b"));
+        assert_eq!(known.doubtful(), list("1@tunnel 9@gone"));
+        known.note_silence(&list("1@tunnel")[0]);
+        tell(&known, "1@a 2@b");
+        assert_eq!(known.present(), list("1@a 2@b"));
+        assert_eq!(known.count(), 4);
+    }
+
+    #[tokio::test]
+    async fn the_file_counts_only_for_the_configuration_that_has_written_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = MemberList::in_data(&directory.path().join("data"));
+        let open = |cluster, configured| KnownMembers::remembered(list(configured), cluster, path.clone());
+        let known = open("one", "1@a");
+        tell(&known, "2@b 3@c");
+        known.store().await;
+        assert_eq!(
+            open("one", "1@a").present(),
+            list("1@a"),
+            "the directory is missing"
+        );
+        std::fs::create_dir(path.parent().unwrap()).unwrap();
+        known.store().await;
+        assert_eq!(open("one", "1@a").all(), list("2@b 3@c 1@a"));
+        assert_eq!(open("renamed", "1@a").all(), list("1@a"));
+        assert_eq!(open("one", "1@restored").all(), list("1@restored"));
+        std::fs::write(&path, "{").unwrap();
+        assert_eq!(open("one", "1@a").all(), list("1@a"));
     }
 }

@@ -1,5 +1,6 @@
 //! A running member.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,10 +11,10 @@ use openraft::LogIdOptionExt;
 use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{Mutex, watch};
 
+use super::addresses::AddressBook;
 use super::applier::{Applier, OpenraftAdapter};
 use super::log_compaction;
 use super::log_store::LogStore;
-use super::membership::MembersChange;
 use super::network::Network;
 use super::options::{MemberOptions, StartError, config};
 use super::proposer::{Batch, EntryProposer, ProposalResult, ProposeError, Proposer, destination};
@@ -38,6 +39,10 @@ pub(super) struct Inner {
     log: Log,
     proposer: Proposer,
     pub(super) carrier: Arc<dyn Transport>,
+    /// The same transport as `carrier`.
+    pub(super) addresses: Arc<AddressBook>,
+    /// Bound of the numbers that members have had.
+    pub(super) highest_number: AtomicU64,
     rpc: RaftHandler,
     /// Locked while a task changes the members, which can take two entries.
     pub(super) changing_members: Mutex<()>,
@@ -68,7 +73,8 @@ impl Member {
         machine: Arc<dyn StateMachine>,
         new_transport: impl Fn() -> Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
-        let carrier: Arc<dyn Transport> = Arc::new(SplitTransport::new(new_transport));
+        let addresses = Arc::new(AddressBook::new(Arc::new(SplitTransport::new(new_transport))));
+        let carrier = Arc::clone(&addresses) as Arc<dyn Transport>;
         let config = config(&options)?;
         let applier = Applier::new(machine);
         let failed = |error: &dyn std::error::Error| StartError::Raft(error.to_string());
@@ -89,6 +95,7 @@ impl Member {
         if let Some(applied) = state_machine.applied() {
             store.align_with(applied).await.map_err(|error| failed(&error))?;
         }
+        let entries = log.last().map_or(0, |last| last.index + 1);
         let raft = Raft::new(options.id, config, network, store, state_machine)
             .await
             .map_err(|error| failed(&error))?;
@@ -106,6 +113,8 @@ impl Member {
                 log,
                 proposer,
                 carrier,
+                addresses,
+                highest_number: entries.into(),
                 changing_members: Mutex::new(()),
                 resumed,
                 removed: is_removed,
@@ -145,29 +154,6 @@ impl Member {
             self.elect().await.map_err(StartError::Raft)?;
         }
         Ok(())
-    }
-
-    /// Announces the address of this member until the cluster has it.
-    async fn announce_address(self) {
-        let options = &self.inner.options;
-        while !self.has_ended() && self.wait_leader().await.is_ok() {
-            let members = self.status().members;
-            match members.iter().find(|member| member.id == options.id) {
-                Some(member) if member.address == options.address => return,
-                Some(_) => {
-                    let change = MembersChange::Readdress(options.id, options.address.clone());
-                    if let Err(error) = self.change(change).await {
-                        tracing::info!(%error, "cannot announce the address of this member yet");
-                    }
-                }
-                // A leader will add this member with its address.
-                None => {}
-            }
-            // End with the member: this task holds a handle of the log, which stays open until all are dropped.
-            let mut ended = self.inner.raft.metrics();
-            let ended = ended.wait_for(|now| now.running_state.is_err());
-            let _ = tokio::time::timeout(Duration::from_secs(1), ended).await;
-        }
     }
 
     /// Proposes a command and waits until the leader has applied it, be it this member or another.
@@ -298,9 +284,11 @@ impl Member {
         &*self.inner.carrier
     }
 
-    /// Returns true if the member has stopped or failed. The rest of its status no longer changes then.
-    fn has_ended(&self) -> bool {
-        self.inner.raft.metrics().borrow().running_state.is_err()
+    /// Waits until the member has stopped or failed.
+    pub(super) async fn ended(&self) {
+        let mut metrics = self.inner.raft.metrics();
+        // An error means the same.
+        let _ = metrics.wait_for(|now| now.running_state.is_err()).await;
     }
 
     /// Waits until the member fails or is removed from the cluster, and returns the reason.

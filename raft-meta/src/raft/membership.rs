@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use filegrid_common::rpc::{CallError, Destination, Method, RpcError};
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 
@@ -14,7 +16,10 @@ use super::member::{Inner, Member};
 use super::retry::{AttemptError, retry};
 use super::status::Status;
 use super::type_config::MemberAddress;
-use crate::limits::PING_TIMEOUT_S;
+use crate::limits::{HAND_OVER_LINGER, HAND_OVER_TIMEOUT, PING_TIMEOUT_S};
+
+/// Number of entries that a member may lack, and still count as caught up.
+const NEARLY: u64 = 100;
 
 /// Reason why a change of members failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,10 +57,12 @@ pub enum MembersChange {
     Promote(u64),
     /// Removes a member.
     Remove(u64),
+    /// Makes a voter a learner. Leaders of 0.3.1 refuse it.
+    Demote(u64),
     /// Transfers leadership to a member.
     ///
-    /// Commands wait for about `election_max_ms` meanwhile: members grant no vote as long as they have recently
-    /// heard from a leader.
+    /// With more than three voters, commands wait for about `election_max_ms` meanwhile: followers grant no vote as
+    /// long as they have recently heard from a leader.
     Transfer(u64),
 }
 
@@ -72,6 +79,7 @@ impl MembersChange {
             Self::Remove(member) => (3, member, ""),
             Self::Transfer(member) => (4, member, ""),
             Self::Readdress(member, address) => (5, member, address.as_str()),
+            Self::Demote(member) => (6, member, ""),
         };
         let mut to = BytesMut::new();
         to.put_u8(code);
@@ -88,6 +96,7 @@ impl MembersChange {
             3 => Self::Remove(member),
             4 => Self::Transfer(member),
             5 => Self::Readdress(member, String::from_utf8(from.to_vec()).ok()?),
+            6 => Self::Demote(member),
             _ => return None,
         })
     }
@@ -147,6 +156,17 @@ impl Member {
                     None => Err(MembersError::Refused(format!("there is no member {id}"))),
                 }
             }
+            MembersChange::Demote(id) => {
+                if self.destination(id).is_none() {
+                    return Err(MembersError::Refused(format!("there is no member {id}")));
+                }
+                self.check_majority_without(id).await?;
+                let change = ChangeMembers::RemoveVoters([id].into());
+                retry(MembersError::NotNow, || {
+                    self.try_set_members(change.clone(), true)
+                })
+                .await
+            }
             MembersChange::Transfer(id) => self.transfer_here(id).await,
         }
     }
@@ -179,12 +199,17 @@ impl Member {
 
     /// Changes the members. Waits for another change that is in progress.
     async fn set_members(&self, change: ChangeMembers<u64, MemberAddress>) -> Result<(), MembersError> {
-        retry(MembersError::NotNow, || self.try_set_members(change.clone())).await
+        retry(MembersError::NotNow, || {
+            self.try_set_members(change.clone(), false)
+        })
+        .await
     }
 
+    /// With `is_retained`, a member that loses its vote stays a learner.
     async fn try_set_members(
         &self,
         change: ChangeMembers<u64, MemberAddress>,
+        is_retained: bool,
     ) -> Result<(), AttemptError<MembersError>> {
         let in_progress = || AttemptError::NotNow("another change of the members is in progress".to_owned());
         let _changing = self
@@ -192,12 +217,14 @@ impl Member {
             .changing_members
             .try_lock()
             .map_err(|_| in_progress())?;
-        let is_removal = matches!(
-            change,
-            ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_)
-        );
+        let is_removal = !is_retained
+            && matches!(
+                change,
+                ChangeMembers::RemoveVoters(_) | ChangeMembers::RemoveNodes(_)
+            );
         let raft = &self.inner.raft;
-        let error = match leadership::wait_for_reply(raft, raft.change_membership(change, false)).await {
+        let error = match leadership::wait_for_reply(raft, raft.change_membership(change, is_retained)).await
+        {
             Some(Ok(_)) => return Ok(()),
             Some(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => match error {
                 ChangeMembershipError::InProgress(_) => return Err(in_progress()),
@@ -236,7 +263,7 @@ impl Member {
             }
             // openraft applies a change to the new voters, so an empty change leaves just them.
             let completion = ChangeMembers::AddVoterIds(BTreeSet::new());
-            if self.try_set_members(completion).await.is_ok() {
+            if self.try_set_members(completion, false).await.is_ok() {
                 tracing::info!("completed an interrupted change of the members");
             }
             tokio::time::sleep(pause).await;
@@ -245,8 +272,6 @@ impl Member {
 
     /// Waits until a member lacks only a few entries. The caller sets a timeout.
     async fn wait_caught_up(&self, id: u64) -> Result<(), MembersError> {
-        /// Number of entries that may still be missing.
-        const NEARLY: u64 = 100;
         let mut metrics = self.inner.raft.metrics();
         loop {
             let status = Status::of(&metrics.borrow_and_update());
@@ -264,6 +289,42 @@ impl Member {
             let stopped = |_| MembersError::NotNow("the member is stopping".to_owned());
             metrics.changed().await.map_err(stopped)?;
         }
+    }
+
+    /// Passes the leadership on before this member stops, so that nobody waits for an election.
+    ///
+    /// Does nothing if the other voters would be no majority.
+    pub async fn hand_over(&self) {
+        let status = self.status();
+        if status.leader != Some(status.id) || status.voters().count() < 3 {
+            return;
+        }
+        let transfer = async {
+            let successor = self.find_successor(&status).await?;
+            self.transfer_here(successor).await.ok().map(|()| successor)
+        };
+        if let Ok(Some(leader)) = tokio::time::timeout(HAND_OVER_TIMEOUT, transfer).await {
+            tracing::info!(leader, "passed the leadership on");
+            tokio::time::sleep(HAND_OVER_LINGER).await;
+        }
+    }
+
+    /// Returns the first other voter that replies, and has caught up.
+    async fn find_successor(&self, own: &Status) -> Option<u64> {
+        let others = own.voters().filter(|id| *id != own.id);
+        let mut replies: FuturesUnordered<_> = others
+            .filter_map(|id| self.destination(id))
+            .map(|to| self.inner.carrier.call(&to, Method::STATUS, Bytes::new()))
+            .collect();
+        while let Some(reply) = replies.next().await {
+            if let Some(other) = reply.ok().and_then(Status::read)
+                && other.leader == Some(own.id)
+                && other.entries + NEARLY >= own.entries
+            {
+                return Some(other.id);
+            }
+        }
+        None
     }
 
     async fn transfer_here(&self, id: u64) -> Result<(), MembersError> {
@@ -285,9 +346,21 @@ impl Member {
         // Without heartbeats the others may grant a vote. The guard resumes the heartbeats on every path.
         let _silence = Silence::begin(&self.inner);
         let lease = Duration::from_millis(self.inner.options.timing.election_max_ms);
+        // Up to three voters, the vote of this member is enough. Followers wait until their lease has ended.
+        if status.voters().count() > 3 {
+            tokio::time::sleep(lease).await;
+        }
+        // Nobody votes for a member that lacks an entry, and the outcome of an entry in flight would be unknown.
+        let mut metrics = self.inner.raft.metrics();
+        let settled = metrics.wait_for(|metrics| {
+            let status = Status::of(metrics);
+            let mut members = status.members.iter();
+            status.applied == status.entries
+                && members.any(|one| one.id == id && one.entries == Some(status.entries))
+        });
+        let _ = tokio::time::timeout(lease, settled).await;
         let mut server = self.inner.raft.server_metrics();
-        for attempt in 0..5 {
-            tokio::time::sleep(if attempt == 0 { lease } else { lease / 5 }).await;
+        for _ in 0..6 {
             // Ignore the reply: a successful election shows in the status.
             let _ = self.inner.carrier.call(&to, Method::ELECT, Bytes::new()).await;
             let elected = server.wait_for(|server| server.current_leader == Some(id));

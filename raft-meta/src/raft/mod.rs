@@ -2,6 +2,7 @@
 //!
 //! Only this folder uses openraft.
 
+mod addresses;
 mod applier;
 mod client;
 mod codec;
@@ -13,6 +14,7 @@ mod log_store;
 mod member;
 mod membership;
 mod network;
+mod numbers;
 mod options;
 mod proposer;
 mod required_level;
@@ -31,6 +33,7 @@ pub use self::client::Client;
 pub use self::known_members::KnownMembers;
 pub use self::member::Member;
 pub use self::membership::{MembersChange, MembersError};
+pub use self::numbers::Survey;
 pub use self::options::{MemberOptions, Retention, StartError, Timing};
 pub use self::proposer::{ProposalResult, ProposeError};
 pub use self::service::MemberService;

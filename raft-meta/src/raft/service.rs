@@ -60,7 +60,7 @@ impl MemberService {
 /// Returns true if the role of a caller permits the method.
 fn may(from: &Identity, method: Method) -> bool {
     match method {
-        Method::STATUS | Method::READ_INDEX => true,
+        Method::STATUS | Method::READ_INDEX | Method::HIGHEST_MEMBER => true,
         // The application decides which commands a node may propose.
         Method::PROPOSE => matches!(from.role, Role::Member | Role::Node),
         Method::MEMBERS => matches!(from.role, Role::Member | Role::Operator),
@@ -99,6 +99,8 @@ impl Service for MemberService {
                 Method::STATUS => Ok(member.status().write()),
                 Method::READ_INDEX => read_index(&member, &from).await,
                 Method::MEMBERS => change(&member, body).await,
+                Method::HIGHEST_MEMBER => Ok(Bytes::copy_from_slice(&member.highest_number().to_le_bytes())),
+                Method::ANNOUNCE => member.note_announcement(&from, &body),
                 Method::ELECT => member
                     .elect()
                     .await

@@ -65,6 +65,11 @@ impl Status {
         self.members.iter().map(destination).collect()
     }
 
+    /// Returns the numbers of the voters.
+    pub fn voters(&self) -> impl Iterator<Item = u64> {
+        self.members.iter().filter(|one| one.voter).map(|one| one.id)
+    }
+
     pub(super) fn of(metrics: &RaftMetrics<u64, MemberAddress>) -> Self {
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();

@@ -60,8 +60,17 @@ impl CertificateAuthority {
             .map_err(|error| format!("cannot use {}: {error}", path.display()))
     }
 
+    /// Continues with the private key of an authority, in PEM.
+    pub(crate) fn from_key(pem: &str) -> Result<Self, Error> {
+        Self::new(KeyPair::from_pem(pem)?)
+    }
+
     /// Returns the authority whose Ed25519 key is these random bytes.
-    pub(super) fn from_seed(seed: &[u8; 32]) -> Result<Self, Error> {
+    ///
+    /// # Errors
+    ///
+    /// If its certificate cannot be signed.
+    pub fn from_seed(seed: &[u8; 32]) -> Result<Self, Error> {
         // RFC 8410, section 7.
         const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
         Self::new(KeyPair::try_from([PKCS8, seed].concat())?)

@@ -7,6 +7,7 @@ mod authority;
 mod connection;
 mod dialer;
 mod frame;
+mod sealed;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use rustls::pki_types::CertificateDer;
 pub use self::authority::{CertificateAuthority, KeyAndCertificate};
 pub use self::connection::{Connection, ItemStream};
 pub use self::dialer::Dialer;
+pub use self::sealed::{seal, unseal};
 pub use self::server::{ItemSender, Listener};
 pub use self::text::{get_text, put_text};
 pub use self::tls::{Credentials, Reader, Security, TlsFiles, Writer, identities_of};
@@ -45,6 +47,8 @@ impl Method {
     pub const READ_INDEX: Self = Self(6);
     /// Makes the member stand for election now.
     pub const ELECT: Self = Self(7);
+    /// Tells the address of the calling member. Returns, as JSON, addresses of members that the log may lack.
+    pub const ANNOUNCE: Self = Self(8);
     /// Proposes commands.
     pub const PROPOSE: Self = Self(16);
     /// Returns the status of a member.
@@ -53,6 +57,8 @@ impl Method {
     pub const MEMBERS: Self = Self(18);
     /// Passes a request on to the leader.
     pub const FORWARD: Self = Self(19);
+    /// Returns a number (8) that no present or former member exceeds.
+    pub const HIGHEST_MEMBER: Self = Self(20);
     /// First method of the application.
     pub const APPLICATION: Self = Self(256);
 }

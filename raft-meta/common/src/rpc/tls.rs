@@ -156,13 +156,25 @@ impl Security {
         identity: &Identity,
     ) -> Result<Self, Box<dyn std::error::Error>> {
         let own = authority.certify(identity)?;
-        let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
-        let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes())?;
-        Ok(Self::new(
-            &[parse(authority.certificate())?],
-            vec![parse(&own.certificate)?],
-            key,
+        Ok(Self::from_pem(
+            authority.certificate(),
+            &own.certificate,
+            &own.key,
         )?)
+    }
+
+    /// Creates the TLS configurations from the certificate of an authority, a certificate and its key, all in PEM.
+    ///
+    /// # Errors
+    ///
+    /// A message with the cause.
+    pub fn from_pem(authority: &str, certificate: &str, key: &str) -> Result<Self, String> {
+        let create = || -> Result<Self, Box<dyn std::error::Error>> {
+            let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
+            Ok(Self::new(&[parse(authority)?], vec![parse(certificate)?], key)?)
+        };
+        create().map_err(|error| error.to_string())
     }
 
     /// Creates the TLS configurations from certificates and a key.

@@ -129,6 +129,7 @@ impl Cluster {
             id,
             address: host.address.to_string(),
             first_members: self.first.contains_key(&id).then(|| self.first.clone()),
+            configured: Vec::new(),
             timing: Timing::default(),
             retention: self.retention,
         };

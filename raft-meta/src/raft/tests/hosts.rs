@@ -140,6 +140,7 @@ impl<M: SimMachine> SimCluster<M> {
             id,
             address: String::new(),
             first_members: Some(members.map(|id| (id, format!("member-{id}"))).collect()),
+            configured: Vec::new(),
             timing: Timing::default(),
             retention: Retention {
                 persist_after_entries: 30,
