@@ -7,7 +7,7 @@ use filegrid_common::registry::{Outcome, RegistryCommand, RegistryError};
 use filegrid_common::rpc::{CallError, Dialer, Identity, Method, RpcError};
 use filegrid_meta::cluster_state::Reply;
 use filegrid_meta::operator_api::{PRODUCERS, Producers, REGISTER};
-use filegrid_meta::raft::Client;
+use filegrid_meta::raft::{Client, KnownMembers, Status};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -21,18 +21,47 @@ pub(crate) const RETRY_PAUSE_MS: u64 = 200;
 /// Client that sends an operator's requests to the members.
 pub struct OperatorClient {
     pub(crate) client: Client,
+    /// The configuration, with the present members if one has named them.
     pub(crate) settings: Settings,
+    /// Status of the member that has replied first.
+    pub(crate) first_status: Option<Status>,
 }
 
 impl OperatorClient {
-    /// Creates a client for the members and credentials of the configuration.
+    /// Creates a client for the members that are configured, or that an earlier command has found.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let identity = Identity::operator(OPERATOR);
         let dialer = Dialer::new(&settings.cluster, identity, settings.security.clone());
+        let known = match settings.member_list.clone() {
+            Some(path) => KnownMembers::remembered(settings.members.clone(), &settings.cluster, path),
+            None => settings.members.clone().into(),
+        };
         Self {
-            client: Client::new(dialer, settings.members.clone()),
+            client: Client::new(dialer, known),
             settings,
+            first_status: None,
+        }
+    }
+
+    /// Creates a client, and asks for the present members.
+    pub async fn connect(settings: Settings) -> Self {
+        let Self {
+            client, mut settings, ..
+        } = Self::new(settings);
+        let first_status = client.find_members().await;
+        let mut members = client.members();
+        // Without a leader, nobody has confirmed the remembered members.
+        if first_status.as_ref().is_none_or(|status| status.leader.is_none()) {
+            settings.members.retain(|one| !members.contains(one));
+            members.append(&mut settings.members);
+        }
+        members.sort_by_key(|one| Some(one.member) != first_status.as_ref().map(|status| status.id));
+        settings.members = members;
+        Self {
+            client,
+            settings,
+            first_status,
         }
     }
 

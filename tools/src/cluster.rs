@@ -103,22 +103,76 @@ impl OperatorClient {
         Ok(done(format!("member {id} at {address} is a voter"), "added", id))
     }
 
-    /// Removes a member.
+    /// Removes a member. A leader passes its role on first.
     ///
     /// # Errors
     ///
     /// Message with the cause, which tells if the change may have been made.
     pub async fn remove(&self, id: u64) -> Result<CommandOutput, String> {
-        with_timeout(
-            self.client.change(MembersChange::Remove(id)),
-            "no reply in time; check cluster status",
-        )
-        .await?;
-        Ok(done(
-            format!("member {id} is removed; stop its process if that still runs"),
-            "removed",
-            id,
-        ))
+        self.relieve(id, MembersChange::Remove(id)).await?;
+        let mut text = format!("member {id} is removed; stop its process if that still runs");
+        let members = self.first_status.iter().flat_map(|status| &status.members);
+        if let [one, other] = members.filter(|member| member.id != id).collect::<Vec<_>>()[..]
+            && one.voter
+            && other.voter
+        {
+            let _ = write!(
+                text,
+                "\nTwo voters are left, and the cluster stops when either fails. Join another machine, or run \
+                 `filegrid init --member` on one without a member. To stay with two, run `cluster demote {}`.",
+                other.id
+            );
+        }
+        Ok(done(text, "removed", id))
+    }
+
+    /// Makes a voter a learner. A leader passes its role on first.
+    ///
+    /// # Errors
+    ///
+    /// Message with the cause, which tells if the change may have been made.
+    pub async fn demote(&self, id: u64) -> Result<CommandOutput, String> {
+        let demoted = self.relieve(id, MembersChange::Demote(id)).await;
+        demoted.map_err(|why| {
+            if why.contains("cannot decode the change") {
+                format!("cannot demote member {id}: the leader is older than 0.4.0; upgrade it")
+            } else {
+                why
+            }
+        })?;
+        Ok(done(format!("member {id} is a learner"), "demoted", id))
+    }
+
+    /// Makes a change that takes the vote from a member, without the pause of an election.
+    ///
+    /// If it is the only voter, a learner gets a vote first.
+    async fn relieve(&self, id: u64, change: MembersChange) -> Result<(), String> {
+        let mut successor = None;
+        if self
+            .first_status
+            .as_ref()
+            .is_some_and(|status| status.leader == Some(id))
+        {
+            let (view, told) = self.view().await?;
+            let replies = |id| told.iter().any(|(at, told)| at.member == id && told.is_ok());
+            let is_alone = view.voters().eq([id]);
+            let mut others = view
+                .members
+                .into_iter()
+                .filter(|one| one.id != id && replies(one.id));
+            successor = others.find(|one| one.voter || is_alone);
+        }
+        let changes = async {
+            if let Some(successor) = successor {
+                if !successor.voter {
+                    self.client.change(MembersChange::Promote(successor.id)).await?;
+                }
+                // If this fails, the leader gives up its role with the change.
+                let _ = self.client.change(MembersChange::Transfer(successor.id)).await;
+            }
+            self.client.change(change).await
+        };
+        with_timeout(changes, "no reply in time; check cluster status").await
     }
 
     /// Transfers leadership to a member.
@@ -157,6 +211,7 @@ impl OperatorClient {
         let others = self.request_statuses(others.collect()).await;
         told.retain(|(at, told)| told.is_ok() || !others.iter().any(|(other, _)| other.member == at.member));
         told.extend(others);
+        told.sort_by_key(|(_, told)| told.is_err());
         let view = best_informed(&told).unwrap_or(view);
         Ok((view, told))
     }

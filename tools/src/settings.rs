@@ -8,6 +8,7 @@ use filegrid_common::authority_directory::OPERATOR;
 use filegrid_common::config_loader::{self, installed};
 use filegrid_common::rpc::{Destination, Identity, Security};
 use filegrid_meta::config;
+use filegrid_meta::member_list::MemberList;
 use serde::{Deserialize, Serialize};
 use ureq::tls::TlsConfig;
 
@@ -70,6 +71,8 @@ pub struct Settings {
     pub cluster: String,
     /// Known members. Their replies name the others.
     pub members: Vec<Destination>,
+    /// File that remembers the members between commands; `None` without a configuration file.
+    pub member_list: Option<PathBuf>,
     /// Credentials and encryption of connections to members.
     pub security: Security,
 }
@@ -240,6 +243,7 @@ pub fn load(
     Ok(Settings {
         cluster: raw.cluster,
         members,
+        member_list: file.as_deref().map(MemberList::beside),
         security,
     })
 }

@@ -1,7 +1,11 @@
 //! Membership, state and alarms of a cluster.
 
+use std::collections::BTreeSet;
+
 use filegrid_common::registry::{RegistryCommand, Replication};
+use filegrid_common::rpc::{Dialer, Identity};
 use filegrid_meta::cluster_state::StoreCommand;
+use filegrid_meta::raft::{Client, MembersChange};
 use filegrid_tree::AssociationId;
 use serde_json::Value;
 
@@ -96,6 +100,49 @@ fn commands_find_a_leader_that_the_configuration_lacks() {
     settings["members"] = vec![only].into();
     std::fs::write(config, settings.to_string()).unwrap();
     assert_eq!(world.tells(&["group", "list"])["groups"], serde_json::json!([]));
+    world.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn commands_work_after_all_configured_members_are_gone() {
+    let mut world = TestCluster::start();
+    let config = world.of("operator/filegridctl.toml");
+    let mut settings: toml::Table = std::fs::read_to_string(&config).unwrap().parse().unwrap();
+    settings["members"] = vec![format!("1@{}", world.addresses[0])].into();
+    std::fs::write(config, settings.to_string()).unwrap();
+    world.says(&["transfer", "2"]);
+    let lost = world.serving.remove(0);
+    world.runtime.block_on(lost.stop());
+    assert_eq!(world.says(&["remove", "1"])["removed"], 1);
+    assert_eq!(ids(&world.says(&["status"]), |_| true), [2, 3]);
+    world.stop();
+}
+
+#[test]
+fn machines_that_join_at_once_get_different_numbers() {
+    let world = TestCluster::start();
+    let settings =
+        filegridctl::settings::load(Some(&world.of("operator/filegridctl.toml")), std::iter::empty());
+    let settings = settings.unwrap();
+    let dialer = Dialer::new(
+        &settings.cluster,
+        Identity::operator("operator"),
+        settings.security,
+    );
+    let client = Client::new(dialer, settings.members);
+    world.runtime.block_on(async {
+        let lowest = client.survey().await.unwrap().next_number;
+        // Nothing listens at either address.
+        let addresses = ["127.0.0.1", "localhost"].map(|host| world.addresses[3].replace("127.0.0.1", host));
+        let [one, other] = addresses
+            .each_ref()
+            .map(|address| client.reserve_number(lowest, address));
+        let (one, other) = tokio::join!(one, other);
+        assert_eq!(BTreeSet::from([one.unwrap(), other.unwrap()]), [4, 5].into());
+        client.change(MembersChange::Remove(5)).await.unwrap();
+        assert_eq!(client.survey().await.unwrap().next_number, 6);
+    });
     world.stop();
 }
 
