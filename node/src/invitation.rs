@@ -1,13 +1,12 @@
 //! Invitation to a cluster: certificates, keys and settings that a machine fetches once with a token.
 //!
-//! `filegrid invite` prepares everything in `DATA/invitation`, so the node needs no key of the authority. Both sides
-//! derive their certificates for this one connection from the secret in the token.
+//! `filegrid invite` prepares everything in `DATA/invitation`. Both sides derive their certificates for this one
+//! connection from the secret in the token. That secret also encrypts the key of the cluster's authority, and is not in
+//! the file. So the node, which clients can reach, hands out the key without being able to read it.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_common::atomic_file;
-use filegrid_common::rpc::{Identity, Security};
+use filegrid_common::rpc::{CertificateAuthority, Identity, Security, seal, unseal};
 use filegrid_net::{GroupPreface, Handoff};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -32,23 +31,57 @@ pub(crate) type Files = BTreeMap<String, String>;
 /// Everything that a new machine needs.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Welcome {
-    /// Configuration of the first node, without the keys of its own machine.
+    /// Configuration of the inviting node, without the keys of its own machine.
     pub settings: serde_json::Map<String, serde_json::Value>,
     /// Texts of the files that settings name, by key.
     pub named_files: BTreeMap<String, Vec<String>>,
     /// Certificates of a node.
     pub node: Files,
-    /// Number and certificates of a member.
+    /// Number and certificates of a member. A machine that receives the authority may take a higher number.
     pub member: (u64, Files),
+    /// Files of the authority as JSON, sealed with the secret of the token, in hexadecimal. 0.3.1 sends none.
+    #[serde(default)]
+    pub sealed_authority: Option<String>,
 }
 
 /// Contents of `DATA/invitation`, as JSON.
 #[derive(Serialize, Deserialize)]
 struct Invitation {
-    secret: [u8; 32],
+    #[serde(flatten)]
+    keys: HostKeys,
     /// Unix time in seconds.
     expires_at: u64,
     welcome: Welcome,
+}
+
+/// Keys with which the node proves itself to the holder of the token.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum HostKeys {
+    /// Certificate of the token's authority, certificate of the node and its key, in PEM.
+    Certificates([String; 3]),
+    /// The secret of the token, as 0.3.1 has stored it.
+    Secret([u8; 32]),
+}
+
+impl HostKeys {
+    fn derive(secret: &[u8; 32]) -> Result<Self, String> {
+        let keys = CertificateAuthority::from_seed(secret).and_then(|authority| {
+            let own = authority.certify(&host())?;
+            Ok([authority.certificate().to_owned(), own.certificate, own.key])
+        });
+        keys.map(Self::Certificates)
+            .map_err(|error| format!("cannot create a certificate: {error}"))
+    }
+
+    fn security(&self) -> Result<Security, String> {
+        match self {
+            Self::Certificates([authority, certificate, key]) => {
+                Security::from_pem(authority, certificate, key)
+            }
+            Self::Secret(secret) => Security::from_seed(secret, &host()),
+        }
+    }
 }
 
 /// Address of a node's relay with the secret of its invitation, as `HOST:PORT/SECRET`.
@@ -76,7 +109,23 @@ impl FromStr for Token {
     }
 }
 
-fn path(data: &Path) -> PathBuf {
+impl Token {
+    /// Decrypts the files of the authority, if an invitation has them.
+    pub(crate) fn open_authority(&self, welcome: &Welcome) -> Result<Option<Files>, String> {
+        let open =
+            |sealed: &String| serde_json::from_slice(&unseal(&self.secret, hex::decode(sealed).ok()?)?).ok();
+        let damaged =
+            || "cannot decrypt the authority in the invitation; run `filegrid invite` again".to_owned();
+        welcome
+            .sealed_authority
+            .as_ref()
+            .map(|sealed| open(sealed).ok_or_else(damaged))
+            .transpose()
+    }
+}
+
+/// Returns the path of the invitation in a `DATA`.
+pub(crate) fn path(data: &Path) -> PathBuf {
     data.join("invitation")
 }
 
@@ -89,36 +138,28 @@ fn guest() -> Identity {
     Identity::node(&format!("{:016x}", 1))
 }
 
-/// Replaces the invitation of the node with a `DATA` and a relay address, and returns its token.
-pub(crate) fn create(data: &Path, address: String, welcome: Welcome) -> Result<Token, String> {
+/// Creates an invitation for the node with a relay address. Returns its token, and the contents of its file.
+pub(crate) fn create(
+    address: String,
+    mut welcome: Welcome,
+    authority: &Files,
+) -> Result<(Token, Vec<u8>), String> {
     let mut secret = [0; 32];
     let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     random
         .fill(&mut secret)
         .map_err(|_| "the system provides no random bytes")?;
+    let sealed = serde_json::to_vec(authority)
+        .ok()
+        .and_then(|json| seal(&secret, json));
+    welcome.sealed_authority = Some(hex::encode(sealed.ok_or("cannot encrypt the authority")?));
     let invitation = Invitation {
-        secret,
+        keys: HostKeys::derive(&secret)?,
         expires_at: clock::now_s() + INVITATION_LIFETIME_S,
         welcome,
     };
-    let write = || {
-        std::fs::create_dir_all(data)?;
-        // Root may run the command in the directory of the service's user, who must not redirect it by a link.
-        let fresh = path(data).with_extension("new");
-        let _ = std::fs::remove_file(&fresh);
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&fresh)?;
-        fchown(&file, Some(data.metadata()?.uid()), None)?;
-        file.write_all(&serde_json::to_vec(&invitation)?)?;
-        file.sync_all()?;
-        std::fs::rename(fresh, path(data))?;
-        atomic_file::sync_parent(&path(data))
-    };
-    write().map_err(|error| format!("cannot write {}: {error}", path(data).display()))?;
-    Ok(Token { address, secret })
+    let json = serde_json::to_vec(&invitation).map_err(|error| error.to_string())?;
+    Ok((Token { address, secret }, json))
 }
 
 /// Starts the thread that serves the connections of invited machines.
@@ -162,11 +203,11 @@ async fn serve(path: PathBuf, connection: Handoff) -> io::Result<IpAddr> {
     let (stream, _permit) = (TcpStream::from_std(connection.fd.into())?, connection.permit);
     let (address, file) = (stream.peer_addr()?.ip(), path.clone());
     let invitation = spawn_blocking(move || read(&file)).await??;
-    let security = Security::from_seed(&invitation.secret, &host()).map_err(io::Error::other)?;
+    let security = invitation.keys.security().map_err(io::Error::other)?;
     let (_, _, mut writer) = security.accept_node(stream).await?;
     // Of two machines with the token only one can remove the file.
     let use_up = move || {
-        if read(&path)?.secret != invitation.secret {
+        if read(&path)?.keys != invitation.keys {
             return Err(io::Error::other("the invitation was replaced"));
         }
         std::fs::remove_file(&path)?;

@@ -7,10 +7,11 @@ use filegrid_harness::signal::Signal;
 use filegrid_harness::{poll, poll_eq};
 use serde_json::{Value, json};
 
+use crate::netns::machines::{groups, members, wipe};
 use crate::netns::net::HUB;
 use crate::netns::site::{Program, Site, Volume, curl, token_of};
 
-fn put(site: &Site, host: u8, token: &str, name: &str) {
+pub(super) fn put(site: &Site, host: u8, token: &str, name: &str) {
     site.request(
         host,
         token,
@@ -20,7 +21,7 @@ fn put(site: &Site, host: u8, token: &str, name: &str) {
 }
 
 #[track_caller]
-fn assert_files(site: &Site, host: u8, token: &str, names: &[&str]) {
+pub(super) fn assert_files(site: &Site, host: u8, token: &str, names: &[&str]) {
     for name in names {
         assert_eq!(
             site.request(host, token, &format!("/dav/{name}"), &[]),
@@ -42,7 +43,7 @@ fn host_key(site: &Site, host: u8) -> String {
 }
 
 #[track_caller]
-fn assert_refused(site: &Site, index: usize, arguments: &[&str], text: &str) {
+pub(super) fn assert_refused(site: &Site, index: usize, arguments: &[&str], text: &str) {
     let output = site.machines[index].filegrid(arguments);
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains(text), "{error}");
@@ -67,7 +68,7 @@ fn with_more_data(site: &mut Site, directories: &str) -> String {
 }
 
 /// Returns two machines with copies of each other's files, and a token of the first association.
-fn pair() -> (Site, String) {
+pub(super) fn pair() -> (Site, String) {
     let mut site = Site::new();
     site.install();
     let invitation = site.begin_cluster();
@@ -104,11 +105,8 @@ fn a_single_server_grows_into_a_cluster_that_survives_its_loss() {
     site.complete(false);
     put(&site, 2, &token, "together");
     // The configuration of the first node names only its own member.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "nothing shows when a node has learnt the others"
-    )]
-    std::thread::sleep(std::time::Duration::from_secs(5));
+    let remembered = site.machines[0].data().join("members.json");
+    poll(|| std::fs::read_to_string(&remembered).is_ok_and(|list| list.contains("3@")));
     site.machines[0].end(Program::Member, Signal::KILL);
     site.machines[1].end(Program::Node, Signal::KILL);
     put(&site, 1, &token, "other-members");
@@ -223,7 +221,7 @@ fn a_token_works_once_and_until_it_expires() {
     assert!(!path.exists() && !site.machines[2].home.join("filegrid.toml").exists());
 }
 
-/// Follows "Two machines only" of `docs/guides/keep-copies.md`.
+/// Follows "Rescue the last machine" of `docs/guides/run-a-cluster.md`.
 #[test]
 #[ignore = "needs curl, netns"]
 fn the_second_of_two_machines_continues_with_the_help_of_an_operator() {
@@ -234,22 +232,40 @@ fn the_second_of_two_machines_continues_with_the_help_of_an_operator() {
     site.machines[1].start_all();
     poll(|| Site::has_all_copies(&site.groups(), 2));
 
+    let rescue = ["rescue", "--accept-loss"];
+    assert_refused(&site, 1, &rescue, "member 1 still replies");
+    assert!(assert_success(&site.machines[0].filegrid(&rescue)).contains("needs no rescue"));
+    site.machines[0].end(Program::Member, Signal::KILL);
+    assert_refused(&site, 1, &rescue, "still replies at 10.0.0.1:8092");
     site.machines[0].switch_off();
+    assert_refused(&site, 1, &["rescue"], "--accept-loss");
+
+    // The command is interrupted before its last write, and the first start after it is interrupted too.
     let second = &mut site.machines[1];
-    second.switch_off();
-    std::fs::remove_dir_all(second.home.join("data-meta")).unwrap();
     let path = second.home.join("member/filegrid-meta.toml");
-    let mut settings: toml::Table = std::fs::read_to_string(&path).unwrap().parse().unwrap();
-    settings.remove("join");
-    settings.insert("members".to_owned(), vec!["2@10.0.0.2:8090"].into());
-    std::fs::write(path, settings.to_string()).unwrap();
-    second.start_all();
-    let id = second.id();
-    poll_eq!(site.groups().len(), 2);
-    site.operator(&["group", "force-primary", "--all", &id, "--accept-loss"])
-        .unwrap();
+    let unchanged = std::fs::read(&path).unwrap();
+    assert_success(&second.filegrid(&rescue));
+    std::fs::write(&path, unchanged).unwrap();
+    assert_success(&second.filegrid(&rescue));
+    second.switch_off();
+    second.start(Program::Member);
+    poll_eq!(members(&site, 1), "2@10.0.0.2");
+    site.machines[1].switch_off();
+    assert_success(&site.machines[1].filegrid(&rescue));
+    site.machines[1].start_all();
     assert_files(&site, 2, &token, &["first", "without-second"]);
     put(&site, 2, &token, "after");
+
+    wipe(&mut site, 0);
+    let invitation = token_of(&site.machines[1].filegrid(&["invite"]));
+    site.join(0, &invitation, true);
+    poll_eq!(members(&site, 0), "2@10.0.0.2 (3@10.0.0.1)");
+    poll(|| Site::has_all_copies(&groups(&site, 0), 3));
+    poll(|| {
+        site.machines[1]
+            .log(Program::Member)
+            .contains("the rescue is complete")
+    });
 }
 
 #[test]

@@ -17,7 +17,7 @@ use filegrid_tree::AssociationId;
 use crate::config::{self, Config, Overrides};
 use crate::host::Host;
 
-pub use self::init::{Init, init, invite};
+pub use self::init::{Init, Renumber, Rescue, init, invite, renumber, rescue};
 pub use self::process::{Signals, raise_open_files, restart_after_damage, restart_or_fail, start_log};
 pub use self::restore::{Restore, restore};
 pub use self::sftp_stdio::{SftpStdio, sftp_stdio};
@@ -42,8 +42,12 @@ pub struct Cli {
 pub enum Command {
     /// Writes the configuration of a server that other machines reach. Asks for what no option names.
     Init(Box<Init>),
-    /// Prints a command that joins one more machine to the cluster. Run it on the first machine.
+    /// Prints a command that joins one more machine to the cluster. Run it on any machine with a node.
     Invite,
+    /// Rewrites the configurations of this machine for new addresses. Run it on each machine of a cluster.
+    Renumber(Renumber),
+    /// Lets the last machine of a cluster continue alone, after the others are lost for good.
+    Rescue(Rescue),
     /// Creates an API user and prints its keys. A running node accepts them within a second.
     AddUser(AddUser),
     /// Replaces the operator's token and prints the new one. A running node accepts it within a second.
@@ -76,7 +80,10 @@ impl Cli {
     /// Describes the invalid setting.
     pub fn config(&self) -> Result<Config, String> {
         // These read the file themselves: it may be missing, or `init` replaces an invalid one.
-        if matches!(self.command, Some(Command::Init(_) | Command::Invite)) {
+        if matches!(
+            self.command,
+            Some(Command::Init(_) | Command::Invite | Command::Renumber(_) | Command::Rescue(_))
+        ) {
             return config::load(None, std::iter::empty(), Overrides::default());
         }
         let file = self

@@ -2,24 +2,28 @@
 //!
 //! # Layout
 //!
-//! Beside the configuration, `node` and `member` have the certificates and keys of the two processes. The first machine
-//! also has `cluster`, as `filegridctl cluster init` creates it.
+//! Beside the configuration, `node` and `member` have the certificates and keys of the two processes. `cluster` has
+//! the authority and the operator's files, as `filegridctl cluster init` creates it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::authority_directory::{AuthorityDirectory, OPERATOR, SECRETS_KEY};
 use filegrid_common::config_loader::INSTALLED;
-use filegrid_common::rpc::{Destination, Identity};
+use filegrid_common::rpc::{Destination, Dialer, Identity};
 use filegrid_common::text_file;
-use filegrid_meta::config_files::{common_settings, listen, member_config};
+use filegrid_common::threads::new_runtime;
+use filegrid_meta::config_files::{common_settings, listed, listen, member_config};
+use filegrid_meta::raft::{Client, Survey};
 
 use super::config_file::{self, ConfigFile};
-use super::{absolute, print, print_warning, text_of};
+use super::installation::Installation;
+use super::{Init, absolute, machine, print, print_warning, text_of};
 use crate::cli::Cli;
 use crate::config::{self, Config, Overrides};
 use crate::invitation::{self, Files, Welcome};
@@ -28,6 +32,13 @@ use crate::node::data_dir;
 
 const MEMBER_PORT: u16 = 8090;
 const RELAY_PORT: u16 = 8092;
+const METRICS_PORT: u16 = 9100;
+
+/// Keys of the configuration with the certificate for clients, and the files in `DATA` that apply without them.
+const SELF_SIGNED: [(&str, &str); 2] = [
+    ("tls_certificates", "tls/self-made.pem"),
+    ("tls_keys", "tls/self-made.key"),
+];
 
 /// Keys of the configuration with the certificates of a node, and the names of their files.
 pub(super) const CERTIFICATES: [(&str, &str); 3] = [
@@ -36,13 +47,13 @@ pub(super) const CERTIFICATES: [(&str, &str); 3] = [
     ("metadata_tls_key", "key.pem"),
 ];
 
-/// Keys whose values a new machine does not take from the first one.
+/// Keys whose values a new machine does not take from the inviting one.
 const OWN_KEYS: [&str; 6] = [
     "data",
     "more_data",
     "relay_address",
     "public_url",
-    "ftp_public_addresses",
+    "zone",
     "shards",
 ];
 
@@ -79,12 +90,19 @@ impl Machine {
         text_of(&path)
     }
 
+    /// Returns the data directory of a member beside the `DATA` of a node.
+    pub(super) fn member_data(data: &Path) -> PathBuf {
+        let mut path = data.components().collect::<PathBuf>().into_os_string();
+        path.push("-meta");
+        path.into()
+    }
+
     /// Writes the directory of a member.
     pub(super) fn write_member(&self, certificates: &Files, mut settings: toml::Table) -> Result<(), String> {
         for (_, name) in CERTIFICATES {
             self.write("member", name, certificates.get(name).map_or("", String::as_str))?;
         }
-        let data = text_of(&self.data.components().collect::<PathBuf>())? + "-meta";
+        let data = text_of(&Self::member_data(&self.data))?;
         settings.insert("data".to_owned(), data.into());
         self.write("member", "filegrid-meta.toml", &settings.to_string())
             .map(drop)
@@ -100,7 +118,7 @@ impl Machine {
         to.set(
             "metadata_members",
             members,
-            "Members of the cluster. One that runs is enough.",
+            "Members of the cluster. The node learns and remembers later ones.",
         );
         for (key, name) in CERTIFICATES {
             let text = certificates.get(name).map_or("", String::as_str);
@@ -113,6 +131,19 @@ impl Machine {
             "Address for the other nodes.",
         );
         to.set("relay_address", relay, "");
+        // A listener on the address of the cluster alone would end the checks on loopback.
+        if !to.has("metrics") && !self.host.parse().is_ok_and(|host: IpAddr| host.is_loopback()) {
+            let address = SocketAddr::new(machine::any_address(), METRICS_PORT).to_string();
+            to.set(
+                "metrics",
+                address,
+                "/readyz for a load balancer, and /metrics. They need no login.",
+            );
+            print_warning(format_args!(
+                "port {METRICS_PORT} serves /readyz and /metrics on all addresses, without a login: open it only to \
+                 the load balancer and the monitoring"
+            ));
+        }
         Ok(())
     }
 
@@ -149,12 +180,7 @@ impl Machine {
     }
 }
 
-/// Returns a member as it stands in a configuration.
-pub(super) fn listed(member: &Destination) -> String {
-    format!("{}@{}", member.member, member.address)
-}
-
-fn read(path: &Path) -> Result<String, String> {
+pub(super) fn read(path: &Path) -> Result<String, String> {
     text_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
@@ -177,13 +203,39 @@ fn read_own(data: &Path, name: &str) -> Result<Option<String>, String> {
 }
 
 /// Creates a certificate, and returns its files.
-fn certify(authority: &AuthorityDirectory, identity: &Identity) -> Result<Files, String> {
+pub(super) fn certify(authority: &AuthorityDirectory, identity: &Identity) -> Result<Files, String> {
     let directory = authority.certify(identity)?;
     let file = |(_, name): (&str, &str)| Ok((name.to_owned(), read(&directory.join(name))?));
     CERTIFICATES.into_iter().map(file).collect()
 }
 
-fn load(file: &Path, data: Option<PathBuf>) -> Result<Config, String> {
+/// Creates the operator's certificate and configuration, and returns the path of that.
+pub(super) fn write_operator(
+    authority: &AuthorityDirectory,
+    cluster: &str,
+    members: &[String],
+) -> Result<PathBuf, String> {
+    let file = authority
+        .certify(&Identity::operator(OPERATOR))?
+        .join("filegridctl.toml");
+    config_file::create(&file, &common_settings(cluster, members).to_string())?;
+    Ok(file)
+}
+
+/// Opens the authority beside a configuration. `purpose` completes the error message.
+pub(super) fn open_authority(file: &Path, purpose: &str) -> Result<AuthorityDirectory, String> {
+    let directory = file.with_file_name("cluster");
+    if !AuthorityDirectory::has_key(&directory) {
+        return Err(format!(
+            "cannot {purpose}: {} has no authority; run this as root on a machine that has one, copy that directory \
+             from there, or begin with `init --cluster`",
+            directory.display()
+        ));
+    }
+    AuthorityDirectory::open(&directory)
+}
+
+pub(super) fn load(file: &Path, data: Option<PathBuf>) -> Result<Config, String> {
     let options = Overrides {
         data,
         ..Overrides::default()
@@ -198,6 +250,7 @@ pub(super) fn begin(
     file: &Path,
     data: Option<PathBuf>,
     host: &str,
+    options: &Init,
     is_installed: bool,
 ) -> Result<(), String> {
     let is_named = data.is_some();
@@ -231,18 +284,13 @@ pub(super) fn begin(
         SECRETS_KEY if raw.secrets_key.exists() => read(&raw.secrets_key).map(Some),
         _ => read_own(&machine.data, name),
     })?;
-    let operator = authority
-        .certify(&Identity::operator(OPERATOR))?
-        .join("filegridctl.toml");
-    config_file::create(
-        &operator,
-        &common_settings(&raw.metadata_cluster, &members).to_string(),
-    )?;
+    let operator = write_operator(&authority, &raw.metadata_cluster, &members)?;
     let settings = member_config(&raw.metadata_cluster, &members, &member)?;
     machine.write_member(&certify(&authority, &Identity::member(1))?, settings)?;
 
     let mut settings = ConfigFile::parse(read(file)?)?;
     settings.set("data", text_of(&machine.data)?, "Directory for all data.");
+    options.add_zone(&mut settings);
     let certificates = certify(&authority, &Identity::node(&format!("{node:016x}")))?;
     machine.add_node(&mut settings, &certificates, &members)?;
     let path = machine.write("node", SECRETS_KEY, &authority.secrets_key()?)?;
@@ -266,24 +314,51 @@ pub(super) fn begin(
         operator.display()
     ));
     machine.print_start(true, true, is_installed);
-    print_invitation(file, &load(file, None)?)
+    print_invitation(file, &load(file, None)?, &authority, None)
 }
 
 /// Prints a command that joins one more machine to the cluster.
 ///
 /// # Errors
 ///
-/// If this is not the machine on which `init --cluster` has run.
+/// If this machine lacks the authority of a cluster.
 pub fn invite(cli: &Cli) -> Result<(), String> {
     let file = absolute(&cli.config.clone().unwrap_or_else(super::default_file))?;
-    if !file.with_file_name("cluster").exists() {
-        return Err(format!(
-            "cannot invite a machine: {} is missing; run this on the first machine, or begin with `init --cluster`",
-            file.with_file_name("cluster").display()
-        ));
-    }
+    let authority = open_authority(&file, "invite a machine")?;
     end_founding(&file.with_file_name("member").join("filegrid-meta.toml"))?;
-    print_invitation(&file, &load(&file, cli.overrides.data.clone())?)
+    let config = load(&file, cli.overrides.data.clone())?;
+    let survey = survey(&config)?;
+    // The directory may be an old copy, all of whose members are gone.
+    if let Some(survey) = &survey
+        && let Some(mut operator) = Installation::open(&file, None)?.operator
+        && let configured = operator.members("members")?
+        && !survey.members.iter().all(|member| configured.contains(member))
+    {
+        operator.set_members("members", &survey.members);
+        operator.set("cluster", config.raw.metadata_cluster.as_str());
+        operator.save()?;
+    }
+    print_invitation(&file, &config, &authority, survey)
+}
+
+/// Asks the members for their state, with the certificate of the node.
+fn survey(config: &Config) -> Result<Option<Survey>, String> {
+    let MetadataConfig::Members {
+        members,
+        node,
+        cluster,
+        credentials,
+    } = &config.metadata
+    else {
+        return Err(
+            "cannot invite a machine: this server is in no cluster; begin with `init --cluster`".to_owned(),
+        );
+    };
+    let identity = Identity::node(&format!("{:016x}", node.unwrap_or(1)));
+    let dialer = Dialer::new(cluster, identity.clone(), credentials.load(&identity)?);
+    // Only the node writes its list of members, which it could not read if root owned it.
+    let client = Client::new(dialer, members.all());
+    Ok(new_runtime()?.block_on(client.survey()))
 }
 
 /// Keeps the first member from founding a second cluster after the loss of its data.
@@ -310,14 +385,11 @@ fn end_founding(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn print_invitation(file: &Path, config: &Config) -> Result<(), String> {
-    let (raw, authority) = (
-        &config.raw,
-        AuthorityDirectory::open(&file.with_file_name("cluster"))?,
-    );
-    let mut settings: serde_json::Map<_, _> =
-        toml::from_str(&read(file)?).map_err(|error| error.to_string())?;
-    settings.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
+/// Returns the texts of the files that the settings name, by key.
+///
+/// They include a certificate that the node has signed itself, so that clients see one on all machines.
+fn named_files(config: &Config) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let raw = &config.raw;
     let named = [
         ("tls_certificates", raw.tls_certificates.as_slice()),
         ("tls_keys", &raw.tls_keys),
@@ -332,20 +404,66 @@ fn print_invitation(file: &Path, config: &Config) -> Result<(), String> {
             .map(|path| read(path));
         Ok::<_, String>((key.to_owned(), texts.collect::<Result<_, _>>()?))
     };
-    let (node, member) = (
+    let mut files: BTreeMap<_, Vec<_>> = named.into_iter().map(texts).collect::<Result<_, _>>()?;
+    if raw.tls_certificates.is_empty() && config.acme.is_none() {
+        let [certificate, key] = SELF_SIGNED.map(|(_, name)| read_own(&config.data, name));
+        match (certificate?, key?) {
+            (Some(certificate), Some(key)) => {
+                let names = SELF_SIGNED.map(|(key, _)| key.to_owned());
+                files.extend(names.into_iter().zip([vec![certificate], vec![key]]));
+            }
+            _ => print_warning(
+                "this node has no certificate for clients yet, so the next machine would create its own: start this \
+                 one, and run `filegrid invite` again",
+            ),
+        }
+    }
+    Ok(files)
+}
+
+fn print_invitation(
+    file: &Path,
+    config: &Config,
+    authority: &AuthorityDirectory,
+    survey: Option<Survey>,
+) -> Result<(), String> {
+    let (raw, named_files) = (&config.raw, named_files(config)?);
+    let mut settings: serde_json::Map<_, _> =
+        toml::from_str(&read(file)?).map_err(|error| error.to_string())?;
+    settings.retain(|key, _| !OWN_KEYS.contains(&key.as_str()));
+    for (key, _) in SELF_SIGNED {
+        if named_files.get(key).is_some_and(|texts| !texts.is_empty()) {
+            // The new machine fills the list with the paths of its copies.
+            settings.insert(key.to_owned(), Vec::<String>::new().into());
+        }
+    }
+    let (node, mut member) = (
         filegrid_common::credentials::random_node()?,
         authority.next_member(),
     );
+    if let Some(survey) = survey {
+        member = member.max(survey.next_number);
+        settings.insert(
+            "metadata_members".to_owned(),
+            survey.members.iter().map(listed).collect(),
+        );
+    }
     let welcome = Welcome {
         settings,
-        named_files: named.into_iter().map(texts).collect::<Result<_, _>>()?,
-        node: certify(&authority, &Identity::node(&format!("{node:016x}")))?,
-        member: (member, certify(&authority, &Identity::member(member))?),
+        named_files,
+        node: certify(authority, &Identity::node(&format!("{node:016x}")))?,
+        member: (member, certify(authority, &Identity::member(member))?),
+        sealed_authority: None,
     };
     let address = [&raw.relay_address, &raw.relay]
         .into_iter()
         .find(|text| !text.is_empty());
-    let token = invitation::create(&config.data, address.cloned().unwrap_or_default(), welcome)?;
+    let (token, json) = invitation::create(
+        address.cloned().unwrap_or_default(),
+        welcome,
+        &authority.export()?,
+    )?;
+    config_file::put_in_data(&invitation::path(&config.data), &json)?;
     let sudo = if file.starts_with(INSTALLED) { "sudo " } else { "" };
     print(format_args!(
         "\nWhile this machine runs, one more can join within {} minutes. Run there:\n  \

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+};
 use std::path::Path;
 
 use filegrid_common::atomic_file::sync_parent;
@@ -53,6 +55,28 @@ impl ConfigFile {
         }
     }
 
+    /// Returns true if the text has a key.
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.0
+            .parse::<toml::Table>()
+            .is_ok_and(|table| table.contains_key(key))
+    }
+
+    /// Removes a key with its value.
+    pub(super) fn remove(&mut self, key: &str) {
+        let places = toml::from_str::<Places>(&self.0).unwrap_or_default();
+        if let Some((key, value)) = places.iter().find(|(known, _)| known.get_ref() == key) {
+            let end = value.span().end;
+            let ends_line = self.0.as_bytes().get(end) == Some(&b'\n');
+            self.0
+                .replace_range(key.span().start..end + usize::from(ends_line), "");
+        }
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Checks the settings as a start of the node does, and writes them. Replaces an existing file.
     ///
     /// # Errors
@@ -83,6 +107,41 @@ pub(super) fn create_directory(path: &Path) -> Result<(), String> {
         sync_parent(path)
     };
     create().map_err(|error| format!("cannot create {}: {error}", path.display()))
+}
+
+/// Replaces a configuration atomically, and keeps its owner, group and mode.
+pub(super) fn replace(file: &Path, text: &str) -> Result<(), String> {
+    let replaced = file.metadata().and_then(|old| {
+        swap_in(file, text.as_bytes(), |fresh| {
+            fchown(fresh, Some(old.uid()), Some(old.gid()))?;
+            fresh.set_permissions(old.permissions())
+        })
+    });
+    replaced.map_err(|error| format!("cannot write {}: {error}", file.display()))
+}
+
+/// Creates or replaces a file atomically, for the owner of its data directory alone.
+pub(super) fn put_in_data(file: &Path, bytes: &[u8]) -> Result<(), String> {
+    let data = file.parent().unwrap_or(Path::new("/"));
+    let written = std::fs::create_dir_all(data).and_then(|()| {
+        swap_in(file, bytes, |fresh| {
+            fchown(fresh, Some(data.metadata()?.uid()), None)
+        })
+    });
+    written.map_err(|error| format!("cannot write {}: {error}", file.display()))
+}
+
+fn swap_in(path: &Path, bytes: &[u8], set_rights: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    // Root may run the command in the directory of the service's user, who must not redirect it by a link.
+    let fresh = path.with_extension("new");
+    let _ = std::fs::remove_file(&fresh);
+    let mut options = File::options();
+    let mut file = options.write(true).create_new(true).mode(0o600).open(&fresh)?;
+    set_rights(&file)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(fresh, path)?;
+    sync_parent(path)
 }
 
 /// Creates or overwrites a file with secrets.

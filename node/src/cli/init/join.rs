@@ -1,23 +1,22 @@
-//! `init --join`: configures this machine with an invitation of the first one.
+//! `init --join`: configures this machine with an invitation of another one.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use filegrid_common::registry::Replication;
-use filegrid_common::rpc::{Credentials, Destination, Dialer, Identity, TlsFiles, identities_of};
+use filegrid_base::clock;
+use filegrid_common::authority_directory::{AuthorityDirectory, OPERATOR};
 use filegrid_common::threads::new_runtime;
-use filegrid_meta::config_files::member_config;
+use filegrid_meta::config_files::listed;
 use filegrid_meta::raft::Client;
 use serde_json::Value;
-use tokio::time::timeout;
 
-use super::cluster::{CERTIFICATES, Machine, listed};
+use super::cluster::{CERTIFICATES, Machine, write_operator};
 use super::config_file::ConfigFile;
-use super::{Init, machine, print, text_of};
+use super::installation::Installation;
+use super::{Init, machine, member, print, print_warning, text_of};
 use crate::config::RawConfig;
-use crate::invitation::{self, Token, Welcome};
-use crate::limits::{INVITATION_TIMEOUT_S, JOINED_MEMBERS_COUNT};
+use crate::invitation::{self, Files, Token, Welcome};
+use crate::limits::JOINED_MEMBERS_COUNT;
 
 /// Fetches an invitation, and writes the configurations of a node and perhaps a member.
 pub(super) fn join(
@@ -27,11 +26,9 @@ pub(super) fn join(
     options: &Init,
     is_installed: bool,
 ) -> Result<(), String> {
-    let member_file = file.with_file_name("member").join("filegrid-meta.toml");
     // The data of another cluster would make this machine act for two.
-    let used = [data.join("state"), member_file]
-        .into_iter()
-        .find(|path| path.exists());
+    let used = Some(data.join("state")).filter(|path| path.exists());
+    let used = used.or_else(|| member::leftover(file, &data));
     if let Some(path) = used {
         return Err(format!(
             "cannot join: {} is from an earlier installation; move its directory away, or use other paths",
@@ -43,32 +40,63 @@ pub(super) fn join(
     }
     let runtime = new_runtime()?;
     let (welcome, own) = runtime.block_on(invitation::accept(token))?;
-    let first: RawConfig = serde_json::from_value(welcome.settings.clone().into()).map_err(|error| {
-        format!("cannot use the settings of the first machine: {error}; install the same version")
+    let inviter: RawConfig = serde_json::from_value(welcome.settings.clone().into()).map_err(|error| {
+        format!("cannot use the settings of the inviting machine: {error}; install the same version")
     })?;
     let machine = Machine {
         file: file.to_owned(),
         data,
         host: options.cluster.clone().unwrap_or_else(|| own.to_string()),
     };
-    let known = runtime.block_on(members_of(&machine, &welcome, &first))?;
-    let mut members: Vec<_> = known.iter().map(listed).collect();
-    let has_member = options.no_files || members.len() < JOINED_MEMBERS_COUNT;
+    let files = token.open_authority(&welcome)?;
+    let authority = files
+        .map(|files| import(file, &files, &inviter, !options.no_files))
+        .transpose()?;
+    let client = client_of(&machine, &welcome, &inviter, authority.is_some())?;
+    let survey = runtime.block_on(client.survey()).ok_or_else(|| {
+        format!(
+            "cannot reach the member {}; start it, open its port, and run `filegrid invite` there again",
+            inviter.metadata_members.join(" or ")
+        )
+    })?;
+    let mut members: Vec<_> = survey.members.iter().map(listed).collect();
+    let has_member = options.no_files || survey.living_count < JOINED_MEMBERS_COUNT;
     if has_member {
-        let (own, certificates) = (machine.member(welcome.member.0), &welcome.member.1);
-        let mut settings = member_config(&first.metadata_cluster, &[], &own)?;
-        settings.insert("join".to_owned(), members.clone().into());
-        settings.insert("replicas".to_owned(), Replication::default().replicas.into());
-        machine.write_member(certificates, settings)?;
-        members.push(listed(&own));
+        let offered = welcome.member.0;
+        let enrolled = match &authority {
+            Some(authority) => {
+                let lowest = offered.max(survey.next_number);
+                runtime.block_on(member::enrol(&machine, &client, authority, lowest))?
+            }
+            None if survey.members.iter().all(|one| one.member < offered) => welcome.member.clone(),
+            None => {
+                return Err(format!(
+                    "cannot join as member {offered}: the cluster has used that number; upgrade the inviting machine"
+                ));
+            }
+        };
+        member::write(&machine, &inviter.metadata_cluster, &survey, &enrolled)?;
+        members.push(listed(&machine.member(enrolled.0)));
     }
     if !options.no_files {
         let mut settings = node_settings(&machine, &welcome, own)?;
+        options.add_zone(&mut settings);
         machine.add_node(&mut settings, &welcome.node, &members)?;
         settings.write(file)?;
         print(format_args!(
-            "Wrote {}, with the ports and keys of the first machine",
+            "Wrote {}, with the ports and keys of the inviting machine",
             file.display()
+        ));
+        print_ftp_addresses(&inviter);
+    }
+    if authority.is_some()
+        && let Some(mut operator) = Installation::open(file, None)?.operator
+    {
+        operator.set("members", members.as_slice());
+        operator.save()?;
+        print(format_args!(
+            "Commands for the cluster begin with:\n  filegridctl --config {}",
+            operator.path.display()
         ));
     }
     machine.print_start(has_member, !options.no_files, is_installed);
@@ -80,45 +108,59 @@ pub(super) fn join(
     Ok(())
 }
 
-/// Returns the present members of the cluster, which also shows that this machine reaches one.
-async fn members_of(
-    machine: &Machine,
-    welcome: &Welcome,
-    first: &RawConfig,
-) -> Result<Vec<Destination>, String> {
-    let write = |(_, name): (&str, &str)| {
-        let text = welcome.node.get(name).map_or("", String::as_str);
-        machine.write("node", name, text).map(PathBuf::from)
-    };
-    let [authority, certificate, key] = CERTIFICATES.map(write);
-    let files = TlsFiles {
-        authority: authority?,
-        certificate: certificate?,
-        key: key?,
-    };
-    let identity = identities_of(&files.certificate)?
-        .into_iter()
-        .find(|one| one.node_id().is_some());
-    let identity: Identity = identity.ok_or("the invitation has no certificate of a node")?;
-    let security = Credentials::Files(files).load(&identity)?;
-    let client = Client::new(
-        Dialer::new(&first.metadata_cluster, identity, security),
-        Vec::new(),
-    );
-    for member in filegrid_meta::config::members(&first.metadata_members)? {
-        if let Ok(Ok(status)) =
-            timeout(Duration::from_secs(INVITATION_TIMEOUT_S), client.status(&member)).await
-        {
-            return Ok(status.destinations());
-        }
+/// Creates the directory `cluster` with the operator's files. Only a machine with a node keeps the keys.
+fn import(
+    file: &Path,
+    files: &Files,
+    inviter: &RawConfig,
+    has_node: bool,
+) -> Result<AuthorityDirectory, String> {
+    let directory = file.with_file_name("cluster");
+    if directory.exists() {
+        let aside = directory.with_extension(format!("before-{}", clock::now_ms()));
+        std::fs::rename(&directory, &aside)
+            .map_err(|error| format!("cannot move {}: {error}", directory.display()))?;
+        print(format_args!(
+            "Moved {} to {}",
+            directory.display(),
+            aside.display()
+        ));
     }
-    Err(format!(
-        "cannot reach the member {}; start it, open its port, and run `filegrid invite` there again",
-        first.metadata_members.join(" or ")
-    ))
+    let authority = AuthorityDirectory::import(&directory, files, has_node)?;
+    write_operator(&authority, &inviter.metadata_cluster, &inviter.metadata_members)?;
+    Ok(authority)
 }
 
-/// Returns the settings of the first machine, for the files and addresses of this one.
+/// Returns a client of the members, with the operator's certificate or else with that of the invited node.
+fn client_of(
+    machine: &Machine,
+    welcome: &Welcome,
+    inviter: &RawConfig,
+    is_operator: bool,
+) -> Result<Client, String> {
+    let directory = if is_operator {
+        machine.file.with_file_name("cluster").join(OPERATOR)
+    } else {
+        for (_, name) in CERTIFICATES {
+            machine.write("node", name, welcome.node.get(name).map_or("", String::as_str))?;
+        }
+        machine.file.with_file_name("node")
+    };
+    let members = filegrid_meta::config::members(&inviter.metadata_members)?;
+    member::client_with(&directory, &inviter.metadata_cluster, members)
+}
+
+fn print_ftp_addresses(inviter: &RawConfig) {
+    if !inviter.ftp_public_addresses.is_empty() {
+        print_warning(format_args!(
+            "ftp_public_addresses is {:?}, as on the inviting machine: data connections to that address must reach \
+             this machine too, so give it ftp_passive_ports of its own, or another address",
+            inviter.ftp_public_addresses
+        ));
+    }
+}
+
+/// Returns the settings of the inviting machine, for the files and addresses of this one.
 fn node_settings(machine: &Machine, welcome: &Welcome, own: IpAddr) -> Result<ConfigFile, String> {
     let (mut file, mut settings) = (ConfigFile::default(), welcome.settings.clone());
     file.set("data", text_of(&machine.data)?, "Directory for all data.");
@@ -140,9 +182,9 @@ fn node_settings(machine: &Machine, welcome: &Welcome, own: IpAddr) -> Result<Co
             if is_list { paths.into() } else { paths.pop().into() },
         );
     }
-    let mut comment = "Settings of the first machine. Keep them equal on all nodes.";
+    let mut comment = "Settings of the inviting machine. Keep them equal on all nodes.";
     for (key, mut value) in settings {
-        // A listener on one address of the first machine may be meant for a private network.
+        // A listener on one address of that machine may be meant for a private network.
         let address = value.as_str().and_then(|text| text.parse::<SocketAddr>().ok());
         if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
             let host = if address.ip().is_unspecified() {

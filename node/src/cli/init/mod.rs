@@ -2,9 +2,13 @@
 
 mod cluster;
 mod config_file;
+mod installation;
 mod join;
 mod machine;
+mod member;
 mod questions;
+mod renumber;
+mod rescue;
 
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +23,8 @@ pub use self::cluster::invite;
 use self::config_file::ConfigFile;
 use self::machine::{NameTarget, Service};
 use self::questions::{Answers, CertificateSource};
+pub use self::renumber::{Renumber, renumber};
+pub use self::rescue::{Rescue, rescue};
 use super::Cli;
 use crate::invitation::Token;
 
@@ -57,7 +63,7 @@ pub struct Init {
     /// An existing server keeps its settings and its data.
     #[arg(long, value_name = "ADDRESS", value_parser = cluster_host)]
     cluster: Option<String>,
-    /// Join a cluster with the token that its first machine has printed, and take the settings from there.
+    /// Join a cluster with the token that one of its machines has printed, and take the settings from there.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -67,12 +73,29 @@ pub struct Init {
     /// Store no files on this machine: it only helps the others to decide on a failover.
     #[arg(long, requires = "join")]
     no_files: bool,
+    /// Give a member to this machine, which runs only a node of a cluster.
+    #[arg(
+        long,
+        conflicts_with_all = ["name", "email", "certificate", "self_signed", "ftp_tls", "no_ftp", "join", "zone"]
+    )]
+    member: bool,
+    /// Failure domain of this machine, such as its rack. Copies of a file go to different zones.
+    #[arg(long, value_name = "NAME", conflicts_with = "no_files")]
+    zone: Option<String>,
     /// Replace an existing configuration.
     #[arg(long)]
     force: bool,
     /// Ask nothing. Without other options, use the name of this machine and a self-signed certificate.
     #[arg(long)]
     yes: bool,
+}
+
+impl Init {
+    fn add_zone(&self, settings: &mut ConfigFile) {
+        if let Some(zone) = &self.zone {
+            settings.set("zone", zone.as_str(), "Failure domain of this machine.");
+        }
+    }
 }
 
 fn cluster_host(text: &str) -> Result<String, &'static str> {
@@ -99,9 +122,12 @@ pub fn init(cli: &Cli, options: &Init) -> Result<(), String> {
     {
         return Err(format!("--cluster: {host} is not an address of this machine"));
     }
+    if options.member {
+        return member::add(&file, cli.overrides.data.clone(), options, is_installed);
+    }
     if exists && !options.force {
         if let Some(host) = cluster {
-            return cluster::begin(&file, cli.overrides.data.clone(), host, is_installed);
+            return cluster::begin(&file, cli.overrides.data.clone(), host, options, is_installed);
         }
         let file = file.display();
         return Err(format!(
@@ -127,11 +153,12 @@ pub fn init(cli: &Cli, options: &Init) -> Result<(), String> {
     let services = machine::choose_ports(answers.ftp_tls.is_some());
     let mut settings = configuration(&answers, &data, &services)?;
     add_certificate(&mut settings, &answers, own)?;
+    options.add_zone(&mut settings);
     settings.write(&file)?;
     print(format_args!("Wrote {}", file.display()));
     print_ports(&services);
     if let Some(host) = cluster {
-        return cluster::begin(&file, None, host, is_installed);
+        return cluster::begin(&file, None, host, options, is_installed);
     }
     print_start(&file, is_installed, exists);
     Ok(())
