@@ -53,6 +53,9 @@ pub(crate) const INVITATION_TIMEOUT_S: u64 = 10;
 /// Maximum length of an invitation, which has a configuration and some certificates.
 pub(crate) const INVITATION_MAX_BYTES: u64 = 16 << 20;
 
+/// Time in which another machine must accept a connection to prevent a rescue, in seconds. It covers two lost packets.
+pub(crate) const RESCUE_PROBE_TIMEOUT_S: u64 = 4;
+
 /// Number of machines that run a member when they join. Three tolerate the loss of one.
 pub(crate) const JOINED_MEMBERS_COUNT: usize = 3;
 

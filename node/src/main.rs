@@ -24,6 +24,8 @@ fn main() -> ExitCode {
     let ended = config.and_then(|config| match &cli.command {
         Some(Command::Init(options)) => cli::init(&cli, options),
         Some(Command::Invite) => cli::invite(&cli),
+        Some(Command::Renumber(options)) => cli::renumber(&cli, options),
+        Some(Command::Rescue(options)) => cli::rescue(&cli, options),
         Some(Command::AddUser(user)) => cli::add_user(&config, user),
         Some(Command::OperatorToken) => cli::new_operator_token(&config),
         Some(Command::Restore(options)) => cli::restore(&config, options),

@@ -15,6 +15,7 @@ mod init;
 mod join;
 mod leader;
 mod load;
+mod machines;
 mod member;
 mod net;
 pub(crate) mod site;

@@ -346,6 +346,11 @@ enum Cluster {
         /// Member ID.
         id: u64,
     },
+    /// Take the vote from a member. Of two members only one should vote.
+    Demote {
+        /// Member ID.
+        id: u64,
+    },
     /// Transfer leadership to another member.
     Transfer {
         /// Member ID.
@@ -467,6 +472,7 @@ impl Cli {
                 self.with_client(async |operator| operator.add(*id, address).await)
             }
             Cluster::Remove { id } => self.with_client(async |operator| operator.remove(*id).await),
+            Cluster::Demote { id } => self.with_client(async |operator| operator.demote(*id).await),
             Cluster::Transfer { id } => self.with_client(async |operator| operator.transfer(*id).await),
         }
     }
@@ -477,7 +483,7 @@ impl Cli {
         request: impl AsyncFnOnce(&OperatorClient) -> Result<T, String>,
     ) -> Result<T, String> {
         let settings = settings::load(self.config.as_deref(), variables())?;
-        new_runtime()?.block_on(async { request(&OperatorClient::new(settings)).await })
+        new_runtime()?.block_on(async { request(&OperatorClient::connect(settings).await).await })
     }
 }
 

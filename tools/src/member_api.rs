@@ -47,7 +47,7 @@ impl MemberApi {
     pub(crate) fn new(settings: Settings, cause: String) -> Result<Self, String> {
         let runtime = new_runtime()?;
         Ok(Self {
-            operator: runtime.block_on(async { OperatorClient::new(settings) }),
+            operator: runtime.block_on(OperatorClient::connect(settings)),
             known: Mutex::default(),
             runtime,
             cause,

@@ -17,6 +17,8 @@ use filegrid_cluster::metadata::MetadataConfig;
 use filegrid_common::registry::is_origin;
 use filegrid_common::rpc::{Identity, identities_of};
 use filegrid_ftp::session_state::{Policy, TlsPolicy};
+use filegrid_meta::member_list::MemberList;
+use filegrid_meta::raft::KnownMembers;
 use filegrid_net::tls::CertificateFiles;
 use filegrid_net::{Proxies, Timeouts};
 use filegrid_outbound::acme::AcmeSettings;
@@ -326,7 +328,7 @@ fn metadata(raw: &RawConfig) -> Result<MetadataConfig, String> {
     let ours = (!certificate.is_empty()).then(|| identities_of(Path::new(certificate)));
     let ours = ours.transpose().map_err(named)?.unwrap_or_default();
     let config = MetadataConfig::Members {
-        members: members.into(),
+        members: KnownMembers::remembered(members, &raw.metadata_cluster, MemberList::in_data(&raw.data)),
         node: ours.iter().find_map(Identity::node_id),
         cluster: raw.metadata_cluster.clone(),
         credentials,
