@@ -16,6 +16,7 @@ use filegrid_http::exchange::{
 use filegrid_http::relay::RelayServer;
 use filegrid_net::tls::Tls;
 use filegrid_net::{Acceptor, Handoff};
+use futures::future::Either;
 
 use crate::Api;
 
@@ -89,7 +90,13 @@ impl HttpServer {
     /// Serves connections that other shards hand over.
     pub fn take_over(&self, clients: Rc<Acceptor>, handoffs: Mailbox<Handoff>) {
         let Self { shard, api, .. } = self.clone();
-        let serve = move |handoff| resume(Rc::clone(&shard), Rc::clone(&api), handoff);
+        let serve = move |handoff: Handoff| {
+            if handoff.is_operator {
+                Either::Left(resume(Rc::clone(&shard), Rc::clone(&api.admin), handoff))
+            } else {
+                Either::Right(resume(Rc::clone(&shard), Rc::clone(&api), handoff))
+            }
+        };
         uring::spawn(async move { clients.take_over(handoffs, serve).await });
     }
 }

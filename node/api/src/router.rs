@@ -68,6 +68,8 @@ pub(crate) struct RouteRules {
     pub(crate) logs_url: bool,
     /// True if the route manages jobs. A passive node runs none, so it accepts only `GET`.
     pub(crate) is_job: bool,
+    /// True if other nodes ask for the state of the process, which its front can answer.
+    pub(crate) is_for_process: bool,
 }
 
 impl RouteRules {
@@ -80,6 +82,7 @@ impl RouteRules {
             relay: Relay::Never,
             logs_url: false,
             is_job: false,
+            is_for_process: false,
         }
     }
 

@@ -39,6 +39,8 @@ pub struct Handoff {
     pub clients: Option<Arc<ConnectionLimiter>>,
     /// Number of times that the next request has moved between the front and the groups of the process.
     pub passes: u8,
+    /// True for a connection to the operator's API.
+    pub is_operator: bool,
 }
 
 /// Senders to the mailboxes of all shards, by shard number.

@@ -69,6 +69,7 @@ impl Connection {
             permit,
             clients: None,
             passes,
+            is_operator: false,
         })
     }
 }

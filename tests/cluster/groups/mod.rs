@@ -10,6 +10,7 @@ mod moves;
 mod operations;
 mod partners;
 mod placement;
+mod planned;
 mod secrets_key;
 mod snapshots;
 mod survival;

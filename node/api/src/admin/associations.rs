@@ -137,8 +137,11 @@ struct AssociationJson<'a> {
 
 impl Admin {
     pub(super) async fn create_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
-        let request: CreateRequest = body::read(exchange).await?;
         let own = self.registrar.registry().host();
+        if self.pass_to_home(exchange, Some(own)).await {
+            return Ok(());
+        }
+        let request: CreateRequest = body::read(exchange).await?;
         let node = match &request.home {
             Some(home) => parse_node(home)?,
             None => own,
@@ -160,7 +163,7 @@ impl Admin {
             created_by: stored_creator(&operator_of(exchange)),
         };
         self.registrar.submit_by(exchange.author(), create).await?;
-        if node == own {
+        if node == self.cluster.node() {
             // If the node stops here, its next start creates the root.
             self.gate.create_root(key).await?;
         }
@@ -194,6 +197,10 @@ impl Admin {
     /// Returns an association. With `wait`, first gives the home node time to create or delete it.
     pub(super) async fn get_association(&self, exchange: &mut Exchange) -> Result<(), Error> {
         let key = association_key(exchange)?;
+        let home = self.registrar.current().home_of(key);
+        if self.pass_to_home(exchange, home.map(|home| home.node)).await {
+            return Ok(());
+        }
         let is_ready = match parse_wait(exchange.head())? {
             Some(timeout) => {
                 let waited = exchange.wait_for(self.wait_for_home_node(key, timeout)).await;
@@ -280,6 +287,9 @@ impl Admin {
             ));
         }
         let home = association.home.map(|home| home.node);
+        if self.pass_to_home(exchange, home).await {
+            return Ok(());
+        }
         let is_here = home == Some(self.cluster.node());
         if home.is_none() || (is_forced && !is_here) {
             // There is no home node, or the operator has lost it.

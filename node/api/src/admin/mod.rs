@@ -31,7 +31,7 @@ use filegrid_base::error::Error;
 use filegrid_base::metrics::Health;
 use filegrid_cluster::metadata::MetadataClient;
 use filegrid_cluster::relay::NodeConnectionPool;
-use filegrid_common::registry::{AssociationState, ConsoleRole, Registry};
+use filegrid_common::registry::{AssociationState, ConsoleRole, NO_NODE, Registry};
 use filegrid_files::Gate;
 use filegrid_http::exchange::{Caller, Exchange, RequestHead, Response, ResponseHead, Service};
 use filegrid_http::problem;
@@ -40,7 +40,7 @@ use serde::Serialize;
 
 use crate::response::{empty, to_json};
 use crate::router::{Relay, find};
-use crate::{ApiSettings, Engines};
+use crate::{ApiSettings, Engines, unavailable};
 
 pub(crate) use self::routes::OPERATOR_ROUTES;
 
@@ -77,6 +77,9 @@ impl<T> From<T> for ChangedJson<T> {
 }
 
 impl Service for Admin {
+    const IS_MOVABLE: bool = true;
+    const IS_FOR_OPERATORS: bool = true;
+
     fn settles(&self, head: &RequestHead) -> bool {
         let authorization = head.header("authorization");
         self.registrar.authenticate_operator(authorization).is_ok()
@@ -109,6 +112,12 @@ impl Admin {
         }
         let route = find(&OPERATOR_ROUTES, exchange)?;
         route.check(exchange.head())?;
+        // Another node asks for the files of a group, and an empty answer would pass for a true one.
+        if exchange.is_relayed() && self.cluster.node() == NO_NODE && !route.rules.is_for_process {
+            return Err(unavailable(
+                "this node does not serve its files at the moment: try again",
+            ));
+        }
         if route.rules.relay != Relay::Never {
             let key = association_key(exchange)?;
             find_association(&self.registrar.current(), key)?;
@@ -117,6 +126,14 @@ impl Admin {
             }
         }
         route.call_open(self, exchange).await
+    }
+
+    /// Leaves a request to the group of a home node if that runs in this process. Returns false if it stays here.
+    async fn pass_to_home(&self, exchange: &mut Exchange, home: Option<u64>) -> bool {
+        match home.filter(|home| *home != self.cluster.node()) {
+            Some(home) => exchange.pass_to(home).await,
+            None => false,
+        }
     }
 
     pub(crate) async fn json_of(&self, exchange: &mut Exchange, value: &impl Serialize) -> Result<(), Error> {

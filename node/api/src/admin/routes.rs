@@ -95,10 +95,17 @@ fn associations() -> Vec<Route<Admin>> {
 }
 
 fn cluster() -> Vec<Route<Admin>> {
-    let (lost, sessions) = (RULES.only(&["cursor", "Cursor"]), RULES.only(PageRequest::NAMES));
+    let process = RouteRules {
+        is_for_process: true,
+        ..RULES
+    };
+    let (lost, sessions) = (
+        RULES.only(&["cursor", "Cursor"]),
+        process.only(PageRequest::NAMES),
+    );
     vec![
         RULES.open(GET, "/admin/me", Admin::describe_caller),
-        RULES.open(GET, "/admin/status", Admin::read_status),
+        process.open(GET, "/admin/status", Admin::read_status),
         RULES.open(GET, "/admin/nodes", Admin::list_nodes),
         RULES.open(GET, "/admin/nodes/{id}", Admin::get_node),
         RULES.open("PATCH", "/admin/nodes/{id}", Admin::update_node),
@@ -114,11 +121,11 @@ fn cluster() -> Vec<Route<Admin>> {
         RULES.open("POST", "/admin/clock/confirm", Admin::confirm_clock),
         lost.open(GET, "/admin/lost", Admin::list_lost),
         sessions.open(GET, "/admin/sessions", Admin::list_sessions),
-        RULES.open("DELETE", "/admin/sessions/{id}", Admin::end_session),
+        process.open("DELETE", "/admin/sessions/{id}", Admin::end_session),
         RULES
             .only(OPERATOR_HISTORY_QUERY)
             .open(GET, "/admin/history", Admin::read_history),
-        RULES.open(GET, "/admin/failures", Admin::list_failures),
+        process.open(GET, "/admin/failures", Admin::list_failures),
         RULES.open(GET, "/admin/secrets-keys", Admin::list_secrets_keys),
         RULES.open("POST", "/admin/secrets-keys/{id}/use", Admin::use_secrets_key),
         RULES.open(GET, "/admin/operators", Admin::list_operators),

@@ -11,7 +11,6 @@ use filegrid_base::error::Error;
 use filegrid_base::error_code::ErrorCode;
 use filegrid_base::limits::DRAIN_RETRY_S;
 use filegrid_base::local_groups::Passage;
-use filegrid_base::mailbox::Sender;
 use filegrid_base::metrics::ClientProtocol;
 use filegrid_base::uring::Socket;
 use filegrid_base::{clock, shard_load};
@@ -25,9 +24,10 @@ use filegrid_net::{
 use super::body::Body;
 use super::codec::{self, RequestHead};
 use super::forwarded::{client_of, has_https_proxy};
+use super::moves::{Changes, GO_AWAY, pass};
 use super::request_log::RequestLog;
 use super::{BodyLength, Exchange, ResponseState};
-use crate::limits::{HANDOFF_AFTER_COUNT, LINGER_MAX};
+use crate::limits::LINGER_MAX;
 use crate::problem;
 
 /// Response for connections beyond the limits.
@@ -40,11 +40,6 @@ pub const TOO_MANY_CONNECTIONS: &[u8] =
 /// Detail for a request that had begun when the node stopped.
 const CUT_OFF: &str = "the node is stopping, and has executed this request completely or not at all";
 
-/// Sent on an idle connection of another node, which then opens a new one for its next request.
-///
-/// Closing the connection would lose a request that is on its way. Such a request skips this interim response.
-const GO_AWAY: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
-
 /// Handler of requests.
 pub trait Service: 'static {
     /// True if each request gets a line in the access log.
@@ -52,6 +47,9 @@ pub trait Service: 'static {
 
     /// True if the groups of the process have this service too, so that a connection can move to them.
     const IS_MOVABLE: bool = false;
+
+    /// True for the operator's API, which shares the queues between shards with the clients' one.
+    const IS_FOR_OPERATORS: bool = false;
 
     /// Returns true if a request earns its connection a lasting place on a full listener.
     fn settles(&self, _head: &RequestHead) -> bool {
@@ -250,7 +248,9 @@ async fn serve<S: Service>(
             {
                 Ok(Some(true)) => {}
                 Ok(Some(false)) | Err(_) => return close_idle(&connection),
-                Ok(None) if is_movable => return pass(connection, permit, passage.to_front(), &[], passes),
+                Ok(None) if is_movable => {
+                    return pass::<S>(connection, permit, passage.to_front(), &[], passes);
+                }
                 Ok(None) if connection.inbound.bytes().is_empty() => {
                     let _ = connection.outbound.send(GO_AWAY, b"").await;
                 }
@@ -284,7 +284,7 @@ async fn serve<S: Service>(
         let result = answer(&*service, &mut exchange, draining).await;
         if let Some((destination, passes)) = exchange.departure.take() {
             let head = exchange.head.as_received();
-            return pass(exchange.connection, permit, Some(destination), head, passes);
+            return pass::<S>(exchange.connection, permit, Some(destination), head, passes);
         }
         if let Err(error) = &result {
             exchange.log.fail(error);
@@ -318,7 +318,11 @@ async fn serve<S: Service>(
             );
             // A send fails only if the shard has stopped; the connection is closed then.
             if let Some(handoff) = handoff {
-                drop(peer.send(Handoff { clients, ..handoff }));
+                drop(peer.send(Handoff {
+                    clients,
+                    is_operator: S::IS_FOR_OPERATORS,
+                    ..handoff
+                }));
             }
             return;
         }
@@ -413,22 +417,6 @@ pub(crate) async fn next_relay_header(connection: &mut Connection) -> Option<Rel
                 return None;
             }
         }
-    }
-}
-
-/// Counts consecutive requests whose changes the same shard has committed.
-#[derive(Default)]
-struct Changes {
-    committer: Option<usize>,
-    count: u32,
-}
-
-impl Changes {
-    /// Counts a request. Returns the shard of the committer if the requests are enough to consider a move.
-    fn count(&mut self, committer: Option<usize>) -> Option<usize> {
-        let is_same = std::mem::replace(&mut self.committer, committer) == committer;
-        self.count = if is_same { self.count.saturating_add(1) } else { 1 };
-        committer.filter(|_| self.count >= HANDOFF_AFTER_COUNT)
     }
 }
 
@@ -577,19 +565,5 @@ async fn linger(mut connection: Connection) {
         if !matches!(connection.inbound.receive(0).await, Ok(1..)) {
             return;
         }
-    }
-}
-
-/// Moves a connection to the front or a group, which reads `head` again. It closes if that has stopped.
-fn pass(
-    connection: Connection,
-    permit: ConnectionPermit,
-    to: Option<Sender<Handoff>>,
-    head: &[u8],
-    passes: u8,
-) {
-    let handoff = connection.into_handoff(permit, head, passes.saturating_add(1));
-    if let Some((to, handoff)) = to.zip(handoff) {
-        drop(to.send(handoff));
     }
 }

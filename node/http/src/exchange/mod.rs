@@ -5,6 +5,7 @@ mod codec;
 mod connection;
 mod enter_gate;
 mod forwarded;
+mod moves;
 mod request_log;
 mod request_target;
 mod upstream_head;

@@ -69,6 +69,7 @@ impl<S: Service> RelayServer<S> {
             permit,
             clients: None,
             passes: 0,
+            is_operator: false,
         };
         if let Some(declined) = router(preface, handoff) {
             self.resume(declined).await;
