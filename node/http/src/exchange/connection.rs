@@ -164,7 +164,11 @@ pub async fn serve_plain_or_tls<S: Service>(
             drop(connection);
             serve_handshake(shard, service, &tls, (socket, watch, early), permit).await;
         }
-        None => serve(shard, service, connection, None, (permit, 0)).await,
+        None => {
+            // The connection can move to a group only if nothing else refers to its socket.
+            drop((socket, watch));
+            serve(shard, service, connection, None, (permit, 0)).await;
+        }
     }
 }
 
