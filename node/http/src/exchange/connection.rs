@@ -165,7 +165,7 @@ pub async fn serve_plain_or_tls<S: Service>(
             serve_handshake(shard, service, &tls, (socket, watch, early), permit).await;
         }
         None => {
-            // The connection can move to a group only if nothing else refers to its socket.
+            // A connection can move only if it alone has its socket.
             drop((socket, watch));
             serve(shard, service, connection, None, (permit, 0)).await;
         }
