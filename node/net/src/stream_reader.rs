@@ -97,7 +97,7 @@ impl StreamReader {
 
     /// Works like [`Self::wait_for_request`], but returns `None` as soon as `is_over` holds.
     ///
-    /// It checks that at first, and whenever the peer has paused.
+    /// It checks that at first, when the peer pauses, and after [`crate::TimeoutSweeper::nudge_idle`].
     ///
     /// # Errors
     ///
@@ -294,12 +294,10 @@ impl StreamReader {
     ///
     /// After a pause any byte ends the next wait.
     async fn wait(&mut self, bytes: usize) -> Result<bool, Error> {
-        let came = if self.quiet {
-            self.watch.readable().await.map(|()| true)
-        } else {
+        if !self.quiet {
             self.want(bytes);
-            self.watch.readable_unless_paused().await
-        };
+        }
+        let came = self.watch.readable_unless_paused(self.quiet).await;
         let came = came.map_err(|_| Error::Disconnected)?;
         self.quiet = false;
         if !came {

@@ -79,12 +79,12 @@ fn a_peer_that_keeps_up_lets_others_have_their_turn_and_a_quiet_one_is_noticed()
         assert!(turns.get() >= 8, "{}", turns.get());
         for _ in 0..2 {
             assert!(
-                !watch.readable_unless_paused().await.unwrap(),
+                !watch.readable_unless_paused(false).await.unwrap(),
                 "the peer has sent nothing"
             );
         }
         client.write_all(b"x").unwrap();
-        assert!(watch.readable_unless_paused().await.unwrap());
+        assert!(watch.readable_unless_paused(false).await.unwrap());
     })
     .unwrap();
 }

@@ -88,6 +88,9 @@ pub struct ConnectionTimer {
     quiet_ticks: Cell<u32>,
     /// Task to wake when the peer has paused.
     waker: Cell<Option<Waker>>,
+    /// Task that has seen the pause, and that only data or [`TimeoutSweeper::nudge_idle`] wakes.
+    sleeper: Cell<Option<Waker>>,
+    is_nudged: Cell<bool>,
     moved_bytes: Cell<u64>,
     /// Value of `unacknowledged_now` at the start of the current interval.
     unacknowledged: Cell<i128>,
@@ -123,6 +126,8 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.waiting.set(false);
         self.0.waker.set(None);
+        self.0.sleeper.set(None);
+        self.0.is_nudged.set(false);
     }
 }
 
@@ -216,20 +221,23 @@ impl ConnectionTimer {
         self.wait(self.socket.readable()).await
     }
 
-    /// Works like [`ConnectionTimer::readable`], but returns false if the peer pauses.
+    /// Works like [`ConnectionTimer::readable`], but returns false after a nudge, or if the peer pauses.
+    ///
+    /// A caller that `knows_pause` is not woken for it again.
     ///
     /// # Errors
     /// Fails if the kernel rejects the poll.
-    pub(crate) async fn readable_unless_paused(&self) -> std::io::Result<bool> {
+    pub(crate) async fn readable_unless_paused(&self, knows_pause: bool) -> std::io::Result<bool> {
         let mut readable = pin!(self.socket.readable());
         let either = poll_fn(|context| {
             if let Poll::Ready(result) = readable.as_mut().poll(context) {
                 return Poll::Ready(result.map(|()| true));
             }
-            if self.quiet_ticks.get() >= QUIET_TICKS {
+            if self.is_nudged.get() || (!knows_pause && self.quiet_ticks.get() >= QUIET_TICKS) {
                 return Poll::Ready(Ok(false));
             }
-            self.waker.set(Some(context.waker().clone()));
+            let waker = if knows_pause { &self.sleeper } else { &self.waker };
+            waker.set(Some(context.waker().clone()));
             Poll::Pending
         });
         self.wait(either).await
@@ -396,6 +404,8 @@ impl TimeoutSweeper {
             waited_ticks: Cell::new(0),
             quiet_ticks: Cell::new(0),
             waker: Cell::new(None),
+            sleeper: Cell::new(None),
+            is_nudged: Cell::new(false),
             moved_bytes: Cell::new(0),
             unacknowledged: Cell::new(0),
             run_bytes: Cell::new(0),
@@ -416,9 +426,9 @@ impl TimeoutSweeper {
     pub fn nudge_idle(&self) {
         self.each(|watch| {
             if watch.phase() == Phase::Idle
-                && let Some(waker) = watch.waker.take()
+                && let Some(waker) = watch.waker.take().or_else(|| watch.sleeper.take())
             {
-                watch.quiet_ticks.set(QUIET_TICKS);
+                watch.is_nudged.set(true);
                 waker.wake();
             }
         });
