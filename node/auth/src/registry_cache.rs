@@ -369,6 +369,10 @@ impl RegistryCache {
         if registry.is_home_node(key, self.node.load(Ordering::Acquire)) {
             return Ok(None);
         }
+        // Until a cluster has admitted it, the node's own group has the associations without a home.
+        if registry.is_home_node(key, self.host()) {
+            return Ok(Some(self.host()));
+        }
         let home = registry
             .association_state(key)
             .and_then(|tenant| tenant.association().home);
