@@ -57,6 +57,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filegrid_base::stop_signal::StopSignal;
+use filegrid_common::registry::Group;
 use filegrid_common::rpc::Security;
 use filegrid_meta::node_api::Overview;
 use filegrid_meta::raft::KnownMembers;
@@ -71,7 +72,7 @@ use self::catch_up::Pace;
 use self::cluster_client::ClusterClient;
 use self::connection::BUFFER_BYTES;
 use self::frame::{Frame, Request};
-use self::limits::{CONNECT_TIMEOUT, OVERVIEW_INTERVAL};
+use self::limits::{CONNECT_TIMEOUT, OVERVIEW_INTERVAL, SUCCESSORS_WAIT};
 use self::placement::Stored;
 use self::replica::Replica;
 #[cfg(test)]
@@ -273,6 +274,25 @@ async fn run(
     }
     if shared.stop.is_stopped() {
         tasks.join_all().await;
+        let _ = timeout(SUCCESSORS_WAIT, wait_for_successors(&shared)).await;
+    }
+}
+
+/// Waits until the other primaries continue without this node. They need the members for that.
+///
+/// The member of this machine stops next, and may be the only one that votes.
+async fn wait_for_successors(shared: &Shared) {
+    let (cluster, node) = (&shared.cluster, shared.options.node);
+    let is_needed = |overview: Rc<Overview>| {
+        let counts_on_node = |group: &Group| {
+            group.primary != node
+                && group.in_sync.contains_key(&node)
+                && overview.running.contains(&group.primary)
+        };
+        overview.groups.values().any(counts_on_node)
+    };
+    while cluster.is_reachable() && cluster.overview().is_some_and(is_needed) {
+        cluster.tick().await;
     }
 }
 

@@ -80,6 +80,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Time for which a starting node waits for its configuration, before it serves only others' files.
 pub(crate) const FIRST_OVERVIEW_WAIT: Duration = Duration::from_secs(2);
 
+/// Time for which a stopping node waits until the other primaries continue without it. A start takes a second or two.
+pub(crate) const SUCCESSORS_WAIT: Duration = Duration::from_secs(5);
+
 /// Time for which a primary tries to pass on its role.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
