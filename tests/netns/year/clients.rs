@@ -119,13 +119,13 @@ const KEPT_ALIVE: Pace = Pace {
 };
 
 /// Rate of slow transfers in KiB/s.
-pub(super) const SLOW_KIB: &str = "150";
+pub(super) const SLOW_KIB: &str = "50";
 
 /// A transfer lasts four seconds.
 const SLOW: Pace = Pace {
     name: "slow",
     files: 1,
-    file_bytes: 600 << 10,
+    file_bytes: 200 << 10,
     variables: &[("KIB", SLOW_KIB)],
 };
 

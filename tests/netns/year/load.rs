@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use filegrid_common::clock::now_ms;
 use filegrid_harness::ftp::PASSWORD;
 use filegrid_harness::process::{assert_success, run};
 use filegrid_harness::{random_below, random_bytes};
@@ -133,6 +134,7 @@ impl Load {
             let customers = self.customers.lock().unwrap().clone();
             let customer = &customers[random_below(&mut random, customers.len())];
             let (must_succeed, begun) = (!may_interrupt || self.is_ending(), time_of_day());
+            let begun_ms = now_ms();
             let outcome = self.upload_and_download(pace, protocol, customer);
             if let Err(error) = &outcome {
                 let (client, key) = (format!("{} {}", pace.name, protocol.name), &customer.key);
@@ -143,7 +145,9 @@ impl Load {
                     note(&format!("tolerated: {failure}"));
                 }
             }
-            let mut tenths = 0..10 + random_below(&mut random, 50);
+            // Rests grow with the time of the work. So a slow machine gets less load, and moves find their gaps.
+            let worked_tenths = usize::try_from(now_ms() - begun_ms).unwrap_or(0) / 100;
+            let mut tenths = 0..10 + random_below(&mut random, 40 + 3 * worked_tenths);
             while !self.is_ending() && tenths.next().is_some() {
                 pause(Duration::from_millis(100));
             }
