@@ -26,7 +26,7 @@ impl Installation {
         self.members.insert(1);
         PATIENCE.poll(|| self.get(1, &format!("{}:9100/readyz", self.address(1))));
         self.join(2, &token);
-        PATIENCE.poll(|| self.member_number(2));
+        self.member_number(2);
         self.join(3, &token_of(&self.filegrid(1, "invite")));
         if self.is_old {
             let members: Vec<_> = (1..=3)
@@ -58,14 +58,15 @@ impl Installation {
         }
     }
 
-    fn member_number(&self, host: u8) -> Result<u64, String> {
-        let (status, address) = (
-            self.try_ctl("cluster status")?,
-            format!("{}:8090", self.address(host)),
-        );
-        let member = items(&status["members"]).find(|member| member["address"] == address);
-        let number = member.and_then(|member| member["id"].as_u64());
-        number.ok_or_else(|| format!("no member has the address {address}: {status}"))
+    /// Waits until the cluster lists the member of a machine, and returns its number.
+    fn member_number(&self, host: u8) -> u64 {
+        let address = format!("{}:8090", self.address(host));
+        PATIENCE.poll(|| {
+            let status = self.try_ctl("cluster status")?;
+            let member = items(&status["members"]).find(|member| member["address"] == address);
+            let number = member.and_then(|member| member["id"].as_u64());
+            number.ok_or_else(|| format!("no member has the address {address}: {status}"))
+        })
     }
 
     /// Installs this version on one machine after the other, and raises the cluster version.
@@ -151,7 +152,7 @@ impl Installation {
 
     /// Loses the first machine with its disk, and joins a new one at the same address.
     pub(super) fn replace_first(&mut self) {
-        let (node, member) = (self.nodes[&1].clone(), self.member_number(1).unwrap());
+        let (node, member) = (self.nodes[&1].clone(), self.member_number(1));
         self.leave(1);
         note("machine 1 is lost");
         self.net.disconnect(1);
@@ -203,17 +204,14 @@ impl Installation {
         }
         self.ctl(&format!("node remove {}", self.nodes[&host]));
         if self.members.contains(&host) {
-            self.ctl(&format!("cluster remove {}", self.member_number(host).unwrap()));
+            self.ctl(&format!("cluster remove {}", self.member_number(host)));
         }
         self.stop(host, Program::Node);
         // A removed voter ends by itself, with an error.
         self.machine(host).stop(Program::Member);
         self.forget(host);
         if let [_, second] = self.members.iter().collect::<Vec<_>>()[..] {
-            self.ctl(&format!(
-                "cluster demote {}",
-                self.member_number(*second).unwrap()
-            ));
+            self.ctl(&format!("cluster demote {}", self.member_number(*second)));
         }
         self.rebalance();
     }
