@@ -1,16 +1,22 @@
 //! Ways from the front of the process to the groups behind it.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
+use filegrid_base::clock;
 use filegrid_base::local_groups::{GroupQueues, Hold, LocalGroups};
 use filegrid_base::mailbox::Sender;
 use filegrid_ftp::FtpHandoff;
 use filegrid_http::relay::GroupRouter;
 use filegrid_net::{GroupPreface, Handoff};
 use filegrid_sftp::SessionQueues;
+use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
+
+use crate::limits::SUCCESSION_HOLD_MAX;
 
 /// Queues by which clients reach the shards of one node.
 #[derive(Clone)]
@@ -29,6 +35,8 @@ pub(crate) struct Doors {
     pub ftp: Arc<GroupQueues<FtpHandoff>>,
     pub ssh: Arc<LocalGroups<SessionQueues>>,
     relay: GroupQueues<Handoff>,
+    /// Groups that start here after a planned change, with the time until which their clients should wait.
+    starting: Mutex<BTreeMap<u64, Instant>>,
     /// Counts the connections of other nodes, which the shards of a group take in turn.
     turn: AtomicUsize,
 }
@@ -56,6 +64,21 @@ impl Doors {
         self.relay.remove(id);
     }
 
+    /// Runs the start of a group whose last primary has held its clients, and tells those to wait for it too.
+    pub(crate) fn hold_during<T>(&self, group: u64, start: impl FnOnce() -> T) -> T {
+        let deadline = clock::monotonic() + SUCCESSION_HOLD_MAX;
+        self.starting.lock().insert(group, deadline);
+        let started = start();
+        self.starting.lock().remove(&group);
+        started
+    }
+
+    fn is_held(&self, group: u64) -> bool {
+        let deadline = self.starting.lock().get(&group).copied();
+        deadline.is_some_and(|deadline| clock::monotonic() < deadline)
+            || self.relay.get(group).is_some_and(|(hold, _)| hold.is_on())
+    }
+
     /// Returns the router for the relay port of the node `host`.
     ///
     /// It closes a connection that nobody takes: the other node then tries again.
@@ -68,7 +91,7 @@ impl Doors {
                 Some(GroupPreface::Replication(_)) => drop(others.replication.send(connection)),
                 Some(GroupPreface::Invitation) => drop(others.invitation.send(connection)),
                 Some(GroupPreface::HoldQuery(group)) => {
-                    if self.relay.get(group).is_some_and(|(hold, _)| hold.is_on()) {
+                    if self.is_held(group) {
                         // The buffer of a new connection has room.
                         let _ = std::net::TcpStream::from(connection.fd).write(&[GroupPreface::HELD]);
                     }

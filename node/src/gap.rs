@@ -168,7 +168,7 @@ mod tests {
     fn a_patient_change_breaks_nothing_and_holds_clients_only_briefly() {
         for seed in 0..40 {
             let outcome = play(false, random_transfers(seed));
-            assert_eq!(outcome.broken, [], "seed {seed}");
+            assert!(outcome.broken.is_empty(), "seed {seed}");
             assert!(
                 outcome.longest_hold <= MOVE_DRAIN_MAX + MOVE_QUIET + TICK,
                 "seed {seed}"

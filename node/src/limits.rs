@@ -112,3 +112,8 @@ pub(crate) const LAST_DRAIN: Duration = Duration::from_secs(3);
 
 /// Time for which the front waits for its registry before it compares the secrets key. Clients wait too.
 pub(crate) const FRONT_CONTACT_WAIT: Duration = Duration::from_millis(100);
+
+/// Time for which clients wait for the start of the next primary after a planned change.
+///
+/// A large group takes longer than a failover may, but most clients give up after a minute.
+pub(crate) const SUCCESSION_HOLD_MAX: Duration = Duration::from_secs(45);

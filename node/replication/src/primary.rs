@@ -133,6 +133,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
         directory: replica.directory(),
         start,
         is_claimed,
+        is_succession: claim == Claim::Succession,
         has_others: lead
             .configuration()
             .is_some_and(|group| group.nodes().count() > 1 && !group.is_forced),

@@ -26,6 +26,8 @@ pub struct Term {
     pub start: u64,
     /// True if the cluster has given the epoch to this start. A lone replica starts without it.
     pub is_claimed: bool,
+    /// True if another primary has passed the role on.
+    pub is_succession: bool,
     /// True if the group has other replicas, and the operator has not preferred this one to them.
     pub(crate) has_others: bool,
     /// True if the operator has.

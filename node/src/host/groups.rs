@@ -238,7 +238,13 @@ impl Runner for Nodes {
     fn start(self: Arc<Self>, term: Term) -> LocalBoxFuture<'static, Result<(), String>> {
         let started = self.on_thread(|nodes| {
             let (group, config) = (term.group, nodes.config_for(term.directory.clone()));
-            nodes.start_group(group, Role::Primary(term), config)?;
+            let is_succession = term.is_succession;
+            let start = || nodes.start_group(group, Role::Primary(term), config);
+            if is_succession {
+                nodes.context.doors.hold_during(group, start)?;
+            } else {
+                start()?;
+            }
             if group == nodes.context.registry.host() {
                 nodes.listen_or_fail();
             }

@@ -2,8 +2,9 @@
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use filegrid_base::clock;
 use filegrid_harness::ftp::{self, Ftp, NAME};
 use filegrid_harness::sftp::{OK, Open, PUT, Sftp};
 use filegrid_harness::wire::Wire;
@@ -132,8 +133,8 @@ fn under_load(nodes: &[Server], change: impl FnOnce()) {
 }
 
 fn work_for(node: &Server, time: Duration) {
-    let begun = Instant::now();
-    work_until(node, || begun.elapsed() >= time);
+    let begun = clock::monotonic();
+    work_until(node, || clock::monotonic() >= begun + time);
 }
 
 fn relayed_count(node: &Server) -> f64 {
