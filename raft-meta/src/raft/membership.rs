@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use filegrid_common::rpc::{CallError, Destination, Method, RpcError};
+use filegrid_common::rpc::{CallError, Method, RpcError};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -142,6 +142,12 @@ impl Member {
             MembersChange::Promote(id) => {
                 self.wait_caught_up(id).await?;
                 self.check_level(id, None).await?;
+                // A learner that has stopped a moment ago looks current. No change could commit with its vote.
+                if !self.replies(id).await {
+                    return Err(MembersError::Refused(format!(
+                        "cannot give member {id} a vote: it does not reply; start it"
+                    )));
+                }
                 self.set_members(ChangeMembers::AddVoterIds([id].into())).await
             }
             MembersChange::Remove(id) => {
@@ -177,16 +183,7 @@ impl Member {
     async fn check_majority_without(&self, id: u64) -> Result<(), MembersError> {
         let status = self.status();
         let others = status.members.iter().filter(|one| one.voter && one.id != id);
-        let pings = others.map(async |one| {
-            let to = Destination {
-                member: one.id,
-                address: one.address.clone(),
-            };
-            let ping = async { self.inner.carrier.call(&to, Method::STATUS, Bytes::new()).await };
-            let ping = tokio::time::timeout(Duration::from_secs(PING_TIMEOUT_S), ping);
-            let replies = one.id == status.id || matches!(ping.await, Ok(Ok(_)));
-            (!replies).then_some(one.id)
-        });
+        let pings = others.map(async |one| (!self.replies(one.id).await).then_some(one.id));
         let all = join_all(pings).await;
         let silent: Vec<_> = all.iter().flatten().collect();
         match silent.first() {
@@ -195,6 +192,16 @@ impl Member {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// Returns true if a member replies now.
+    async fn replies(&self, id: u64) -> bool {
+        let Some(to) = self.destination(id).filter(|_| id != self.status().id) else {
+            return id == self.status().id;
+        };
+        let ping = self.inner.carrier.call(&to, Method::STATUS, Bytes::new());
+        let ping = tokio::time::timeout(Duration::from_secs(PING_TIMEOUT_S), ping);
+        matches!(ping.await, Ok(Ok(_)))
     }
 
     /// Changes the members. Waits for another change that is in progress.

@@ -365,12 +365,19 @@ async fn a_member_that_is_not_there_does_not_vote() {
         }
     }
     cluster.start_on(2, listener).await;
+    cluster.settled(20).await;
+    // A learner that has just stopped still looks current.
+    cluster.kill(2).await;
+    let refused = cluster.member(leader).change(MembersChange::Promote(2)).await;
+    assert!(matches!(refused, Err(MembersError::Refused(_))), "{refused:?}");
+    cluster.start(2).await;
+    cluster.propose(leader, "after the restart").await;
+    cluster.settled(21).await;
     cluster
         .member(leader)
         .change(MembersChange::Promote(2))
         .await
         .unwrap();
-    cluster.settled(20).await;
     assert!(
         cluster
             .member(leader)
