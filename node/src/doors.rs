@@ -64,7 +64,7 @@ impl Doors {
         self.relay.remove(id);
     }
 
-    /// Runs the start of a group whose last primary has held its clients, and tells those to wait for it too.
+    /// Runs the start of a group after a planned change, and tells its clients to keep waiting.
     pub(crate) fn hold_during<T>(&self, group: u64, start: impl FnOnce() -> T) -> T {
         let deadline = clock::monotonic() + SUCCESSION_HOLD_MAX;
         self.starting.lock().insert(group, deadline);

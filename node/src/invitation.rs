@@ -39,7 +39,9 @@ pub(crate) struct Welcome {
     pub node: Files,
     /// Number and certificates of a member. A machine that receives the authority may take a higher number.
     pub member: (u64, Files),
-    /// Files of the authority as JSON, sealed with the secret of the token, in hexadecimal. 0.3.1 sends none.
+    /// Files of the authority as JSON, sealed with the secret of the token, in hexadecimal.
+    ///
+    /// 0.3.1 sends none.
     #[serde(default)]
     pub sealed_authority: Option<String>,
 }
@@ -138,7 +140,9 @@ fn guest() -> Identity {
     Identity::node(&format!("{:016x}", 1))
 }
 
-/// Creates an invitation for the node with a relay address. Returns its token, and the contents of its file.
+/// Creates an invitation for the node with a relay address.
+///
+/// Returns its token, and the contents of its file.
 pub(crate) fn create(
     address: String,
     mut welcome: Welcome,

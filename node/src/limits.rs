@@ -53,7 +53,9 @@ pub(crate) const INVITATION_TIMEOUT_S: u64 = 10;
 /// Maximum length of an invitation, which has a configuration and some certificates.
 pub(crate) const INVITATION_MAX_BYTES: u64 = 16 << 20;
 
-/// Time in which another machine must accept a connection to prevent a rescue, in seconds. It covers two lost packets.
+/// Time in which another machine must accept a connection to prevent a rescue, in seconds.
+///
+/// It covers two lost packets.
 pub(crate) const RESCUE_PROBE_TIMEOUT_S: u64 = 4;
 
 /// Number of machines that run a member when they join. Three tolerate the loss of one.
@@ -110,7 +112,9 @@ pub(crate) const GAP_POLL: Duration = Duration::from_millis(100);
 /// Time that a stop leaves to requests after all transfers have had theirs, such as to a login.
 pub(crate) const LAST_DRAIN: Duration = Duration::from_secs(3);
 
-/// Time for which the front waits for its registry before it compares the secrets key. Clients wait too.
+/// Time for which the front waits for its registry before it compares the secrets key.
+///
+/// Clients wait too.
 pub(crate) const FRONT_CONTACT_WAIT: Duration = Duration::from_millis(100);
 
 /// Time for which clients wait for the start of the next primary after a planned change.

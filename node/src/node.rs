@@ -114,7 +114,9 @@ impl Node {
         self.context.health.usage().bin_bytes
     }
 
-    /// Recovers the data. A group then serves clients; the front and a single server wait for [`Node::listen`].
+    /// Recovers the data.
+    ///
+    /// A group then serves clients; the front and a single server wait for [`Node::listen`].
     ///
     /// `show` gets the credentials of a first start before anything else can fail: they cannot be shown again.
     ///

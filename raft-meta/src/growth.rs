@@ -13,10 +13,14 @@ use crate::raft::{Client, Member, MemberStatus, MembersChange, Status};
 /// Pause before each step. A failed step is repeated after it.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Number of pauses for which a learner lets each earlier one take a free vote. Two of them would make four voters.
+/// Number of pauses for which a learner lets each earlier one take a free vote.
+///
+/// Two of them would make four voters.
 const TURN_COUNT: usize = 10;
 
-/// Adds a new member to a cluster, and returns once it votes. Until a vote is free, the member is a spare.
+/// Adds a new member to a cluster, and returns once it votes.
+///
+/// Until a vote is free, the member is a spare.
 pub(crate) async fn join(member: Member, address: String, dialer: Dialer, configured: Vec<Destination>) {
     let (mut reported, mut waited) = (String::new(), 0);
     loop {

@@ -107,15 +107,17 @@ pub(crate) const PING_TIMEOUT_S: u64 = 3;
 pub(crate) const SILENT_MEMBER_AVOIDED_S: u64 = 8;
 /// Reply timeout for changes of members: a new member has to catch up first.
 pub(crate) const MEMBERS_CHANGE_TIMEOUT_S: u64 = 330;
-/// Interval at which a member announces its address while the cluster lacks it, and the timeout of a reply.
+/// Interval at which a member announces an address that the cluster lacks, and the timeout of a reply.
 pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest announced address: the longest name in the DNS, and a port.
 pub(crate) const MEMBER_ADDRESS_MAX_BYTES: usize = 260;
 /// Pause after which a member writes its list of members again if that has failed.
 pub(crate) const MEMBER_LIST_RETRY: Duration = Duration::from_secs(5);
-/// Time for a member to reply at its configured address, after the cluster has named another address for it.
+/// Time for a member to reply at its configured address, if the cluster names another one.
 pub(crate) const OTHER_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time in which a stopping leader must pass on its role. The others would elect one in about that time anyway.
+/// Time in which a stopping leader must pass on its role.
+///
+/// The others would elect one in about that time anyway.
 pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for which it then sends clients to the new leader.
 pub(crate) const HAND_OVER_LINGER: Duration = Duration::from_millis(200);

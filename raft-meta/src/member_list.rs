@@ -53,7 +53,9 @@ impl MemberList {
         }
     }
 
-    /// Reads the file. Returns `None` if it is missing, unreadable or damaged: the configuration then applies.
+    /// Reads the file.
+    ///
+    /// Returns `None` if it is missing, unreadable or damaged: the configuration then applies.
     #[must_use]
     pub fn read(path: &Path) -> Option<Self> {
         serde_json::from_str(&text_file::read(path).ok()?).ok()

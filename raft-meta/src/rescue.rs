@@ -22,7 +22,9 @@ use crate::node_api::NodeService;
 
 /// Pause before each look at the registry.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Number of looks without work after which the rescue ends. A replica may report a group that the registry lacked.
+/// Number of looks without work after which the rescue ends.
+///
+/// A replica may report a group that the registry lacked.
 const QUIET_COUNT: u32 = 20;
 
 /// Request for a rescue, as JSON in the data directory of the member.
@@ -57,7 +59,9 @@ impl RescueRequest {
         request.map_err(|error| format!("cannot read {}: {error}", path.display()))
     }
 
-    /// Moves the state of the old cluster aside, unless that is done. Needs the lock of the directory. Blocks.
+    /// Moves the state of the old cluster aside, unless that is done.
+    ///
+    /// Needs the lock of the directory. Blocks.
     pub(crate) fn set_old_state_aside(&self, data: &Path) -> Result<(), String> {
         let name = self
             .cluster

@@ -1,4 +1,4 @@
-//! Tests that replace, renumber, stop and remove the machines of a cluster, as `run-a-cluster.md` describes it.
+//! Tests that replace, renumber, stop and remove machines, as `run-a-cluster.md` describes it.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::netns::join::{assert_files, assert_refused, pair, put};
 use crate::netns::net::HUB;
 use crate::netns::site::{Program, Site, curl, token_of};
 
-/// Runs `filegridctl` on a machine, with nothing but the configuration that `filegrid init` has written there.
+/// Runs `filegridctl` on a machine, with only the configuration that `filegrid init` has written.
 fn ctl(site: &Site, index: usize, arguments: &[&str]) -> Option<Value> {
     let machine = &site.machines[index];
     let mut command = Command::new(built_programs::directory().join("filegridctl"));

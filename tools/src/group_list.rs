@@ -1,4 +1,4 @@
-//! Output of `group list`: the copies of each group, its learners, the nodes, and the associations that move.
+//! Output of `group list`: the copies and learners of each group, the nodes, and the moves.
 
 use std::collections::BTreeMap;
 

@@ -76,7 +76,9 @@ pub(crate) fn ask_process(addresses: &[String], is_node_only: bool) -> Result<St
     ))
 }
 
-/// Repeats a check until `is_final` accepts its verdict, at most for `patience`. Returns the last verdict.
+/// Repeats a check until `is_final` accepts its verdict, at most for `patience`.
+///
+/// Returns the last verdict.
 pub(crate) fn repeat(
     patience: Duration,
     check: impl Fn() -> Result<StopVerdict, String>,

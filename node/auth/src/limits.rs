@@ -72,7 +72,7 @@ pub(crate) const RECOVERY_CODES_COUNT: usize = 10;
 /// Lifetime of a login to the console by a provider: a working day, without asking it again.
 pub(crate) const CONSOLE_LOGIN_MS: i64 = 8 * 3_600_000;
 
-/// Time for which a change of the registry waits until the other nodes of its process have received it too.
+/// Time for which a change of the registry waits for the other nodes of its process.
 ///
 /// Each of them has a connection of its own to the members, which may have failed.
 pub(crate) const PROCESS_REGISTRY_WAIT: std::time::Duration = std::time::Duration::from_secs(1);

@@ -113,7 +113,9 @@ impl Login {
         }))
     }
 
-    /// Returns the logins of a group behind this front. They share threads, throttle and known passwords with it.
+    /// Returns the logins of a group behind this front.
+    ///
+    /// They share threads, throttle and known passwords with it.
     #[must_use]
     pub fn for_group(&self, registry: Arc<RegistryCache>) -> Arc<Self> {
         Arc::new(Self {

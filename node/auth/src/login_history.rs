@@ -135,7 +135,7 @@ impl Login {
         }
     }
 
-    /// Returns the buffer of the node in this process that stores the history of an association, if there is one.
+    /// Returns the buffer of the local node that stores the history of an association, if any.
     fn local_history(&self, association: AssociationId) -> Option<Arc<ActivityBuffer>> {
         match self.registry.remote_home(association) {
             Ok(Some(home)) => self.histories.open(home),

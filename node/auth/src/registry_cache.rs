@@ -158,7 +158,7 @@ impl RegistryCache {
         serving.extend(is_serving.then_some(own));
     }
 
-    /// Waits a moment until all nodes of the process have a revision: the client's next request may reach any of them.
+    /// Waits a moment until all nodes of the process have a revision. The next request may reach any.
     pub async fn wait_for_process<S: Future>(&self, revision: u64, sleep: impl Fn(Duration) -> S) {
         let deadline = clock::monotonic() + PROCESS_REGISTRY_WAIT;
         let is_behind = |other: Arc<Self>| other.current.load().revision() < revision;

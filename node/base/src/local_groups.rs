@@ -105,7 +105,7 @@ impl<T> LocalGroups<T> {
 /// Queues to the shards of each group and of the front, for connections of one kind.
 pub type GroupQueues<T> = LocalGroups<Vec<Sender<T>>>;
 
-/// Way of connections from one shard to the shards with the same number in the other groups and the front.
+/// Way of connections from a shard to those with its number in the other groups and the front.
 pub struct Passage<T> {
     queues: Arc<GroupQueues<T>>,
     shard: usize,
@@ -122,7 +122,9 @@ impl<T> Default for Passage<T> {
 }
 
 impl<T> Passage<T> {
-    /// Creates the passage of a shard. `own_hold` is that of its group; `None` on the front, which must be listed.
+    /// Creates the passage of a shard.
+    ///
+    /// `own_hold` is that of its group; `None` on the front, which must be listed.
     #[must_use]
     pub fn new(queues: Arc<GroupQueues<T>>, shard: usize, own_hold: Option<Hold>) -> Self {
         Self {
@@ -151,7 +153,7 @@ impl<T> Passage<T> {
         self.pick(&self.queues.get(FRONT)?.1)
     }
 
-    /// Returns the queue for a client whose files belong to another group; `None` if this shard must relay it.
+    /// Returns the queue for a client of another group; `None` if this shard must relay it.
     ///
     /// Only the front relays and waits for a group, so that the end of one group affects no client of another.
     /// `passes` counts how often the request has moved already.

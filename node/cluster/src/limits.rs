@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-/// Time for the handshake with a node that is probed. The readiness check of a node without members waits for it.
+/// Time for the handshake with a node that is probed.
+///
+/// The readiness check of a node without members waits for it.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 use filegrid_common::backoff::Backoff;
@@ -94,7 +96,7 @@ pub(crate) const LIST_SHIPPED_TIMEOUT_MS: u64 = 1000;
 /// `Retry-After` while the metadata cluster cannot serve a listing.
 pub(crate) const LIST_RETRY_S: u64 = 1;
 
-/// Interval at which a request that waits for a group asks its node if a planned change holds the group.
+/// Interval at which a request that waits for a group asks its node if the group is held.
 pub(crate) const HOLD_QUERY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Time for the reply to that question.

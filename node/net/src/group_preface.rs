@@ -30,7 +30,9 @@ pub enum GroupPreface {
 }
 
 impl GroupPreface {
-    /// Reply to [`Self::HoldQuery`]. No record of TLS begins with it, as the reply of an earlier version may.
+    /// Reply to [`Self::HoldQuery`].
+    ///
+    /// No record of TLS begins with it, as the reply of an earlier version may.
     pub const HELD: u8 = b'H';
 
     /// Encodes the preface. It must be sent in one write.

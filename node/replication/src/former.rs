@@ -1,4 +1,6 @@
-//! A replica that its group has dropped. It keeps its files for some days, and for good if the primary lacks changes.
+//! A replica that its group has dropped.
+//!
+//! It keeps its files for some days, and for good if the primary lacks changes.
 //!
 //! No primary connects to such a replica, so it requests the lineage of each new primary itself.
 
@@ -40,7 +42,9 @@ impl Comparison {
         self.start.set(None);
     }
 
-    /// Compares a replica with the primary of `group`, unless that is done. Returns false while the result is unknown.
+    /// Compares a replica with the primary of `group`, unless that is done.
+    ///
+    /// Returns false while the result is unknown.
     ///
     /// A replica with newer changes raises its alarm. No connection may use its directory.
     pub(crate) async fn complete(&self, replica: &Replica, group: &Group) -> bool {
@@ -96,7 +100,9 @@ pub(crate) async fn send_lineage(directory: PathBuf, writer: &mut BufWriter<Writ
     writer.flush().await
 }
 
-/// Removes the directory of a compared replica that was dropped long ago. Returns true if it has done so.
+/// Removes the directory of a compared replica that was dropped long ago.
+///
+/// Returns true if it has done so.
 pub(crate) async fn remove_when_old(replica: &Replica) -> bool {
     let (directory, newer) = (replica.directory(), replica.newer.clone());
     let removed = blocking(move || {

@@ -205,7 +205,9 @@ pub fn has_other_replicas(data: &Path) -> Result<bool, String> {
     Ok(placement::read(data)?.is_some_and(|file| file.has_others()))
 }
 
-/// Prepares a copy of a `DATA` for a passive start, and returns its replicas of other nodes' groups. Blocks.
+/// Prepares a copy of a `DATA` for a passive start, and returns its replicas of other nodes' groups.
+///
+/// Blocks.
 #[must_use]
 pub fn prepare_copies(data: &Path) -> Vec<(u64, PathBuf)> {
     let copies = placement::with_files(data);

@@ -62,10 +62,14 @@ pub(crate) const RATE_WINDOW: Duration = Duration::from_secs(60);
 /// Time between two samples of that rate.
 pub(crate) const RATE_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Interval at which a node measures its room and the sizes of its groups. That reads rows of each association.
+/// Interval at which a node measures its room and the sizes of its groups.
+///
+/// That reads rows of each association.
 pub(crate) const SPACE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of a group's largest associations whose sizes a node reports. A rebalance moves small ones first.
+/// Number of a group's largest associations whose sizes a node reports.
+///
+/// A rebalance moves small ones first.
 pub(crate) const REPORTED_ASSOCIATIONS_COUNT: usize = 32;
 
 /// Interval at which a node requests the configurations.
@@ -80,7 +84,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// Time for which a starting node waits for its configuration, before it serves only others' files.
 pub(crate) const FIRST_OVERVIEW_WAIT: Duration = Duration::from_secs(2);
 
-/// Time for which a stopping node waits until the other primaries continue without it. A start takes a second or two.
+/// Time for which a stopping node waits until the other primaries continue without it.
+///
+/// A start takes a second or two.
 pub(crate) const SUCCESSORS_WAIT: Duration = Duration::from_secs(5);
 
 /// Time for which a primary tries to pass on its role.
@@ -92,7 +98,9 @@ pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// A failover would take as long.
 pub(crate) const POSITION_TIMEOUT: Duration = PRIMARY_SILENCE_MAX;
-/// Part of that time after which its process opens the listeners. A backup that runs has replied by then.
+/// Part of that time after which its process opens the listeners.
+///
+/// A backup that runs has replied by then.
 pub(crate) const POSITION_STANDBY_DELAY: Duration = Duration::from_millis(700);
 /// [`POSITION_TIMEOUT`] for a backup whose node is known to run.
 pub(crate) const RUNNING_POSITION_TIMEOUT: Duration = Duration::from_secs(10);

@@ -123,7 +123,7 @@ impl Peer {
         }
     }
 
-    /// Notes a failed attempt, and warns once of an obstacle that lasts although the node of the replica runs.
+    /// Notes a failed attempt, and warns once of a lasting obstacle while the replica's node runs.
     fn note_obstacle(&self, lead: &Lead, obstacle: Obstacle) {
         let (cluster, group) = (&lead.replica.shared.cluster, lead.replica.group);
         let overview = cluster.overview().unwrap_or_default();

@@ -67,7 +67,9 @@ impl CatchUpProgress {
         }
     }
 
-    /// Counts bytes that the replica has stored. An attempt that gets further than the failed ones ends their obstacle.
+    /// Counts bytes that the replica has stored.
+    ///
+    /// An attempt that gets further than the failed ones ends their obstacle.
     pub(crate) fn note_copied(&self, bytes: u64) {
         self.note_equal(bytes);
         let mut state = self.0.borrow_mut();
@@ -82,7 +84,9 @@ impl CatchUpProgress {
         self.0.take();
     }
 
-    /// Notes that an attempt has failed. `is_running` is true if the members hear from the node of the replica.
+    /// Notes that an attempt has failed.
+    ///
+    /// `is_running` is true if the members hear from the node of the replica.
     pub(crate) fn block(&self, obstacle: Obstacle, is_running: bool) {
         let (mut state, now) = (self.0.borrow_mut(), system::now());
         let done_bytes = state.attempt.take().map_or(0, |attempt| attempt.done_bytes);

@@ -1,4 +1,4 @@
-//! Collects what a node reports with each request for the overview: its site, its room, and the state of its groups.
+//! Collects what a node reports with each request for the overview: its site, room and groups.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -65,7 +65,7 @@ impl Reporter {
         self.began_to_serve.notify_one();
     }
 
-    /// Ends the reports about a group, and waits for a running measurement, which may be the one to close the tree.
+    /// Ends the reports about a group, and waits for a running measurement, which has its tree open.
     pub(crate) async fn forget_primary(&self, group: u64) {
         let served = self.served.borrow_mut().remove(&group);
         if let Some(served) = served {

@@ -234,7 +234,7 @@ impl Staging {
     }
 }
 
-/// Ends an interrupted catch-up, and opens the tree of the replica; `None` if it is missing or must be rebuilt.
+/// Ends an interrupted catch-up, and opens the tree; `None` if it is missing or must be rebuilt.
 pub(crate) fn open_current_tree(root: &Path) -> io::Result<Option<Tree>> {
     recover(root)?;
     let (tree, mark) = (root.join("tree"), root.join("tree.rebuild"));

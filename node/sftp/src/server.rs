@@ -244,7 +244,7 @@ impl Server {
         self.stop.take();
     }
 
-    /// Returns true if a client is logging in or working, so that closing its connection would fail a request.
+    /// Returns true if a client is logging in or working, so that a stop would fail a request.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.shared.connections.has_busy()

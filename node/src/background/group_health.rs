@@ -1,4 +1,4 @@
-//! Finds out which groups have a primary and how many running copies, and if the process can serve any of them.
+//! Finds out which groups have a primary and running copies, and if the process can serve any.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

@@ -290,7 +290,9 @@ fn open_store(
     })
 }
 
-/// Creates the queues of all shards, and distributes their receiving ends. Log `n` belongs to shard `n % shards`.
+/// Creates the queues of all shards, and distributes their receiving ends.
+///
+/// Log `n` belongs to shard `n % shards`.
 fn create_queues(
     count: u8,
     requests: Vec<asynchronous::UnboundedReceiver<CommitterRequest>>,

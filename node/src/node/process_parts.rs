@@ -58,7 +58,7 @@ impl ProcessParts {
         let (secrets, host) = (data_dir::open_secrets(config)?, seat.host.unwrap_or(node));
         let (registry, first) = open_registry(config, &secrets, host)?;
         check_registry(&registry, config, seat, node)?;
-        // A node with an embedded member replaces keys that it cannot use. In a cluster, another node has the right file.
+        // A single server replaces keys that it cannot use. In a cluster, another node has the right file.
         if matches!(config.metadata, MetadataConfig::Members { .. }) {
             auth::check_signing(&registry.current(), &secrets, clock::now_s())?;
         }

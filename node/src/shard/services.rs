@@ -164,7 +164,9 @@ impl Services {
         })
     }
 
-    /// Lets the FTP sessions of a front work until they are idle, at most for `time`. Returns the rest of it.
+    /// Lets the FTP sessions of a front work until they are idle, at most for `time`.
+    ///
+    /// Returns the rest of it.
     ///
     /// The drain would end a session between its login and its transfer.
     pub(super) async fn wait_for_relayed_sessions(&self, time: Duration) -> Duration {

@@ -148,7 +148,9 @@ async fn request_statuses(transport: &dyn Transport, members: &[Destination]) ->
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the status with the newest list of members. A removed member knows no leader, and raises its term.
+/// Returns the status with the newest list of members.
+///
+/// A removed member knows no leader, and raises its term.
 fn best_informed(replies: &Replies) -> Option<&Status> {
     let statuses = replies.values().map(|(_, status)| status);
     statuses.max_by_key(|status| {

@@ -102,7 +102,7 @@ impl From<Vec<Destination>> for KnownMembers {
 }
 
 impl KnownMembers {
-    /// Begins with the members in a file, and stores the members there whenever the cluster names other ones.
+    /// Begins with the members in a file, and updates it whenever the cluster names other ones.
     ///
     /// The configured members remain as a last resort. If they have changed, or the name of the cluster has, the file
     /// is ignored. So is a file that cannot be read or written.
@@ -220,7 +220,7 @@ impl KnownMembers {
         known.heard.get(member).is_some_and(|heard| *heard >= time)
     }
 
-    /// Returns the addresses that have not replied since their last failure, or that the cluster does not name.
+    /// Returns the addresses that are silent since a failure, or that the cluster does not name.
     pub(super) fn doubtful(&self) -> Vec<Destination> {
         let known = self.0.lock();
         let is_unnamed = |member: &Destination| !known.named.is_empty() && !known.named.contains(member);

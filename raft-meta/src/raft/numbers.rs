@@ -1,4 +1,6 @@
-//! Gives out numbers for new members. No number is used twice: its former holder still has a valid certificate.
+//! Gives out numbers for new members.
+//!
+//! No number is used twice: its former holder still has a valid certificate.
 //!
 //! Each member records the highest number that it has seen. A new machine takes a higher one, and reserves it by
 //! adding a learner, which members of every release can do.

@@ -73,7 +73,9 @@ pub struct MemberOptions {
     ///
     /// Only used if the log is empty. If it is `None`, a member with an empty log waits until a leader adds it.
     pub first_members: Option<BTreeMap<u64, String>>,
-    /// Members in the configuration. An address at which one of them replies overrides the address in the log.
+    /// Members in the configuration.
+    ///
+    /// An address at which one of them replies overrides the address in the log.
     pub configured: Vec<Destination>,
     /// Heartbeat interval and election timeouts.
     pub timing: Timing,

@@ -29,7 +29,7 @@ impl Cluster {
         self.wait_for_groups();
     }
 
-    /// Waits until the JSON of a node's group in `group list` meets a condition, and returns the whole list.
+    /// Waits until a node's group in `group list` meets a condition, and returns the whole list.
     #[track_caller]
     fn wait_for_listed(&self, node: usize, is_so: impl Fn(&Value) -> bool) -> CommandOutput {
         Patience::CLUSTER.poll(|| {

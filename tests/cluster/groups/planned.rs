@@ -1,4 +1,4 @@
-//! Tests of planned changes of the primary, and of groups that come and go behind the listeners of a process.
+//! Tests of planned changes of the primary, and of the groups behind the front of a process.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +43,9 @@ impl SlowUploads {
         }
     }
 
-    /// Ends the uploads. The sessions then check their files, as many clients do. Returns the HTTP connection.
+    /// Ends the uploads.
+    ///
+    /// The sessions then check their files, as many clients do. Returns the HTTP connection.
     #[track_caller]
     fn finish(self) -> Connection {
         let ((mut http, body), (mut ftp, mut data), (mut sftp, open)) = (self.http, self.ftp, self.sftp);
@@ -87,7 +89,9 @@ impl Cluster {
     }
 }
 
-/// Uploads and downloads over one connection until `is_over`. Each request must succeed at its first attempt.
+/// Uploads and downloads over one connection until `is_over`.
+///
+/// Each request must succeed at its first attempt.
 fn work_until(node: &Server, is_over: impl Fn() -> bool) {
     let fields = [("Content-Type", "multipart/form-data; boundary=b0")];
     let body = form(&[("f", &format!("busy-{}", node.pid()), b"1")], None);

@@ -11,7 +11,9 @@ const DOWNLOAD: &str = r#"rest "https://$HOST/api/download/single?path=/{$LIST}"
 /// Number of files that one client downloads.
 const BATCH_FILES: usize = 100;
 
-/// Checks that each confirmed file exists, and that no file is partial or unknown. The clients must have ended.
+/// Checks that each confirmed file exists, and that no file is partial or unknown.
+///
+/// The clients must have ended.
 ///
 /// Compares the content of each file once. An upload without a confirmation counts as confirmed from here on if its
 /// file exists, and otherwise the file must never appear.

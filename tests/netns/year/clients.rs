@@ -7,7 +7,9 @@
 //! - `KIB`: the rate of a slow transfer in KiB/s
 //! - `PAUSE`: set if a session pauses between its files, for so many seconds
 
-/// Functions that all scripts can use. `HOME` has the certificate of the server, and the configuration of OpenSSH.
+/// Functions that all scripts can use.
+///
+/// `HOME` has the certificate of the server, and the configuration of OpenSSH.
 pub(super) const FUNCTIONS: &str = r#"
     LOGIN=${KIB:+slow-}client@$ASSOCIATION
     curl() {

@@ -1,4 +1,4 @@
-//! The machines of the operator, the commands that run on them, and what the test knows about their state.
+//! The machines of the operator, their commands, and what the test knows about their state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Seek as _, Write as _};
@@ -46,7 +46,7 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// Installs and starts a single server with two customers, from the programs of a release or of this version.
+    /// Installs and starts a single server with two customers, from a release or from this version.
     pub(super) fn new(release: Option<&Path>) -> Self {
         let (net, directory) = (Arc::new(Net::new(CLIENT_HOST)), tempfile::tempdir().unwrap());
         let mut first = Machine::new(&net, 1, directory.path().join("host-1"));
@@ -161,7 +161,7 @@ impl Installation {
         self.try_ctl(line).unwrap()
     }
 
-    /// Runs a command of `filegridctl` on the operator's machine, with the password of accounts as its input.
+    /// Runs `filegridctl` on the operator's machine, with the password of accounts as its input.
     pub(super) fn try_ctl(&self, line: &str) -> Result<Value, String> {
         let machine = &self.machines[&self.operator_host];
         let mut command = machine.command("filegridctl");

@@ -20,7 +20,9 @@ use crate::netns::net::Net;
 /// Host of the clients. It has no route to the nodes, so all connections must pass the balancer.
 pub(super) const CLIENT_HOST: u8 = 5;
 pub(super) const CLIENT_ADDRESS: &str = "192.0.2.100";
-/// Time in seconds after which a client is stopped. A request may wait for `drain_s` and a change of the primary.
+/// Time in seconds after which a client is stopped.
+///
+/// A request may wait for `drain_s` and a change of the primary.
 const CLIENT_TIMEOUT_S: &str = "90";
 
 /// Association with the credentials of its clients.

@@ -1,4 +1,4 @@
-//! An operator's year: a server grows into a cluster and shrinks again, while clients work through HAProxy.
+//! An operator's year: a server grows into a cluster and shrinks, while clients work through HAProxy.
 //!
 //! `STEPS` selects steps by the beginnings of their names, as in `STEPS=reboot,renumber`. Without `upgrade` the
 //! machines begin with this version.
@@ -75,7 +75,9 @@ fn note(text: &str) {
     println!("{} {text}", time_of_day());
 }
 
-/// Runs a step under load, and then compares files and reports with the truth. Returns the failures of clients.
+/// Runs a step under load, and then compares files and reports with the truth.
+///
+/// Returns the failures of clients.
 fn run_step(installation: &mut Installation, (_, cost, work): Step, is_last: bool) -> Vec<String> {
     let load = Arc::clone(&installation.load);
     let failures = load.during(cost == Cost::Interruption, || {

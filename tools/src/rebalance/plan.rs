@@ -51,7 +51,9 @@ pub(super) fn plan(overview: &Overview, associations: &[(AssociationId, u64)]) -
     }
 }
 
-/// Sorts associations into their groups. Those whose sizes are not reported share the rest of their group's bytes.
+/// Sorts associations into their groups.
+///
+/// Those whose sizes are not reported share the rest of their group's bytes.
 fn homes_of(overview: &Overview, associations: &[(AssociationId, u64)]) -> Homes {
     let mut keys: BTreeMap<u64, Vec<_>> = overview.groups.keys().map(|group| (*group, Vec::new())).collect();
     for (key, group) in associations {

@@ -105,7 +105,9 @@ impl Cluster {
         *self.overview.group_bytes.entry(group).or_default() += bytes;
     }
 
-    /// Returns a cluster whose nodes have joined in turn. Only a `mixed` one has zones, shared hosts and limits.
+    /// Returns a cluster whose nodes have joined in turn.
+    ///
+    /// Only a `mixed` one has zones, shared hosts and limits.
     fn random(seed: u64, is_mixed: bool) -> Self {
         let mut random = Random(seed);
         let mut cluster = Self::new([1, 2, 2, 3][random.below(4) as usize]);

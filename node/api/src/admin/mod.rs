@@ -128,7 +128,9 @@ impl Admin {
         route.call_open(self, exchange).await
     }
 
-    /// Leaves a request to the group of a home node if that runs in this process. Returns false if it stays here.
+    /// Leaves a request to the group of a home node if that runs in this process.
+    ///
+    /// Returns false if it stays here.
     async fn pass_to_home(&self, exchange: &mut Exchange, home: Option<u64>) -> bool {
         match home.filter(|home| *home != self.cluster.node()) {
             Some(home) => exchange.pass_to(home).await,

@@ -95,7 +95,9 @@ impl Listener {
         self.poll.readable().await
     }
 
-    /// Refuses further connections at once. Closing the socket takes effect only when the kernel has ended its poll.
+    /// Refuses further connections at once.
+    ///
+    /// Closing the socket takes effect only when the kernel has ended its poll.
     pub fn refuse_more(&self) {
         let _ = rustix::net::shutdown(self.poll.as_fd(), rustix::net::Shutdown::Read);
     }

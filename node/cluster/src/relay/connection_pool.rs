@@ -264,7 +264,7 @@ impl NodeConnection {
 
 /// Closes a connection that waits in vain for a node which no longer serves the files of a home node.
 ///
-/// After a planned change the end of a download may still be on its way to a slow client, so bytes that flow keep it open.
+/// After a planned change the end of a download may still be on its way, so bytes that flow keep it open.
 async fn close_after_failover(
     registry: Arc<RegistryCache>,
     (home, node): (u64, u64),

@@ -86,7 +86,7 @@ fn may_fail_over(registry: &RegistryCache, home: u64) -> bool {
 
 /// Repeats `dial` while the group of a home node may be changing its primary.
 ///
-/// `is_held` asks the node at an address if it holds the group for a planned change, which takes longer than a failover.
+/// `is_held` asks the node at an address if it holds the group for a planned change, which may take longer.
 async fn dial_primary<T, P: Future, H: Future<Output = bool>, D: Future<Output = Result<T, String>>>(
     registry: &RegistryCache,
     home: u64,

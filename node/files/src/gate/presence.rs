@@ -1,4 +1,6 @@
-//! Requests and sessions that use the files of an association on this node. Planned changes wait for them.
+//! Requests and sessions that use the files of an association on this node.
+//!
+//! Planned changes wait for them.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -170,7 +172,9 @@ impl SharedGate {
         most.unwrap_or(ClientUse::Idle)
     }
 
-    /// Returns all requests and busy sessions of this node. Streams of events are left out: they end by themselves.
+    /// Returns all requests and busy sessions of this node.
+    ///
+    /// Streams of events are left out: they end by themselves.
     #[must_use]
     pub fn running_uses(&self) -> Vec<RunningUse> {
         let now_ms = clock::now_ms();

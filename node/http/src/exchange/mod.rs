@@ -103,7 +103,7 @@ pub struct Exchange {
     origin: Option<Origin>,
     /// Entry in the operator's list of sessions, if the request may run for long.
     session: Option<Arc<OpenSession>>,
-    /// Way to the groups of the process, and the number of moves so far; `None` if the connection must stay.
+    /// Way to the groups of the process, and the moves so far; `None` if the connection must stay.
     passage: Option<(Rc<Passage<Handoff>>, u8)>,
     /// Shard that gets the connection with this request, and the number of moves so far.
     departure: Option<(Sender<Handoff>, u8)>,

@@ -67,7 +67,9 @@ pub async fn remote_home(
     Ok(node)
 }
 
-/// Relays a request to a node, and its response to the client. A group of this process gets the connection instead.
+/// Relays a request to a node, and its response to the client.
+///
+/// A group of this process gets the connection instead.
 ///
 /// # Errors
 ///

@@ -20,7 +20,9 @@ use super::tokio_bridge::copy_both_ways;
 use crate::exchange::{self, Service, next_relay_header, serve_relayed};
 use crate::limits::RELAY_PIPE_BYTES;
 
-/// Passes a connection to the threads that its preface names, or closes it. Returns one that the front must serve.
+/// Passes a connection to the threads that its preface names, or closes it.
+///
+/// Returns one that the front must serve.
 pub type GroupRouter = Arc<dyn Fn(Option<GroupPreface>, Handoff) -> Option<Handoff> + Send + Sync>;
 
 /// Serves the connection of a node that sends an association, for a version of its move.
@@ -42,7 +44,7 @@ pub struct RelayServer<S> {
     pub tls: Option<Arc<NodeTls>>,
     /// Limits the connections of clients, regardless of the node to which they are connected.
     pub clients: Arc<ConnectionLimiter>,
-    /// Takes the connections for groups and for replication; `None` except on the front of a node with replicas.
+    /// Takes the connections for groups and for replication; `None` except on a front.
     pub router: Option<GroupRouter>,
 }
 

@@ -57,7 +57,7 @@ impl Lead {
         }
     }
 
-    /// Returns true if the role must move even if that breaks a long transfer, false if it should move, or `None`.
+    /// Returns if a planned change may break a long transfer; `None` if the role should stay.
     fn urgency_of_change(&self, is_stopping: bool, is_searching: bool) -> Option<bool> {
         let shared = &self.replica.shared;
         self.decide(|now| {

@@ -34,7 +34,7 @@ const MEMBER_PORT: u16 = 8090;
 const RELAY_PORT: u16 = 8092;
 const METRICS_PORT: u16 = 9100;
 
-/// Keys of the configuration with the certificate for clients, and the files in `DATA` that apply without them.
+/// Settings for the certificate for clients, and the files in `DATA` that apply without them.
 const SELF_SIGNED: [(&str, &str); 2] = [
     ("tls_certificates", "tls/self-made.pem"),
     ("tls_keys", "tls/self-made.key"),

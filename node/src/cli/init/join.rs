@@ -108,7 +108,9 @@ pub(super) fn join(
     Ok(())
 }
 
-/// Creates the directory `cluster` with the operator's files. Only a machine with a node keeps the keys.
+/// Creates the directory `cluster` with the operator's files.
+///
+/// Only a machine with a node keeps the keys.
 fn import(
     file: &Path,
     files: &Files,
@@ -131,7 +133,7 @@ fn import(
     Ok(authority)
 }
 
-/// Returns a client of the members, with the operator's certificate or else with that of the invited node.
+/// Returns a client of the members, with the certificate of the operator or the invited node.
 fn client_of(
     machine: &Machine,
     welcome: &Welcome,

@@ -63,7 +63,7 @@ pub struct Init {
     /// An existing server keeps its settings and its data.
     #[arg(long, value_name = "ADDRESS", value_parser = cluster_host)]
     cluster: Option<String>,
-    /// Join a cluster with the token that one of its machines has printed, and take the settings from there.
+    /// Join a cluster with the token that one of its machines has printed, and take its settings.
     #[arg(
         long,
         value_name = "TOKEN",

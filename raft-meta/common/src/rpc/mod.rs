@@ -47,7 +47,9 @@ impl Method {
     pub const READ_INDEX: Self = Self(6);
     /// Makes the member stand for election now.
     pub const ELECT: Self = Self(7);
-    /// Tells the address of the calling member. Returns, as JSON, addresses of members that the log may lack.
+    /// Tells the address of the calling member.
+    ///
+    /// Returns, as JSON, addresses of members that the log may lack.
     pub const ANNOUNCE: Self = Self(8);
     /// Proposes commands.
     pub const PROPOSE: Self = Self(16);

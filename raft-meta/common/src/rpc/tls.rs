@@ -163,7 +163,7 @@ impl Security {
         )?)
     }
 
-    /// Creates the TLS configurations from the certificate of an authority, a certificate and its key, all in PEM.
+    /// Creates the TLS configurations from an authority, a certificate and its key, all in PEM.
     ///
     /// # Errors
     ///

@@ -157,7 +157,9 @@ impl<'a> Layout<'a> {
         self.best_place(group, kept)
     }
 
-    /// Returns the one of a group's replicas on `nodes` whose loss costs least. The group's own node keeps its one.
+    /// Returns the one of a group's replicas on `nodes` whose loss costs least.
+    ///
+    /// The group's own node keeps its one.
     #[must_use]
     pub fn least_useful(&self, group: &Group, nodes: &[u64]) -> Option<u64> {
         let others = nodes.iter().copied().filter(|node| *node != group.id);
@@ -283,7 +285,9 @@ impl<'a> Layout<'a> {
         running.filter(|node| self.overview.accepts_replicas(*node))
     }
 
-    /// Returns the magnitude of a node's room. Primaries that see slightly different figures must choose alike.
+    /// Returns the magnitude of a node's room.
+    ///
+    /// Primaries that see slightly different figures must choose alike.
     fn room_class(&self, node: u64) -> Option<u32> {
         self.room_bytes.get(&node).and_then(|bytes| bytes.checked_ilog2())
     }

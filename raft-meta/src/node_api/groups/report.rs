@@ -15,7 +15,9 @@ pub type LearnerTimes = BTreeMap<u64, Option<i64>>;
 pub struct NodeReport {
     /// Its zone and host.
     pub site: Site,
-    /// Sites of other nodes that its last overview lacked. So a new leader learns those of nodes that are down.
+    /// Sites of other nodes that its last overview lacked.
+    ///
+    /// So a new leader learns those of nodes that are down.
     pub other_sites: BTreeMap<u64, Site>,
     /// Bytes that a new replica may take; `None` if no disk has replied.
     pub room_bytes: Option<u64>,

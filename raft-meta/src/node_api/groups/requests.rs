@@ -113,7 +113,9 @@ impl RecentRequests {
     }
 }
 
-/// Joins the reports of a primary and its learner. Only the learner knows why it has closed a connection.
+/// Joins the reports of a primary and its learner.
+///
+/// Only the learner knows why it has closed a connection.
 fn explain(reported: Option<&CatchUp>, refusal: Option<&Obstacle>) -> Option<CatchUp> {
     let has_failed = |reported: &CatchUp| matches!(reported.obstacle, Some(Obstacle::Failed { .. }));
     match refusal {

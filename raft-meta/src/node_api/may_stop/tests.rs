@@ -6,7 +6,9 @@ use serde_json::json;
 use super::*;
 use crate::node_api::MemberState;
 
-/// Returns a healthy cluster. Machine `n` has node `n` and member `n`, and the next machine has the backup.
+/// Returns a healthy cluster.
+///
+/// Machine `n` has node `n` and member `n`, and the next machine has the backup.
 fn cluster(machines: u64, voters: u64) -> Survey {
     let mut overview = Overview {
         replication: Some(Replication::default()),
