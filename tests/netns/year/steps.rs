@@ -118,12 +118,21 @@ impl Installation {
         self.net.disconnect(host);
         self.down = Some(host);
         wait_for_agreement(self);
-        self.down = None;
-        self.net.reconnect(host);
+        self.switch_on(host);
         self.start(host);
         if drains {
             self.ctl(&format!("node undrain {node}"));
         }
+    }
+
+    /// Connects a host again, and waits until it reaches the others, as `network-online.target` does.
+    fn switch_on(&mut self, host: u8) {
+        self.net.reconnect(host);
+        // A query for a hardware address from the time without a link can still fail a connection.
+        for other in self.running() {
+            PATIENCE.poll(|| self.get(host, &format!("{}:9100/livez", self.address(other))));
+        }
+        self.down = None;
     }
 
     /// Moves the operator away from a machine.
@@ -164,8 +173,7 @@ impl Installation {
         self.ctl(&format!("cluster remove {member}"));
         self.ctl(&format!("node remove {node} --lost"));
         self.forget(1);
-        self.down = None;
-        self.net.reconnect(1);
+        self.switch_on(1);
         self.join(1, &token);
     }
 
