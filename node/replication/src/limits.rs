@@ -122,6 +122,10 @@ pub(crate) const RETURN_DELAY_MAX: Duration = Duration::from_secs(600);
 /// Pause after a failed start as primary. Another replica may take the role meanwhile.
 pub(crate) const FAILED_START_PAUSE: Duration = Duration::from_secs(5);
 
+/// Time for which a replica waits for the lock of its tree, which a former primary releases last.
+#[cfg(not(test))]
+pub(crate) const TREE_LOCK_WAIT: Duration = Duration::from_secs(15);
+
 /// Time in which the threads of a former primary must close its tree.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 

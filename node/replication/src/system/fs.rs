@@ -13,6 +13,8 @@ use filegrid_store::disk::DirEntry;
 pub(crate) use filegrid_store::kv::FjallStore as Tree;
 pub(crate) use fs::{create_dir, read, remove_dir_all, remove_file, rename};
 
+use crate::limits::{TICK, TREE_LOCK_WAIT};
+
 /// An open file.
 pub(crate) struct File(fs::File);
 
@@ -130,7 +132,16 @@ pub(crate) fn require_version(directory: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn open_tree(path: &Path) -> io::Result<Tree> {
-    Tree::open(path).map_err(io::Error::other)
+    let deadline = super::now() + TREE_LOCK_WAIT;
+    loop {
+        match Tree::open(path) {
+            // A thread of the last primary may still be closing the tree. fjall's error arrives as text.
+            Err(error) if error.0.ends_with("FjallError: Locked") && super::now() < deadline => {
+                std::thread::park_timeout(TICK);
+            }
+            opened => return opened.map_err(io::Error::other),
+        }
+    }
 }
 
 /// Creates an empty tree without a copy, which the segments of the primary would not match.
