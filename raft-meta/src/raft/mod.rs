@@ -33,7 +33,7 @@ pub use self::client::Client;
 pub use self::known_members::KnownMembers;
 pub use self::member::Member;
 pub use self::membership::{MembersChange, MembersError};
-pub use self::numbers::Survey;
+pub use self::numbers::MemberSurvey;
 pub use self::options::{MemberOptions, Retention, StartError, Timing};
 pub use self::proposer::{ProposalResult, ProposeError};
 pub use self::service::MemberService;

@@ -69,7 +69,7 @@ impl Member {
 
 /// State of the members, for a machine that may get one.
 #[derive(Debug, Clone)]
-pub struct Survey {
+pub struct MemberSurvey {
     /// Addresses of all members.
     pub members: Vec<Destination>,
     /// Number of members, without voters that do not reply. A learner may not have started yet.
@@ -80,7 +80,7 @@ pub struct Survey {
 
 impl Client {
     /// Asks all members for their state. Returns `None` if none replies.
-    pub async fn survey(&self) -> Option<Survey> {
+    pub async fn survey(&self) -> Option<MemberSurvey> {
         let view = self.find_members().await?;
         let members = view
             .leader
@@ -98,7 +98,7 @@ impl Client {
             .members
             .iter()
             .filter(|one| !one.voter || has_replied(one.id));
-        Some(Survey {
+        Some(MemberSurvey {
             living_count: living.count(),
             next_number: highest.saturating_add(1),
             members,

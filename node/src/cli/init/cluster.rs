@@ -19,7 +19,7 @@ use filegrid_common::rpc::{Destination, Dialer, Identity};
 use filegrid_common::text_file;
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::config_files::{common_settings, listed, listen, member_config};
-use filegrid_meta::raft::{Client, Survey};
+use filegrid_meta::raft::{Client, MemberSurvey};
 
 use super::config_file::{self, ConfigFile};
 use super::installation::Installation;
@@ -342,7 +342,7 @@ pub fn invite(cli: &Cli) -> Result<(), String> {
 }
 
 /// Asks the members for their state, with the certificate of the node.
-fn survey(config: &Config) -> Result<Option<Survey>, String> {
+fn survey(config: &Config) -> Result<Option<MemberSurvey>, String> {
     let MetadataConfig::Members {
         members,
         node,
@@ -425,7 +425,7 @@ fn print_invitation(
     file: &Path,
     config: &Config,
     authority: &AuthorityDirectory,
-    survey: Option<Survey>,
+    survey: Option<MemberSurvey>,
 ) -> Result<(), String> {
     let (raw, named_files) = (&config.raw, named_files(config)?);
     let mut settings: serde_json::Map<_, _> =

@@ -7,7 +7,7 @@ use filegrid_common::registry::Replication;
 use filegrid_common::rpc::{Credentials, Dialer, Identity, TlsFiles, identities_of};
 use filegrid_common::threads::new_runtime;
 use filegrid_meta::config_files::{listed, member_config};
-use filegrid_meta::raft::{Client, KnownMembers, Survey};
+use filegrid_meta::raft::{Client, KnownMembers, MemberSurvey};
 
 use super::cluster::{CERTIFICATES, Machine, certify, load, open_authority};
 use super::installation::{Installation, host_of};
@@ -52,7 +52,7 @@ pub(super) async fn enrol(
 pub(super) fn write(
     machine: &Machine,
     cluster: &str,
-    survey: &Survey,
+    survey: &MemberSurvey,
     (id, certificates): &(u64, Files),
 ) -> Result<(), String> {
     let mut settings = member_config(cluster, &[], &machine.member(*id))?;
