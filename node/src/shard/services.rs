@@ -90,7 +90,12 @@ impl Services {
         let clients = Rc::new(Acceptor {
             admission: Arc::clone(&context.clients),
             drain: Rc::clone(&http.drain),
-            hold: context.hold.clone(),
+            // A single server listens until its drain, so a client that sees the port close gets `503` from then on.
+            hold: if matches!(context.role, Role::Front) {
+                context.hold.clone()
+            } else {
+                Hold::default()
+            },
             proxies: Arc::clone(&config.proxies),
         });
         Self {
