@@ -304,7 +304,7 @@ fn a_failed_disk_costs_only_its_replicas() {
     poll(|| {
         site.machines[1]
             .log(Program::Node)
-            .contains("serving clients from another disk")
+            .contains("cannot serve a group")
     });
     site.machines[0].switch_off();
     assert_files(&site, 2, &token, &["before", "between"]);

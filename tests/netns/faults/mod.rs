@@ -103,15 +103,24 @@ impl Trial<'_> {
                 .machines
                 .iter_mut()
                 .for_each(|machine| machine.start_all());
-            let groups = self.site.groups();
+            let groups = self.configurations();
             if Site::has_all_copies(&groups, self.volumes.len()) && self.have_moves_ended() {
                 wait_for_answers(self.load);
                 // A role may have moved during that wait, and left its group with one copy.
-                return std::mem::replace(&mut before, groups) == before && self.site.groups() == before;
+                return std::mem::replace(&mut before, groups) == before && self.configurations() == before;
             }
             before.clear();
             false
         });
+    }
+
+    /// Returns the groups without their sizes, which the load keeps changing.
+    fn configurations(&self) -> Vec<serde_json::Value> {
+        let mut groups = self.site.groups();
+        for group in &mut groups {
+            group["bytes"].take();
+        }
+        groups
     }
 
     fn have_moves_ended(&self) -> bool {
