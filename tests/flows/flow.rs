@@ -1,6 +1,6 @@
 //! A flow as a test creates and watches it.
 
-use filegrid_harness::{Response, Server, poll};
+use filegrid_harness::{Response, Server, poll, poll_for};
 use serde_json::Value;
 
 /// Sends a request with a token. A null body is left out.
@@ -107,8 +107,8 @@ impl Flow {
     #[track_caller]
     pub(crate) fn wait_for_job(&self, server: &Server, state: &str) -> Value {
         let query = format!("state={state}");
-        poll(|| !self.jobs(server, &query).is_empty());
-        self.jobs(server, &query).remove(0)
+        // A job may leave the state before a second request.
+        poll_for(|| self.jobs(server, &query), |jobs| !jobs.is_empty()).remove(0)
     }
 
     #[track_caller]
