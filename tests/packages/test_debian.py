@@ -167,7 +167,7 @@ class DebianPackage(unittest.TestCase):
         """Starts a member with the commands of the guide for clusters."""
         machine = self.machine
         machine.run("filegridctl cluster init cluster --members 1@127.0.0.1:8090")
-        guide = (ROOT / "docs/guides/run-a-cluster.md").read_text().split("\n## Use the Debian package\n")[1]
+        guide = (ROOT / "docs/guides/run-a-cluster.md").read_text().split("\n### Use the Debian package\n")[1]
         machine.run("set -e\n" + re.search(r"```sh\n(.*?)```", guide, re.DOTALL).group(1))
         self.assertEqual(machine.state("filegrid-meta", "ActiveState"), "active")
         self.assertIn("filegrid-meta.service", machine.state("filegrid", "After"))
