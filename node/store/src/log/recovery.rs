@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::notify::Notify;
-use super::segment_scan::{Replay, SegmentScan};
+use super::segment_scan::{KnownState, Replay, SegmentScan};
 use super::segments::{self, Blocks, Segment, failed, segment_name};
 use super::{Log, LogError, LogOptions, Position, State};
 use crate::disk::Disk;
@@ -60,7 +60,12 @@ impl Recovered {
         disk.sync_dir(&directory)
             .await
             .map_err(failed("sync", &directory))?;
-        let mut found = SegmentScan::read(&disk, &directory, &options).await?;
+        let known = KnownState {
+            applied: from,
+            live,
+            is_closed: closed.is_some(),
+        };
+        let mut found = SegmentScan::read(&disk, &directory, &options, &known).await?;
         found.resume(from.as_ref());
         let end = found.follow(from, replay).await?;
         let checked = found.check(&end, closed.as_ref(), live).await;

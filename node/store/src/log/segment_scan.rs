@@ -11,6 +11,7 @@ use std::rc::Rc;
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_journal::codec::records;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::segments::{self, Segment, failed, read, read_batch, segment_number};
 use super::{BatchHeader, LogError, LogOptions, Position, RecordKind, RecordLocation};
@@ -18,6 +19,8 @@ use crate::disk::Disk;
 
 /// Bytes read at a time in the search for damage.
 const SCAN_BYTES: u32 = 1 << 20;
+/// Segments that a start reads or syncs at a time. With backups, each sync is a round trip.
+const PARALLEL_COUNT: usize = 32;
 
 /// A record that recovery passes on.
 pub struct Replayed<'a> {
@@ -46,6 +49,8 @@ pub(super) struct SegmentScan {
     bases: BTreeMap<u64, u64>,
     /// Segments without an intact header at offset 0.
     pub(super) blank: Vec<Segment>,
+    /// Segments whose last batches may not have reached the disk.
+    unsettled: Vec<Segment>,
     /// Files of segments that were not completely made.
     pub(super) stale: Vec<PathBuf>,
     /// Numbers of segments without a whole block: their removal was interrupted, or they are damaged.
@@ -56,16 +61,55 @@ pub(super) struct SegmentScan {
     resumed: Option<(u64, Segment)>,
 }
 
+/// State of a log that a start knows before it reads the segments.
+pub(super) struct KnownState<'a> {
+    /// Position up to which the tree has applied the log.
+    pub applied: Option<Position>,
+    /// Segments with live bytes at that position.
+    pub live: &'a HashSet<u32>,
+    /// True after a clean stop.
+    pub is_closed: bool,
+}
+
+impl KnownState<'_> {
+    /// Returns true if a segment with this first header is full and durable, so that no write can be running.
+    fn is_settled(&self, segment: &Segment, header: &BatchHeader) -> bool {
+        let is_applied =
+            |applied: Position| header.generation < applied.generation && segment.number != applied.segment;
+        // With relaxed durability each mark is 0, and only a clean stop has synced all batches.
+        let is_durable = self.is_closed || header.mark > 0;
+        self.applied.is_some_and(is_applied) && self.live.contains(&segment.number) && is_durable
+    }
+}
+
+/// Returns the first header of a segment, and true if the segment is [settled](KnownState::is_settled).
+async fn inspect(segment: &Segment, known: &KnownState<'_>) -> Result<(Option<BatchHeader>, bool), LogError> {
+    let first_header = async || {
+        let head = read(&segment.file, 0, BLOCK_BYTES).await?;
+        Ok::<_, LogError>(BatchHeader::decode(&head).filter(|header| header.offset == 0))
+    };
+    let header = first_header().await?;
+    if header.is_some_and(|header| known.is_settled(segment, &header)) {
+        return Ok((header, true));
+    }
+    // Direct writes of a killed process may still be in progress and would change what is read here.
+    // `allocate` waits for them, a sync does not. Filesystems that cannot allocate have no such writes.
+    let _ = segment.file.allocate(0, segment.bytes.into()).await;
+    Ok((first_header().await?, false))
+}
+
 impl SegmentScan {
     pub(super) async fn read(
         disk: &Rc<dyn Disk>,
         directory: &Path,
         options: &LogOptions,
+        known: &KnownState<'_>,
     ) -> Result<Self, LogError> {
         let mut found = Self {
             used: BTreeMap::new(),
             bases: BTreeMap::new(),
             blank: Vec::new(),
+            unsettled: Vec::new(),
             stale: Vec::new(),
             truncated: Vec::new(),
             highest: 0,
@@ -81,18 +125,25 @@ impl SegmentScan {
             .filter_map(|(name, ..)| segment_number(name))
             .collect();
         numbers.sort_unstable();
-        for number in numbers {
-            found.highest = number;
+        let open = async |number| {
             let segment = segments::open(disk, directory, number, options).await?;
             if (segment.bytes as usize) < BLOCK_BYTES {
-                found.truncated.push(number);
-                continue;
+                return Ok((segment, None));
             }
-            // Direct writes of a killed process may still be in progress and would change what is read here.
-            // `allocate` waits for them, a sync does not. Filesystems that cannot allocate have no such writes.
-            let _ = segment.file.allocate(0, segment.bytes.into()).await;
-            let head = read(&segment.file, 0, BLOCK_BYTES).await?;
-            match BatchHeader::decode(&head).filter(|header| header.offset == 0) {
+            let inspected = inspect(&segment, known).await?;
+            Ok::<_, LogError>((segment, Some(inspected)))
+        };
+        let mut opened = stream::iter(numbers).map(open).buffered(PARALLEL_COUNT);
+        while let Some((segment, inspected)) = opened.try_next().await? {
+            found.highest = segment.number;
+            let Some((header, is_settled)) = inspected else {
+                found.truncated.push(segment.number);
+                continue;
+            };
+            if !is_settled {
+                found.unsettled.push(segment.clone());
+            }
+            match header {
                 Some(header) => found.add(&header, segment).await?,
                 None => found.blank.push(segment),
             }
@@ -180,18 +231,14 @@ impl SegmentScan {
         past.map(|(generation, _)| last(*generation)).collect()
     }
 
-    /// Syncs all segments before the tree relies on them.
-    ///
-    /// The last batches of a killed process may not have reached the disk, and with relaxed durability any
-    /// batch may not have.
+    /// Syncs the segments that a killed process may have written, before the tree relies on them.
     pub(super) async fn sync(&self) -> Result<(), LogError> {
-        for segment in self.used.values().chain(&self.blank) {
+        let sync = async |segment: &Segment| {
             let synced = segment.file.sync_data().await;
-            synced.map_err(|error| {
-                LogError::Disk(format!("cannot sync segment {}: {error}", segment.number))
-            })?;
-        }
-        Ok(())
+            synced.map_err(|error| LogError::Disk(format!("cannot sync segment {}: {error}", segment.number)))
+        };
+        let syncs = stream::iter(&self.unsettled).map(sync);
+        syncs.buffered(PARALLEL_COUNT).try_collect().await
     }
 
     /// Reads the batch at an offset; `None` unless it is intact and follows `end`.

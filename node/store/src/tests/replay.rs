@@ -215,3 +215,23 @@ fn segments_that_a_replay_has_freed_are_used_again_only_when_the_tree_is_durable
         assert_eq!(found.unwrap(), Some(last.bytes.clone()), "start {start}");
     }
 }
+
+#[test]
+fn a_start_after_a_kill_leaves_full_segments_alone() {
+    let operations_of_start = |count: usize| {
+        let (disk, rows) = (SimDisk::new(1, Faults::default()), MemoryStore::default());
+        let (mut life, mut random) = (Life::open(&disk, &rows).unwrap(), Random::new(1));
+        for file in 0..count {
+            upload(&mut life, &format!("/{file}"), &Body::new(random.bytes(10_000)));
+        }
+        drop(life);
+        let disk = disk.kill(Faults::default());
+        let segments = disk.files(|path| path.extension().is_some_and(|extension| extension == "seg"));
+        let before = disk.operations();
+        drop(Life::open(&disk, &rows).unwrap());
+        (segments.len(), disk.operations() - before)
+    };
+    let (few, many) = (operations_of_start(30), operations_of_start(300));
+    assert!(many.0 > few.0 + 20, "{few:?} {many:?}");
+    assert!(many.1 <= few.1 + 4, "{few:?} {many:?}");
+}
