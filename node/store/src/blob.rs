@@ -92,8 +92,8 @@ pub struct BlobWriter {
     allocated: u64,
     /// Offset up to which the client has announced bytes; 0 if it is unknown.
     announced: u64,
-    /// True once the name of the file is durable.
-    has_durable_name: bool,
+    /// Number of its log and directory of that log's blobs, until the name of the file is durable.
+    unsynced_name: Option<(u8, PathBuf)>,
     sum: crc32fast::Hasher,
     /// Checksums of the first bytes, as far as the shard had time for them.
     early: Box<PartialSum>,
@@ -124,7 +124,10 @@ impl BlobWriter {
             .await?;
         let opened = files.disk.open(&path, OpenHow::CREATE).await;
         let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
-        Ok(Self::new(files, path, file, blob, pin))
+        Ok(Self {
+            unsynced_name: Some((log, blobs.to_owned())),
+            ..Self::new(files, path, file, blob, pin)
+        })
     }
 
     /// Continues a blob at the end of the bytes that rows refer to, a multiple of [`BLOCK_BYTES`].
@@ -158,7 +161,6 @@ impl BlobWriter {
             start: end,
             end,
             allocated: end,
-            has_durable_name: true,
             ..Self::new(files, path, file, blob, pin)
         })
     }
@@ -173,7 +175,7 @@ impl BlobWriter {
             end: 0,
             allocated: 0,
             announced: 0,
-            has_durable_name: false,
+            unsynced_name: None,
             sum: crc32fast::Hasher::new(),
             early: Box::default(),
             confirmed: 0,
@@ -336,25 +338,29 @@ impl BlobWriter {
         self.was_synced = true;
         self.settle().await?;
         self.pin.begin_write(self.blob);
-        self.file
-            .sync_data()
-            .await
-            .map_err(|error| self.failed("sync", &error))?;
+        // Together the syncs share a commit of the filesystem's journal, and a round trip to the backups.
+        let (bytes, name) = futures::join!(self.file.sync_data(), self.sync_name());
+        bytes.map_err(|error| self.failed("sync", &error))?;
         self.pin.end_write(self.blob);
-        if let Some(parent) = self.path.parent().filter(|_| !self.has_durable_name) {
-            self.files
-                .disk
-                .sync_dir(parent)
-                .await
-                .map_err(|error| self.failed("sync the directory of", &error))?;
-            self.has_durable_name = true;
-        }
+        name.map_err(|error| self.failed("sync the directory of", &error))?;
+        self.unsynced_name = None;
         Ok(Extent {
             blob: self.blob,
             offset: self.start,
             length: self.length(),
             crc32: self.sum.clone().finalize(),
         })
+    }
+
+    /// Makes the name of a new file durable, with the directories above it.
+    async fn sync_name(&self) -> io::Result<()> {
+        let (Some((log, blobs)), Some(parent)) = (&self.unsynced_name, self.path.parent()) else {
+            return Ok(());
+        };
+        let (disk, directories) = (self.files.disk.as_ref(), self.files.pins.directories(*log));
+        let above = directories.sync(disk, blobs, directory_of(*log, self.blob));
+        let (name, above) = futures::join!(disk.sync_dir(parent), above);
+        name.and(above)
     }
 
     /// Returns the number of bytes that this writer has written.

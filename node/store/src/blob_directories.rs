@@ -42,7 +42,7 @@ fn paths_of(blobs: &Path, (_, outer, inner): DirectoryKey) -> (PathBuf, PathBuf)
 }
 
 impl BlobDirectories {
-    /// Creates both directories below `blobs`, and syncs each into its parent.
+    /// Creates both directories below `blobs`. They are durable only after [`Self::sync`].
     ///
     /// Keep the result until they have a file.
     pub(crate) async fn make(
@@ -58,14 +58,24 @@ impl BlobDirectories {
         };
         if !is_durable {
             let (outer, inner) = paths_of(blobs, key);
-            for (directory, above) in [(&outer, blobs), (&inner, outer.as_path())] {
-                let failed = |error: io::Error| StoreError::disk("create", directory, &error);
-                disk.create_dir(directory).await.map_err(failed)?;
-                disk.sync_dir(above).await.map_err(failed)?;
+            for directory in [outer, inner] {
+                let created = disk.create_dir(&directory).await;
+                created.map_err(|error| StoreError::disk("create", &directory, &error))?;
             }
-            self.0.lock().durable.insert(key);
         }
         Ok(held)
+    }
+
+    /// Syncs both directories into their parents. They must be held, or have a file.
+    pub(crate) async fn sync(&self, disk: &dyn Disk, blobs: &Path, key: DirectoryKey) -> io::Result<()> {
+        if self.0.lock().durable.contains(&key) {
+            return Ok(());
+        }
+        let (outer, _) = paths_of(blobs, key);
+        let (first, second) = futures::join!(disk.sync_dir(blobs), disk.sync_dir(&outer));
+        first.and(second)?;
+        self.0.lock().durable.insert(key);
+        Ok(())
     }
 
     /// Removes the empty directories of a key, unless somebody is about to create a file there.

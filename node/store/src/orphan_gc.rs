@@ -97,7 +97,13 @@ pub async fn clean_quarantine(
             let _held = directories
                 .make(disk.as_ref(), &blobs, directory_of(log, blob))
                 .await?;
-            disk.rename(&from, &to)
+            let restore = async {
+                directories
+                    .sync(disk.as_ref(), &blobs, directory_of(log, blob))
+                    .await?;
+                disk.rename(&from, &to).await
+            };
+            restore
                 .await
                 .map_err(|error| StoreError::disk("restore", &from, &error))?;
             tracing::warn!(%blob, "restored a blob from quarantine: a file refers to it");
