@@ -27,7 +27,7 @@ pub(crate) fn own_readers(files: &[SourceFile]) -> Vec<Finding> {
         "load_secret_key(",
     ];
     // These read only what the kernel or the program itself has written.
-    const EXEMPT: &str = "authority_files.rs init/machine.rs synced_epoch.rs lost_logs.rs hot_files.rs \
+    const EXEMPT: &str = "authority_files.rs init/machine.rs lost_logs.rs hot_files.rs \
         data_version.rs current_dir.rs resource_usage.rs";
     let mut findings = Vec::new();
     for file in files {

@@ -236,6 +236,7 @@ fn start_metadata_client(
             number: state.starts,
             nonce: term.map_or_else(random_node, |term| Ok(term.start))?,
         },
+        synced_epoch: state.synced_epoch,
         registry: Arc::clone(registry),
         secrets: Arc::clone(secrets),
         login_throttle: Arc::clone(login.throttle()),

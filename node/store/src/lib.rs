@@ -359,6 +359,15 @@ impl Store {
         self.0.shared.starts.raise(&self.0.disk, number).await
     }
 
+    /// Stores on all replicas that the metadata cluster has had the same rows in an epoch.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn note_synced_epoch(&self, epoch: u64) -> Result<(), StoreError> {
+        self.0.shared.starts.note_synced_epoch(&self.0.disk, epoch).await
+    }
+
     /// Returns the space of the disk with `DATA`; `None` if it is unknown.
     pub async fn disk_space(&self) -> Option<DiskSpace> {
         self.0.disk.space(&self.0.shared.data).await.ok()

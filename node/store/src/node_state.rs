@@ -36,6 +36,13 @@ pub struct NodeState {
     /// Last starts of the primaries of its group.
     #[serde(default, skip_serializing_if = "Lineage::is_empty")]
     pub lineage: Lineage,
+    /// Epoch of the last start at which the metadata cluster had the same rows; 0 if there was none.
+    ///
+    /// A start whose epoch is not the next one must compare its rows. Either `DATA` or the state of the cluster is an
+    /// older copy, so that the same sequence may stand for different changes, or the previous start ended before it
+    /// had compared them.
+    #[serde(default)]
+    pub synced_epoch: u64,
 }
 
 impl NodeState {
@@ -52,6 +59,7 @@ impl NodeState {
             starts: 0,
             closed: None,
             lineage: Lineage::default(),
+            synced_epoch: 0,
         })
     }
 

@@ -54,6 +54,12 @@ impl ShipProgress {
         .await;
     }
 
+    /// Returns true if somebody has waited for a change since the last acknowledgement.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        !self.waiting.lock().is_empty()
+    }
+
     /// Records the last applied change. `now_ms` starts the lag if all earlier changes were shipped.
     pub(super) fn set_applied(&self, sequence: u64, now_ms: i64) {
         if self.shipped() >= self.applied() {

@@ -55,6 +55,13 @@ impl StartNumbers {
         Ok(())
     }
 
+    /// Stores [`NodeState::synced_epoch`].
+    pub(crate) async fn note_synced_epoch(&self, disk: &Rc<dyn Disk>, epoch: u64) -> Result<(), StoreError> {
+        let mut state = self.state.lock().await;
+        state.synced_epoch = epoch;
+        state.save(disk, &self.data).await
+    }
+
     /// Marks the logs as open, and adds the start of a group's primary to the lineage.
     ///
     /// # Errors

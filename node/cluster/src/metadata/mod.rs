@@ -16,7 +16,6 @@ mod session;
 #[cfg(feature = "simulation")]
 mod simulated;
 mod survey;
-mod synced_epoch;
 mod tree_reader;
 
 use std::collections::{BTreeMap, HashMap};
@@ -100,6 +99,8 @@ pub struct SessionContext {
     pub logs: u8,
     /// Start number and other data of this start.
     pub start: Start,
+    /// Epoch of the last start at which the cluster had the same rows, from `DATA/state`.
+    pub synced_epoch: u64,
     /// Registry as this node has stored it.
     pub registry: Arc<RegistryCache>,
     /// Secrets key of the cluster, and that of this node from before it joined.
@@ -298,9 +299,11 @@ impl MetadataClient {
     }
 
     /// Reports that the cluster has the same rows as this node for a log, up to the shipped sequence.
-    pub fn agree(&self, log: u8) {
-        // If the session has stopped, the next start compares the rows again.
-        drop(self.call(move |session| async move { session.agreed(log).await }));
+    ///
+    /// Returns the epoch of this start when that has become true for all logs.
+    pub fn agree(&self, log: u8) -> impl Future<Output = Option<u64>> {
+        let epoch = self.call(move |session| async move { session.agreed(log).await });
+        epoch.map(Result::unwrap_or_default)
     }
 
     /// Ships a batch of changes.

@@ -1,7 +1,6 @@
 //! Session of this start with the metadata cluster: its epoch, and the requests that need one.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +10,7 @@ use filegrid_tree::{AssociationId, Change};
 use tokio::sync::{Mutex, watch};
 
 use super::backend::MetadataBackend;
-use super::{EpochGrant, SessionContext, ShipOutcome, synced_epoch};
+use super::{EpochGrant, SessionContext, ShipOutcome};
 use crate::limits::SHIP_BACKOFF;
 
 /// Session with the cluster.
@@ -36,14 +35,14 @@ pub(super) struct NodeAdmission {
     pub(super) epoch: u64,
     pub(super) applied: Vec<u64>,
     compared: Vec<u64>,
-    /// True if this is the start after the one that `DATA/epoch` records.
+    /// True if this is the start after the one whose epoch `DATA/state` records.
     is_next: bool,
     pub(super) number: u32,
 }
 
 impl NodeAdmission {
     /// Converts a reply, or returns it if it is another one.
-    fn of(reply: Reply, data: &Path) -> Result<Self, Reply> {
+    fn of(reply: Reply, synced_epoch: u64) -> Result<Self, Reply> {
         match reply {
             Reply::Entered {
                 epoch,
@@ -51,7 +50,7 @@ impl NodeAdmission {
                 compared,
                 number,
             } => Ok(Self {
-                is_next: synced_epoch::last(data).checked_add(1) == Some(epoch),
+                is_next: synced_epoch.checked_add(1) == Some(epoch),
                 epoch,
                 applied,
                 compared,
@@ -114,7 +113,7 @@ impl Session {
             logs: self.us.logs,
             start: self.us.start,
         };
-        let entered = NodeAdmission::of(self.way.propose(&enter).await?, &self.us.data);
+        let entered = NodeAdmission::of(self.way.propose(&enter).await?, self.us.synced_epoch);
         let mut entered = entered.map_err(|other| unexpected(&other))?;
         self.note_reachable();
         if self.us.is_without_logs {
@@ -132,16 +131,15 @@ impl Session {
 
     /// Records that the cluster has the same rows for a log.
     ///
-    /// Stores the epoch once that is true for all logs.
-    pub(super) async fn agreed(&self, log: u8) {
+    /// Returns the epoch when that has become true for all logs.
+    pub(super) async fn agreed(&self, log: u8) -> Option<u64> {
         let granted = self.granted.lock().await;
         let mut agreed = self.agreed.lock().await;
-        if agreed.insert(log)
-            && agreed.len() == usize::from(self.us.logs)
-            && let Some(granted) = &*granted
-        {
-            synced_epoch::note(&self.us.data, granted.epoch);
-        }
+        let is_complete = agreed.insert(log) && agreed.len() == usize::from(self.us.logs);
+        granted
+            .as_ref()
+            .filter(|_| is_complete)
+            .map(|granted| granted.epoch)
     }
 
     /// Adds the generation of the home node to a change.
@@ -213,7 +211,7 @@ impl Session {
             },
             epoch: refused,
         };
-        match NodeAdmission::of(self.way.propose(&again).await?, &self.us.data) {
+        match NodeAdmission::of(self.way.propose(&again).await?, self.us.synced_epoch) {
             Ok(entered) => {
                 tracing::warn!("metadata cluster was restored: it has admitted this node again");
                 // The epoch is stored again after the next complete comparison.

@@ -213,7 +213,7 @@ impl LogShipper {
             if let Some(compared) = self.rounds.over(self.log) {
                 self.retry(|| self.cluster.compared(self.log, compared)).await?;
             }
-            self.cluster.agree(self.log);
+            self.agree().await;
         } else {
             let pause = if self.rounds.hurries { 0 } else { COMPARE_EVERY_MS };
             self.rounds.round = Some(round);

@@ -12,7 +12,7 @@ mod test_rows;
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use filegrid_base::{clock, trusted_clock, uring};
 use filegrid_store::{BatchLimit, Committer, Store, StoreError, TailCursor, TailRead, forgotten_uses_row};
@@ -21,8 +21,8 @@ use filegrid_tree::Change;
 use self::anti_entropy::Rounds;
 use self::full_sync::FullSync;
 use crate::limits::{
-    SHIP_BACKOFF, SHIP_HEARTBEAT_MS, SHIP_INTERVAL_MS, SHIP_MAX_BYTES, SHIP_MAX_COUNT, SHIP_ROWS_MAX_COUNT,
-    SHIP_UNREADABLE_BACKOFF,
+    SHIP_BACKOFF, SHIP_BUSY_COUNT, SHIP_BUSY_INTERVAL, SHIP_HEARTBEAT_MS, SHIP_INTERVAL_MS, SHIP_MAX_BYTES,
+    SHIP_MAX_COUNT, SHIP_ROWS_MAX_COUNT, SHIP_UNREADABLE_BACKOFF,
 };
 use crate::metadata::{Batch, MetadataClient, ShipOutcome};
 
@@ -135,7 +135,7 @@ impl LogShipper {
         if !granted.is_next {
             self.rounds.start_now();
         } else if granted.applied <= self.opened {
-            self.cluster.agree(self.log);
+            self.agree().await;
         }
         // An empty batch reports the new start to the cluster at once.
         if !self.cluster.is_embedded()
@@ -160,6 +160,15 @@ impl LogShipper {
                 }
                 Err(ended) => return ended,
             }
+        }
+    }
+
+    /// Notes that the cluster has the same rows, which spares the next start a comparison.
+    async fn agree(&self) {
+        if let Some(epoch) = self.cluster.agree(self.log).await
+            && let Err(error) = self.store.note_synced_epoch(epoch).await
+        {
+            tracing::debug!(%error, "cannot store the epoch of this start; the next start compares all rows");
         }
     }
 
@@ -246,6 +255,7 @@ impl LogShipper {
         };
         let sent = self.shipped + changes.len() as u64;
         let is_behind = sent < last;
+        let is_busy = changes.len() >= SHIP_BUSY_COUNT && !self.cluster.is_embedded();
         // Only a batch that reaches the end of the log shows its state at this time.
         let as_of_ms = (sent >= last).then_some(now_ms);
         let batch = Batch {
@@ -262,11 +272,22 @@ impl LogShipper {
             // The cluster was restored, or an earlier reply was lost.
             Sent::Gap(next) => self.went_to(next),
         }
-        let rest = Duration::from_millis(SHIP_INTERVAL_MS).saturating_sub(clock::monotonic() - begun);
-        if !is_behind && !rest.is_zero() {
-            uring::sleep(rest).await;
+        if !is_behind {
+            self.pause(begun, is_busy).await;
         }
         Ok(())
+    }
+
+    /// Lets the changes of the next batch gather. A busy log waits longer, unless a listing needs its changes.
+    async fn pause(&self, shipped_at: Instant, is_busy: bool) {
+        let (interval, progress) = (Duration::from_millis(SHIP_INTERVAL_MS), self.committer.progress());
+        let rest = interval.saturating_sub(clock::monotonic() - shipped_at);
+        if !rest.is_zero() {
+            uring::sleep(rest).await;
+        }
+        while is_busy && !progress.is_awaited() && clock::monotonic() - shipped_at < SHIP_BUSY_INTERVAL {
+            uring::sleep(interval).await;
+        }
     }
 
     /// Repeats a request until the cluster applies or refuses it.

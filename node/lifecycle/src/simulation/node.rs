@@ -71,6 +71,7 @@ impl Node {
                 number: state.starts,
                 nonce,
             },
+            synced_epoch: state.synced_epoch,
             registry: Arc::clone(&registry),
             secrets: Arc::clone(&secrets),
             login_throttle: Arc::default(),

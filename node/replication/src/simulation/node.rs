@@ -217,6 +217,7 @@ fn connect(host: u64, term: &Term, state: &NodeState) -> Result<Arc<MetadataClie
             number: state.starts,
             nonce: term.start,
         },
+        synced_epoch: state.synced_epoch,
         registry,
         secrets: SecretBox::open(&world.directory.path().join("secrets.key"))?,
         login_throttle: Arc::default(),
