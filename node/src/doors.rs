@@ -12,6 +12,7 @@ use filegrid_base::mailbox::Sender;
 use filegrid_ftp::FtpHandoff;
 use filegrid_http::relay::GroupRouter;
 use filegrid_net::{GroupPreface, Handoff};
+use filegrid_replication::Arrival;
 use filegrid_sftp::SessionQueues;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
@@ -43,7 +44,7 @@ pub(crate) struct Doors {
 
 /// Receivers of the connections to the relay port that are not for clients.
 pub(crate) struct OtherServices {
-    pub replication: UnboundedSender<Handoff>,
+    pub replication: UnboundedSender<Arrival>,
     pub invitation: UnboundedSender<Handoff>,
 }
 
@@ -88,7 +89,12 @@ impl Doors {
                 // A node without a group has no preface, and neither has a request for the process.
                 None => return self.pass(host, connection),
                 Some(GroupPreface::Clients(group)) => drop(self.pass(group, connection)),
-                Some(GroupPreface::Replication(_)) => drop(others.replication.send(connection)),
+                Some(GroupPreface::Replication(_)) => {
+                    drop(others.replication.send(Arrival::Link(connection)))
+                }
+                Some(GroupPreface::Lane(session)) => {
+                    drop(others.replication.send(Arrival::Lane(session, connection)))
+                }
                 Some(GroupPreface::Invitation) => drop(others.invitation.send(connection)),
                 Some(GroupPreface::HoldQuery(group)) => {
                     if self.is_held(group) {

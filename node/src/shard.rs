@@ -110,7 +110,7 @@ async fn live(
     } = parts;
     let mut disk: Rc<dyn Disk> = Rc::new(context.disk.clone());
     if let Some(term) = context.role.term() {
-        disk = term.disk(disk);
+        disk = term.shard_disk(disk);
     }
     let store = Store::new(context.shared.clone(), number, Rc::clone(&disk));
     let numbers = logs.iter().map(|(log, _)| *log);

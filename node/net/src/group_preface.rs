@@ -5,7 +5,8 @@
 //!
 //! # Layout
 //!
-//! `FGG`, the kind (1 clients, 2 replication, 3 invitation, 4 query for a hold), and the group (8, little endian).
+//! `FGG`, the kind (1 clients, 2 replication, 3 invitation, 4 query for a hold, 5 lane), and the group or the
+//! session (8, little endian).
 
 use filegrid_base::uring::Socket;
 
@@ -27,6 +28,8 @@ pub enum GroupPreface {
     ///
     /// The node replies with [`Self::HELD`] if so, and closes the connection. The reply only prolongs a wait.
     HoldQuery(u64),
+    /// Operations of one shard of a primary, for the session of a backup replica with this ID.
+    Lane(u64),
 }
 
 impl GroupPreface {
@@ -43,6 +46,7 @@ impl GroupPreface {
             Self::Replication(group) => (2, group),
             Self::Invitation => (3, 0),
             Self::HoldQuery(group) => (4, group),
+            Self::Lane(session) => (5, session),
         };
         [MAGIC.as_slice(), &[kind], &group.to_le_bytes()].concat()
     }
@@ -55,6 +59,7 @@ impl GroupPreface {
             2 => Some(Self::Replication(group)),
             3 => Some(Self::Invitation),
             4 => Some(Self::HoldQuery(group)),
+            5 => Some(Self::Lane(group)),
             _ => None,
         }
     }

@@ -115,7 +115,7 @@ impl Stream {
     /// # Errors
     ///
     /// Fails if the connection is lost.
-    pub(crate) fn try_flush(&self) -> io::Result<bool> {
+    pub fn try_flush(&self) -> io::Result<bool> {
         match &self.session {
             None => Ok(true),
             Some(session) => flush(&self.socket, &mut session.borrow_mut()),

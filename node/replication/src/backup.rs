@@ -9,26 +9,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use filegrid_base::stop_signal::StopSignal;
 use filegrid_base::trusted_clock::{self, ClockDoubt};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::rpc::{Reader, Writer};
-use filegrid_store::kv::KvStore as _;
-use filegrid_tree::View;
-use futures::executor::block_on;
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::catch_up::Pace;
-use crate::frame::{FileOp, Frame, Request, check_path, invalid, read_rows};
-use crate::hand_over::{self, SealSlot};
+use crate::frame::{FEATURES, Feature, FileOp, Frame, Greeted, POSITION, Request, check_path, invalid};
+use crate::hand_over::SealSlot;
 use crate::limits::UNAPPLIED_MAX_BYTES;
 use crate::position::{NewerAlarm, read_position};
+use crate::replica_tree::ReplicaTree;
 use crate::room::Room;
-use crate::staging::{self, Distrusted, Staging};
-use crate::system;
-use crate::system::fs::{self, Tree};
-use crate::system::{blocking, spawn_blocking, spawn_worker};
-use crate::{file_ops, scrub};
+use crate::staging::{Distrusted, Staging};
+use crate::system::{self, blocking, fs, spawn_blocking, spawn_worker};
+use crate::tree_worker::TreeWorker;
+use crate::{chunk_sums, file_ops, scrub, switch};
 
 /// Connection of a node that claims to be primary.
 pub(crate) struct Greeting {
@@ -37,7 +35,7 @@ pub(crate) struct Greeting {
     pub epoch: u64,
     /// Checksums of its settings that all nodes must share.
     pub settings: BTreeMap<String, u32>,
-    pub wants_position: bool,
+    pub features: Vec<String>,
     pub reader: BufReader<Reader>,
     pub writer: BufWriter<Writer>,
 }
@@ -47,33 +45,34 @@ pub(crate) struct Session {
     pub root: PathBuf,
     room: Room,
     pub staging: Staging,
-    seal: SealSlot,
-    newer: NewerAlarm,
+    pub seal: SealSlot,
+    pub newer: NewerAlarm,
+    /// True if the replica may catch up from its journal.
+    pub may_update: bool,
     /// Tree of the current state, which belongs to the [`TreeWorker`].
-    tree: OnceLock<Weak<Tree>>,
+    tree: OnceLock<Weak<ReplicaTree>>,
     /// Reports that `tree` is set.
     switched: Notify,
+    /// Set once the connection is served.
+    entry: OnceLock<LaneEntry>,
 }
 
-/// Executes the requests for the tree in order. The tree closes before the session ends.
-struct TreeWorker {
-    tree: Option<Arc<Tree>>,
-    session: Arc<Session>,
+/// What a lane needs of its session.
+struct LaneEntry {
+    /// ID of the session, and node of its primary.
+    key: (u64, u64),
+    ended: StopSignal,
     results: Results,
-    has_failed: bool,
 }
 
 /// Result of a request, with its buffer: a thread keeps the memory of the buffers that it drops.
-struct Done {
+pub(crate) struct Done {
     number: u64,
     reply: io::Result<Vec<u8>>,
     _buffer: Option<AlignedBuf>,
 }
 
-type Results = mpsc::UnboundedSender<Done>;
-
-/// Request for the thread of the tree, with its share of [`UNAPPLIED_MAX_BYTES`].
-type TreeWork = (Frame, OwnedSemaphorePermit);
+pub(crate) type Results = mpsc::UnboundedSender<Done>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -98,6 +97,7 @@ impl Session {
         room: Room,
         distrusted: Distrusted,
         (seal, newer): (SealSlot, NewerAlarm),
+        may_update: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             root: root.to_owned(),
@@ -105,22 +105,81 @@ impl Session {
             staging: Staging::new(root, distrusted),
             seal,
             newer,
+            may_update,
             tree: OnceLock::new(),
+            entry: OnceLock::new(),
             switched: Notify::new(),
         })
     }
 
-    /// Lets the search for damage begin, with the tree of the current state.
-    fn set_tree(&self, tree: Tree) -> Arc<Tree> {
-        let tree = Arc::new(tree);
-        let _ = self.tree.set(Arc::downgrade(&tree));
+    /// Sets the tree of the current state. Its merge begins, and then the search for damage.
+    pub(crate) fn set_tree(&self, tree: &Arc<ReplicaTree>) {
+        let _ = self.tree.set(Arc::downgrade(tree));
         self.switched.notify_one();
-        tree
     }
 
-    /// Returns the tree of a replica that has caught up, while the connection lasts.
-    pub(crate) fn tree(&self) -> Option<Arc<Tree>> {
-        self.tree.get()?.upgrade()
+    /// Runs work that blocks on the tree of a replica that has caught up.
+    pub(crate) async fn with_tree<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self, &ReplicaTree) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let session = Arc::clone(self);
+        blocking(move || {
+            let tree = session.tree.get().and_then(Weak::upgrade);
+            work(
+                &session,
+                tree.ok_or_else(|| io::Error::other("the tree is closed"))?
+                    .as_ref(),
+            )
+        })
+        .await
+    }
+
+    /// Returns the ID of the session and the node of its primary, which a lane must show.
+    pub(crate) fn key(&self) -> Option<(u64, u64)> {
+        self.entry.get().map(|entry| entry.key)
+    }
+
+    /// Returns the signal at which its lanes must end.
+    pub(crate) fn end_signal(&self) -> Option<StopSignal> {
+        self.entry.get().map(|entry| entry.ended.clone())
+    }
+
+    /// Ends the connection after a failure on a lane.
+    pub(crate) fn fail(&self, error: io::Error) {
+        if let Some(entry) = self.entry.get() {
+            send(&entry.results, 0, Err(error), None);
+        }
+    }
+
+    /// Returns the reply to a greeting that asks for some features.
+    async fn greet(self: &Arc<Self>, replica: u64, wanted: &[String]) -> io::Result<Vec<u8>> {
+        let (wants, session) = (
+            |feature| wanted.iter().any(|name| name == feature),
+            Arc::clone(self),
+        );
+        let mut position = None;
+        if wants(POSITION) {
+            position = blocking(move || read_position(&session.root))
+                .await
+                .unwrap_or_default();
+        }
+        let mut reply = replica.to_le_bytes().to_vec();
+        if wants(FEATURES) {
+            let features = vec![Feature::Journal, Feature::Lanes];
+            let session = self.key().unwrap_or_default().0;
+            serde_json::to_writer(
+                &mut reply,
+                &Greeted {
+                    features,
+                    session,
+                    position,
+                },
+            )?;
+        } else if wants(POSITION) {
+            serde_json::to_writer(&mut reply, &position)?;
+        }
+        Ok(reply)
     }
 
     /// Replies to a greeting with the ID of the replica, and executes requests. Sets `heard` at each one.
@@ -132,13 +191,17 @@ impl Session {
         (scrub_pace, scrub_pause): (Option<&Pace>, Duration),
     ) -> Ended {
         let (results, mut done) = mpsc::unbounded_channel();
-        let mut greeted = replica.to_le_bytes().to_vec();
-        if greeting.wants_position {
-            let session = Arc::clone(&self);
-            let position = blocking(move || Ok(serde_json::to_vec(&read_position(&session.root)?)?));
-            greeted.extend(position.await.unwrap_or_default());
-        }
-        send(&results, 1, Ok(greeted), None);
+        let (_stop_lanes, ended) = StopSignal::channel();
+        let key = match system::random_id() {
+            Ok(id) => (id, greeting.node),
+            Err(error) => return Ended::Failure(error),
+        };
+        let _ = self.entry.set(LaneEntry {
+            key,
+            ended,
+            results: results.clone(),
+        });
+        send(&results, 1, self.greet(replica, &greeting.features).await, None);
         let writer = &mut greeting.writer;
         let reply = async {
             while let Some(Done { number, reply, .. }) = done.recv().await {
@@ -155,6 +218,10 @@ impl Session {
         };
         let scrub = async {
             self.switched.notified().await;
+            while self
+                .with_tree(|session, tree| switch::merge_some(&session.root, tree))
+                .await?
+            {}
             match scrub_pace {
                 Some(pace) => scrub::check_blobs(&self, pace, scrub_pause).await,
                 None => pending().await,
@@ -174,13 +241,9 @@ impl Session {
         results: &Results,
         heard: &Cell<Instant>,
     ) -> io::Result<Infallible> {
-        let (tree, work) = mpsc::unbounded_channel::<TreeWork>();
-        let mut worker = TreeWorker {
-            tree: None,
-            session: Arc::clone(self),
-            results: results.clone(),
-            has_failed: false,
-        };
+        // Each request has its share of `UNAPPLIED_MAX_BYTES`.
+        let (tree, work) = mpsc::unbounded_channel::<(Frame, _)>();
+        let mut worker = TreeWorker::new(Arc::clone(self), results.clone());
         spawn_worker(work, move |(frame, _permit)| worker.execute(&frame));
         let (room, mut stage) = (Arc::new(Semaphore::new(UNAPPLIED_MAX_BYTES)), Stage::Unchanged);
         loop {
@@ -191,7 +254,11 @@ impl Session {
                     send(results, frame.number, Ok(Vec::new()), None);
                     continue;
                 }
-                (Some(Request::Begin), Stage::Unchanged) => {
+                (Some(Request::Mark { .. }), Stage::Sealed) => continue,
+                (
+                    Some(Request::Begin | Request::Continue { .. } | Request::Update { .. }),
+                    Stage::Unchanged,
+                ) => {
                     self.seal.lock().take();
                     stage = Stage::CatchingUp;
                 }
@@ -204,7 +271,9 @@ impl Session {
                 }
                 (Some(Request::Seal(_)), Stage::Current) => stage = Stage::Sealed,
                 (Some(Request::Switch), Stage::CatchingUp) => stage = Stage::Current,
-                (Some(Request::Rows), Stage::CatchingUp | Stage::Current)
+                (Some(Request::Survey), Stage::Unchanged)
+                | (Some(Request::Scanned | Request::Copied(_)), Stage::CatchingUp)
+                | (Some(Request::Rows | Request::Mark { .. }), Stage::CatchingUp | Stage::Current)
                 | (Some(Request::CheckRows | Request::Persist), _) => {}
                 _ => {
                     let (session, results) = (Arc::clone(self), results.clone());
@@ -244,11 +313,23 @@ impl Session {
                     *length,
                 ));
             }
-            (Some(Request::Compare(directory)), Stage::CatchingUp) if directory != Path::new("") => {
-                let files: Vec<_> = serde_json::from_slice(&frame.payload)?;
-                return Ok(serde_json::to_vec(
-                    &staging.compare(check_path(directory)?, &files)?,
-                )?);
+            (
+                Some(request @ (Request::Compare(directory) | Request::CompareSome(directory))),
+                Stage::CatchingUp,
+            ) if directory != Path::new("") => {
+                let (directory, files): (_, Vec<_>) =
+                    (check_path(directory)?, serde_json::from_slice(&frame.payload)?);
+                if let Request::Compare(_) = request {
+                    staging.discard_others(directory, &files)?;
+                }
+                return Ok(serde_json::to_vec(&staging.compare(directory, &files)?)?);
+            }
+            (Some(Request::Sums { path, offset }), Stage::CatchingUp) => {
+                return chunk_sums::reply(staging, check_path(path)?, *offset);
+            }
+            (Some(Request::Names { from }), Stage::CatchingUp) => {
+                let (names, next) = staging.names(*from)?;
+                return Ok([&next.unwrap_or(0).to_le_bytes(), names.as_slice()].concat());
             }
             (Some(Request::File(op)), Stage::CatchingUp | Stage::Current) => {
                 if let (FileOp::Create(path) | FileOp::Rename(_, path), Stage::Current) = (op, stage) {
@@ -270,80 +351,7 @@ impl Session {
     }
 }
 
-impl TreeWorker {
-    /// Executes a request, unless an earlier one has failed. Blocks.
-    fn execute(&mut self, frame: &Frame) {
-        if self.has_failed {
-            return;
-        }
-        let done = self.change_tree(frame);
-        self.has_failed = done.is_err();
-        let has_replied = matches!(frame.request, Some(Request::Switch | Request::Persist));
-        if self.has_failed || (frame.number > 0 && !has_replied) {
-            send(&self.results, frame.number, done.map(|()| Vec::new()), None);
-        }
-    }
-
-    fn change_tree(&mut self, frame: &Frame) -> io::Result<()> {
-        let Self {
-            tree,
-            session,
-            results,
-            ..
-        } = self;
-        match (&frame.request, &tree) {
-            (Some(Request::Begin), None) => {
-                let check =
-                    |old: Option<&dyn View>| session.newer.check_catch_up(&session.root, old, &frame.payload);
-                *tree = Some(session.staging.begin(check)?);
-            }
-            (Some(Request::CheckRows), Some(tree)) => {
-                scrub::compare_rows(tree.snapshot().as_ref(), &frame.payload)?
-            }
-            (Some(Request::Rows), Some(tree)) => {
-                let rows = read_rows(&frame.payload).ok_or_else(|| invalid("rows are malformed"))?;
-                tree.write(rows).map_err(io::Error::other)?;
-            }
-            (Some(Request::Persist), Some(tree)) => {
-                let (persisted, number, results) = (tree.persist(), frame.number, results.clone());
-                // Further rows must not wait, or the reader would stop.
-                tokio::spawn(async move {
-                    let reply = persisted.await.map(|()| Vec::new()).map_err(io::Error::other);
-                    send(&results, number, reply, None);
-                });
-            }
-            (Some(Request::Switch), Some(new)) => {
-                block_on(new.persist()).map_err(io::Error::other)?;
-                *tree = None;
-                session.staging.switch()?;
-                // Clients wait for this reply. Rows can wait for the tree, since the log has their changes.
-                send(results, frame.number, Ok(Vec::new()), None);
-                let current = tree.insert(session.set_tree(fs::open_tree(&session.root.join("tree"))?));
-                session.staging.keep_published(current.snapshot().as_ref());
-                // The next catch-up, or the start as primary, finds those that remain.
-                let lasting = Arc::downgrade(session);
-                let remove_next = move || {
-                    lasting
-                        .upgrade()
-                        .is_some_and(|session| session.staging.remove_orphan())
-                };
-                spawn_blocking(move || while remove_next() {});
-                staging::recover(&session.root)?;
-            }
-            (Some(Request::Resume { .. }), None) => {
-                *tree = Some(session.set_tree(hand_over::reopen(&session.root, &frame.payload)?));
-            }
-            (Some(Request::Seal(seal)), Some(tree)) => {
-                block_on(tree.persist()).map_err(io::Error::other)?;
-                *session.seal.lock() = Some(seal.clone());
-            }
-            (other, _) => return Err(invalid(&format!("unexpected request {other:?}"))),
-        }
-        Ok(())
-    }
-}
-
-fn send(results: &Results, number: u64, reply: io::Result<Vec<u8>>, buffer: Option<AlignedBuf>) {
+pub(crate) fn send(results: &Results, number: u64, reply: io::Result<Vec<u8>>, buffer: Option<AlignedBuf>) {
     // Without a receiver the connection has ended.
     let _ = results.send(Done {
         number,

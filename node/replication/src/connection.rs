@@ -7,15 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use filegrid_common::rpc::{Reader, Writer};
 use filegrid_store::ReplicaPosition;
+use futures::{StreamExt as _, stream};
 use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::Shared;
-use crate::frame::{Frame, Request, number_of};
-use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, TICK};
-use crate::link::{Link, Payload, Queues};
+use crate::frame::{FEATURES, Frame, Greeted, POSITION, Request, number_of};
+use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, ROWS_INTERVAL, TICK};
+use crate::link::{LaneRequest, Link, Message, Payload, Queues};
 use crate::replicator::Replicator;
-use crate::{position, since, system};
+use crate::system::Network;
+use crate::{since, system};
 
 /// Size of the buffers in both directions: small frames share a record of TLS and a system call.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
@@ -25,7 +28,7 @@ pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 pub(crate) struct LinkRef {
     pub replicator: Arc<Replicator>,
     /// Node and number of the link.
-    key: (u64, u64),
+    pub key: (u64, u64),
 }
 
 impl LinkRef {
@@ -47,6 +50,8 @@ pub(crate) struct ReplicaConnection {
     pub replica: u64,
     /// Its position, if that was requested and it has one.
     pub position: Option<ReplicaPosition>,
+    /// ID of the connection on the replica's side.
+    session: u64,
     reader: BufReader<Reader>,
     writer: BufWriter<Writer>,
     queues: Queues,
@@ -67,6 +72,7 @@ impl ReplicaConnection {
             let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
             let greeted = system::now();
             let settings = shared.options.shared_settings.clone();
+            let features = [FEATURES].into_iter().chain(wants_position.then_some(POSITION));
             Frame::write(
                 &mut writer,
                 1,
@@ -74,7 +80,7 @@ impl ReplicaConnection {
                     group,
                     epoch,
                     settings,
-                    features: Vec::from_iter(wants_position.then(|| position::FEATURE.to_owned())),
+                    features: features.map(str::to_owned).collect(),
                 }
                 .encode(),
                 &[],
@@ -82,9 +88,16 @@ impl ReplicaConnection {
             .await?;
             writer.flush().await?;
             let reply = Frame::read(&mut reader).await?.payload;
-            let (id, position) = reply.split_at(reply.len().min(size_of::<u64>()));
-            let (replica, position) = (number_of(id)?, serde_json::from_slice(position).ok());
-            let (number, queues) = replicator.add_link(node, greeted);
+            let (id, more) = reply.split_at(reply.len().min(size_of::<u64>()));
+            let (
+                replica,
+                Greeted {
+                    features,
+                    session,
+                    position,
+                },
+            ) = (number_of(id)?, Greeted::read(more));
+            let (number, queues) = replicator.add_link(node, greeted, features);
             let link = LinkRef {
                 replicator: Arc::clone(replicator),
                 key: (node, number),
@@ -93,6 +106,7 @@ impl ReplicaConnection {
                 link,
                 replica,
                 position,
+                session,
                 reader,
                 writer,
                 queues,
@@ -102,30 +116,55 @@ impl ReplicaConnection {
     }
 
     /// Carries requests and replies until the connection fails or the replica does not keep up.
-    pub(crate) async fn run(mut self) -> io::Result<Infallible> {
-        let link = &self.link;
+    ///
+    /// Also opens the lanes that shards request, to the relay port at `address`.
+    pub(crate) async fn run(mut self, network: &Network, address: &str) -> io::Result<Infallible> {
+        let (link, Queues { urgent, bulk, lanes }) = (&self.link, &mut self.queues);
+        let dial = async |request: LaneRequest| {
+            let lane = timeout(
+                CONNECT_TIMEOUT,
+                network.connect_lane(link.key.0, address, self.session),
+            )
+            .await;
+            // The shard may have stopped.
+            let _ = request.send(lane.unwrap_or_else(|late| Err(late.into())));
+        };
+        let dial_all = stream::poll_fn(|context| lanes.poll_recv(context)).for_each_concurrent(None, dial);
         tokio::select! {
             // Replies that have arrived during a pause of this process count before its timers.
             biased;
             failed = receive(link, &mut self.reader) => failed,
-            failed = send(&mut self.queues, &mut self.writer) => failed,
+            failed = send(link, (urgent, bulk), &mut self.writer) => failed,
+            () = dial_all => Err(io::Error::other("the link has ended")),
             failed = beat(link) => failed,
             failed = watch(link) => failed,
         }
     }
 }
 
-async fn send(queues: &mut Queues, writer: &mut BufWriter<Writer>) -> io::Result<Infallible> {
+type Queue = mpsc::UnboundedReceiver<Message>;
+
+async fn send(
+    link: &LinkRef,
+    (urgent, bulk): (&mut Queue, &mut Queue),
+    writer: &mut BufWriter<Writer>,
+) -> io::Result<Infallible> {
+    let mut has_sent_rows = false;
     loop {
-        if queues.urgent.is_empty() && queues.bulk.is_empty() {
+        if urgent.is_empty() && bulk.is_empty() {
             writer.flush().await?;
+            // Beside lanes no client waits for this connection, so the next rows may gather without waking a thread.
+            if std::mem::take(&mut has_sent_rows) && link.with(|link| link.takes_lanes())? {
+                sleep(ROWS_INTERVAL).await;
+            }
         }
         let next = tokio::select! {
             biased;
-            next = queues.urgent.recv() => next,
-            next = queues.bulk.recv() => next,
+            next = urgent.recv() => next,
+            next = bulk.recv() => next,
         };
         let message = next.ok_or_else(|| io::Error::other("the link has ended"))?;
+        has_sent_rows |= message.number == 0;
         let payload = match message.payload {
             Payload::Ready(payload) => payload,
             Payload::Later(rows) => rows.await.map_err(|_| io::Error::other("cannot read the tree"))?,
@@ -160,7 +199,7 @@ async fn watch(link: &LinkRef) -> io::Result<Infallible> {
     let mut has_failed = false;
     loop {
         sleep(TICK).await;
-        let checked = link.with(|link| link.check())?;
+        let checked = link.with(|link| link.check().map_err(str::to_owned))?;
         if std::mem::replace(&mut has_failed, checked.is_err()) {
             checked.map_err(io::Error::other)?;
         }

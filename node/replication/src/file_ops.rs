@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_store::StoredFiles;
 
@@ -31,7 +32,7 @@ pub(crate) fn execute(
         FileOp::CreateDir(path) if staging.is_some() => create_directories(&directory(path)?),
         FileOp::CreateDir(path) => create_directory(&directory(path)?),
         FileOp::SyncDir(path) => fs::sync_dir(&directory(path)?),
-        FileOp::Rename(from, to) => fs::rename(file(from)?, file(to)?),
+        FileOp::Rename(from, to) => excuse_missing_orphan(op, fs::rename(file(from)?, file(to)?)),
         FileOp::Remove(path) => ignore_missing(fs::remove_file(file(path)?)),
         FileOp::Write {
             path,
@@ -54,8 +55,17 @@ pub(crate) fn execute(
     }
 }
 
+/// Accepts that this replica lacks a blob that the primary sets aside. The journal may have lost an orphan's name.
+pub(crate) fn excuse_missing_orphan(rename: &FileOp, result: io::Result<()>) -> io::Result<()> {
+    if rename.is_on_blob() {
+        ignore_missing(result)
+    } else {
+        result
+    }
+}
+
 /// Replaces an empty payload by the zeros that it stands for.
-fn fill(payload: &mut AlignedBuf, length: usize) -> io::Result<()> {
+pub(crate) fn fill(payload: &mut AlignedBuf, length: usize) -> io::Result<()> {
     if payload.is_empty() && length <= PAYLOAD_MAX_BYTES {
         *payload = AlignedBuf::with_capacity(length);
         payload.resize_zeroed(length);
@@ -74,6 +84,30 @@ pub(crate) fn read(path: &Path, offset: u64, length: usize) -> Vec<u8> {
         Ok(read) if read == length => bytes,
         Ok(_) | Err(_) => Vec::new(),
     }
+}
+
+/// Reads a range of a file. Bytes behind its end are zeros.
+///
+/// Bad blocks are zeros too, and make the second result false. If all are bad, the whole disk may have failed.
+pub(crate) fn read_past_bad_blocks(file: &File, offset: u64, length: usize) -> io::Result<(Vec<u8>, bool)> {
+    let mut bytes = vec![0; length];
+    let error = match file.read_at(&mut bytes, offset) {
+        Err(error) if error.raw_os_error() == Some(libc::EIO) => error,
+        read => return read.map(|_| (bytes, true)),
+    };
+    let blocks = bytes.chunks_mut(BLOCK_BYTES).zip((offset..).step_by(BLOCK_BYTES));
+    let good_count = blocks
+        .filter_map(|(block, offset)| file.read_at(block, offset).ok())
+        .count();
+    if good_count == 0 {
+        return Err(error);
+    }
+    Ok((bytes, good_count == length.div_ceil(BLOCK_BYTES)))
+}
+
+/// Returns true if a path is in the directory with the segments of a log.
+pub(crate) fn is_segment(path: &Path) -> bool {
+    path.parent().is_some_and(|parent| parent.ends_with("log"))
 }
 
 /// The files of all replicas, for their fingerprints.

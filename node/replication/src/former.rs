@@ -14,7 +14,6 @@ use filegrid_base::trusted_clock;
 use filegrid_common::registry::Group;
 use filegrid_common::rpc::Writer;
 use filegrid_store::Lineage;
-use filegrid_store::kv::KvStore as _;
 use filegrid_tree::View;
 use tokio::io::{AsyncWriteExt as _, BufWriter};
 use tokio::time::timeout;
@@ -25,7 +24,7 @@ use crate::position::{NewerChanges, lineage_payload};
 use crate::replica::Replica;
 use crate::replica_file::ReplicaFile;
 use crate::system::{blocking, fs};
-use crate::{staging, system};
+use crate::{switch, system};
 
 /// Progress of the comparison of a dropped replica with the primary.
 #[derive(Default)]
@@ -75,7 +74,8 @@ async fn compare(replica: &Replica, group: &Group) -> io::Result<()> {
     }
     let (directory, newer) = (replica.directory(), replica.newer.clone());
     blocking(move || {
-        let rows = staging::open_current_tree(&directory)?.map(|tree| (tree.snapshot(), tree));
+        switch::recover(&directory)?;
+        let rows = switch::open_tree(&directory)?.map(|tree| (tree.snapshot(), tree));
         let view = rows.as_ref().map(|(view, _)| view.as_ref() as &dyn View);
         newer.check_catch_up(&directory, view, &payload)
     })

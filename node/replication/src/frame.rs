@@ -13,14 +13,20 @@ use std::path::{Component, Path, PathBuf};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use filegrid_base::uring::AlignedBuf;
-use filegrid_store::Fingerprint;
 use filegrid_store::kv::KvBatch;
+use filegrid_store::{Fingerprint, ReplicaPosition};
 use filegrid_tree::View;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::hand_over::Seal;
-use crate::limits::{PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
+use crate::journal::Mark;
+use crate::limits::{CHUNK_BYTES, PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
+
+/// Feature of a greeting that asks for the position of the replica.
+pub(crate) const POSITION: &str = "position";
+/// Feature of a greeting that asks for the features of the replica.
+pub(crate) const FEATURES: &str = "features";
 
 /// Length of a value that stands for the removal of its row.
 const REMOVED: u32 = u32::MAX;
@@ -37,7 +43,8 @@ pub(crate) enum Request {
         settings: BTreeMap<String, u32>,
         /// Additions to the reply that the primary wants. A replica disregards those that it does not know.
         ///
-        /// `position` adds a [`filegrid_store::ReplicaPosition`] as JSON, if the replica has one.
+        /// [`POSITION`] adds a [`ReplicaPosition`] as JSON, if the replica has one. [`FEATURES`] adds a [`Greeted`] as
+        /// JSON in its place.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         features: Vec<String>,
     },
@@ -71,6 +78,32 @@ pub(crate) enum Request {
     ///
     /// The payload is the [`filegrid_store::Lineage`] of the primary as JSON.
     Begin,
+    /// The reply is a [`Survey`] as JSON. Only [`Feature::Journal`] offers it, and the requests that follow from it.
+    Survey,
+    /// Works like `Begin`, but continues the new tree of an earlier attempt, which has a mark.
+    ///
+    /// The reply is the key from which that tree needs all rows; 0xff if it needs none.
+    Continue { mark: u64 },
+    /// Works like `Begin`, but keeps the present tree, which has a mark. Rows are staged in it.
+    Update { mark: u64 },
+    /// Requests the names that the learner has noted since that mark, from an offset on, or with 0 the first ones.
+    ///
+    /// The reply has the offset of the next names or 0 (8), and the names.
+    Names { from: u64 },
+    /// The payload has the next of all rows, and the cursor behind them.
+    Scanned,
+    /// Adds a mark to the journal. The payload has the names of the files that have changed since the last one.
+    ///
+    /// `is_complete` is true if no replica of the group is missing.
+    Mark { mark: Mark, is_complete: bool },
+    /// Works like `Compare`, but the directory may have further files.
+    CompareSome(PathBuf),
+    /// The reply has the [fingerprints of the chunks](crate::chunk_sums) of a file, from an offset on.
+    Sums { path: PathBuf, offset: u64 },
+    /// Notes that the copy of a file is complete. The payload is its fingerprint.
+    Copied(PathBuf),
+    /// Only on a lane: closes a file. The reply follows those of its earlier operations.
+    Close(PathBuf),
     /// The payload lists the files of a directory as JSON. The reply has the indexes of those that differ.
     Compare(PathBuf),
     /// Stages a file of a size: a copy of the replica's own one, unless `is_whole` announces all bytes.
@@ -95,6 +128,46 @@ pub(crate) enum Request {
     ///
     /// The reply is empty, or one byte if the replica has no such seal.
     Resume { epoch: u64 },
+}
+
+/// Part of the protocol that a replica of version 0.3 lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Feature {
+    /// It keeps a journal, resumes a catch-up, and compares files by their chunks.
+    Journal,
+    /// It accepts a connection of each shard.
+    Lanes,
+    #[serde(other)]
+    Unknown,
+}
+
+/// Reply of a replica to a greeting with [`FEATURES`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Greeted {
+    pub features: Vec<Feature>,
+    /// Random ID, by which lanes find this connection.
+    pub session: u64,
+    pub position: Option<ReplicaPosition>,
+}
+
+impl Greeted {
+    /// Decodes what follows the ID in the reply to a greeting, also from an earlier version.
+    pub(crate) fn read(json: &[u8]) -> Self {
+        serde_json::from_slice(json).unwrap_or_else(|_| Self {
+            position: serde_json::from_slice(json).ok(),
+            ..Self::default()
+        })
+    }
+}
+
+/// IDs of the last marks in the trees of a learner.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Survey {
+    /// Those of its present state.
+    pub current: Vec<u64>,
+    /// Those of the new tree that an interrupted catch-up has left.
+    pub unfinished: Vec<u64>,
 }
 
 /// Operation of the store on its disk.
@@ -138,6 +211,22 @@ impl FileOp {
             | Self::Truncate { path, .. } => path,
         }
     }
+
+    /// Returns true if that path is the directory of the large blobs, or lies below it.
+    pub(crate) fn is_on_blob(&self) -> bool {
+        is_blob(self.path())
+    }
+
+    /// Returns true if the store relies on the operation only after a later sync, which it waits for.
+    pub(crate) fn precedes_sync(&self) -> bool {
+        match self {
+            Self::Create(_) | Self::CreateDir(_) | Self::Allocate { .. } | Self::Truncate { .. } => {
+                self.is_on_blob()
+            }
+            Self::Write { is_durable, .. } => !is_durable && self.is_on_blob(),
+            Self::SyncDir(_) | Self::Rename(..) | Self::Remove(_) | Self::Sync(_) => false,
+        }
+    }
 }
 
 /// Name and fingerprint of a file, for [`Request::Compare`].
@@ -179,6 +268,11 @@ impl Request {
     }
 }
 
+/// Returns true if a path of the store is the directory of the large blobs, or lies below it.
+pub(crate) fn is_blob(path: &Path) -> bool {
+    path.iter().nth(1).is_some_and(|name| name == "blobs")
+}
+
 /// Checks that a path is the directory of a replica, or belongs to the store in it.
 pub(crate) fn check_path(path: &Path) -> io::Result<&Path> {
     let first = path.iter().next().map(|name| name.to_string_lossy());
@@ -190,13 +284,9 @@ pub(crate) fn check_path(path: &Path) -> io::Result<&Path> {
     Err(invalid(&format!("{path:?} is no path of the store")))
 }
 
-/// Returns the payload for a write of these bytes.
-pub(crate) fn payload_of(bytes: &[u8]) -> Bytes {
+pub(crate) fn is_zeros(bytes: &[u8]) -> bool {
     const ZEROS: [u8; 4096] = [0; 4096];
-    if bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk)) {
-        return Bytes::new();
-    }
-    Bytes::copy_from_slice(bytes)
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
 }
 
 pub(crate) fn invalid(text: &str) -> io::Error {
@@ -214,8 +304,15 @@ pub(crate) struct Frame {
 
 impl Frame {
     pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+        Self::read_with(async |buffer| from.read_exact(buffer).await.map(drop)).await
+    }
+
+    /// Reads a frame by a function that fills a buffer.
+    pub(crate) async fn read_with(
+        mut fill: impl AsyncFnMut(&mut [u8]) -> io::Result<()>,
+    ) -> io::Result<Self> {
         let mut head = [0; 16];
-        from.read_exact(&mut head).await?;
+        fill(&mut head).await?;
         let mut head = head.as_slice();
         let (number, json_bytes, payload_bytes) = (
             head.get_u64_le(),
@@ -226,13 +323,15 @@ impl Frame {
             return Err(invalid("a frame is too long"));
         }
         let mut json = vec![0; json_bytes];
-        from.read_exact(&mut json).await?;
+        fill(&mut json).await?;
         let request = (json_bytes > 0)
             .then(|| serde_json::from_slice(&json))
             .transpose()?;
-        let mut payload = AlignedBuf::with_capacity(payload_bytes);
+        // A thread reuses only buffers of the same capacity.
+        let capacity = payload_bytes.next_power_of_two().min(CHUNK_BYTES);
+        let mut payload = AlignedBuf::with_capacity(capacity.max(payload_bytes));
         payload.resize_to_fill(payload_bytes);
-        from.read_exact(&mut payload).await?;
+        fill(&mut payload).await?;
         Ok(Self {
             number,
             request,
@@ -247,12 +346,21 @@ impl Frame {
         request: &[u8],
         payload: &[u8],
     ) -> io::Result<()> {
-        let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(io::Error::other);
-        to.write_u64_le(number).await?;
-        to.write_u32_le(length(request)?).await?;
-        to.write_u32_le(length(payload)?).await?;
-        to.write_all(request).await?;
+        to.write_all(&Self::head(number, request, payload)).await?;
         to.write_all(payload).await
+    }
+
+    /// Returns the bytes of a frame before its payload.
+    pub(crate) fn head(number: u64, request: &[u8], payload: &[u8]) -> Vec<u8> {
+        // The receiver refuses such a length.
+        let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
+        [
+            &number.to_le_bytes()[..],
+            &length(request),
+            &length(payload),
+            request,
+        ]
+        .concat()
     }
 }
 

@@ -22,9 +22,10 @@ use crate::connection::LinkRef;
 use crate::file_ops::ignore_missing;
 use crate::frame::Request;
 use crate::link::Phase;
+use crate::replica_tree::ReplicaTree;
 use crate::replicator::Replicator;
-use crate::system::blocking;
-use crate::system::fs::{self, Tree};
+use crate::switch;
+use crate::system::{blocking, fs};
 
 /// Proof that a replica is as the primary of an epoch has left it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +54,11 @@ pub(crate) async fn seal_all(replicator: &Replicator, rows: Arc<dyn KvStore>, se
 }
 
 /// Prepares a sealed replica for the next primary, whose file `state` has these bytes. Blocks.
-pub(crate) fn reopen(root: &Path, state: &[u8]) -> io::Result<Tree> {
+pub(crate) fn reopen(root: &Path, state: &[u8]) -> io::Result<ReplicaTree> {
     // The segments that the copy of a former primary needs are about to be recycled.
     ignore_missing(fs::remove_file(root.join("tree.copy")))?;
     fs::replace(&root.join("state"), state)?;
-    fs::open_tree(&root.join("tree"))
+    switch::open_current_tree(root)
 }
 
 /// Replicas that a new primary awaits before its node starts.
@@ -77,8 +78,9 @@ impl Heirs {
         }
     }
 
-    pub(crate) fn are_awaited(&self) -> bool {
-        !self.awaited.borrow().is_empty()
+    /// Returns true if `is_awaited` accepts the node of an heir that has not shown its seal.
+    pub(crate) fn any(&self, is_awaited: impl Fn(u64) -> bool) -> bool {
+        self.awaited.borrow().iter().copied().any(is_awaited)
     }
 
     /// Stops waiting, since the node starts.
@@ -96,7 +98,10 @@ impl Heirs {
         let refusal: Bytes = link.call(&Request::Resume { epoch }, state.into()).await?;
         match (self.awaited.borrow_mut().remove(&node), refusal.is_empty()) {
             (_, false) => Ok(false),
-            (true, true) => link.with(|link| link.enter(Phase::Live)).map(|_| true),
+            (true, true) => {
+                link.with(|link| link.enter(Phase::Live))?;
+                link.replicator.send_marks_to(link.key).map(|()| true)
+            }
             (false, true) => Err(io::Error::other("it has missed the start of the node")),
         }
     }

@@ -8,9 +8,13 @@
 //! | `replica`, `replica_file`, `placement` | life of a replica; its ID and configuration; its directory |
 //! | `primary`, `rules`, `term` | one epoch of a primary; its decisions; its interface to the node |
 //! | `replicated_store`, `replicator` | disk and tree whose operations reach all replicas |
-//! | `peer`, `connection`, `link`, `catch_up` | the primary's side of another replica |
+//! | `peer`, `connection`, `link`, `pending` | the primary's side of another replica |
+//! | `lanes`, `lane_server`, `outbox` | the connections of a shard to a backup: its side, the backup's, and both |
+//! | `catch_up`, `row_copy`, `file_copy`, `chunk_sums` | the steps in which a learner becomes current |
+//! | `journal`, `file_uses`, `private_rows` | the names that have changed; those of files; their place in the tree |
 //! | `hand_over` | a planned change of the primary, which needs no catch-up |
-//! | `backup`, `file_ops`, `staging` | the side of that replica |
+//! | `backup`, `file_ops`, `tree_worker`, `replica_tree` | the side of that replica: connection, files and rows |
+//! | `staging`, `room`, `switch` | the new state of a learner; the space for it; the step to it |
 //! | `position`, `former` | the comparison that protects newer replicas; a replica that its group has dropped |
 //! | `scrub`, `rescue` | the search for its damage; its protection from the primary's |
 //! | `frame`, `cluster_client` | requests between replicas; requests to the metadata cluster |
@@ -19,44 +23,58 @@
 
 mod backup;
 mod catch_up;
+mod chunk_sums;
 mod cluster_client;
 mod connection;
+mod file_copy;
 mod file_ops;
+mod file_uses;
 mod former;
 mod frame;
 mod hand_over;
+mod journal;
+mod lane_server;
+mod lanes;
 pub mod limits;
 mod link;
+mod outbox;
 mod peer;
+mod pending;
 mod placement;
 mod position;
 mod primary;
+mod private_rows;
 mod progress;
 mod replica;
 mod replica_file;
+mod replica_tree;
 mod replicated_store;
 mod replicator;
 mod reporter;
 mod rescue;
 mod room;
+mod row_copy;
 mod rules;
 mod scrub;
 #[cfg(test)]
 mod simulation;
 mod staging;
+mod switch;
 #[cfg(not(test))]
 mod system;
 mod term;
+mod tree_worker;
 
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use filegrid_base::stop_signal::StopSignal;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::Group;
 use filegrid_common::rpc::Security;
 use filegrid_meta::node_api::Overview;
@@ -67,7 +85,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use self::backup::Greeting;
+use self::backup::{Greeting, Session};
 use self::catch_up::Pace;
 use self::cluster_client::ClusterClient;
 use self::connection::BUFFER_BYTES;
@@ -114,6 +132,9 @@ pub trait Runner: Send + Sync {
     /// Takes the overview that the members have just sent.
     fn note_overview(&self, overview: &Overview);
 
+    /// Returns the cluster version, as far as this node knows it.
+    fn cluster_version(&self) -> Level;
+
     /// Returns the bytes in the bins of the associations whose files are in `DATA`.
     fn bin_bytes(&self) -> u64;
 
@@ -137,6 +158,14 @@ impl Gap {
             _hold: Box::new(hold),
         }
     }
+}
+
+/// Connection that another node has opened to the relay port.
+pub enum Arrival {
+    /// A primary, or a replica that its group has dropped.
+    Link(Incoming),
+    /// A shard of the primary whose link has the session with this ID.
+    Lane(u64, Incoming),
 }
 
 /// Identity and settings of a node with replicas.
@@ -216,7 +245,7 @@ pub fn prepare_copies(data: &Path) -> Vec<(u64, PathBuf)> {
         .map(|(_, directory)| directory.as_path())
         .chain([data])
     {
-        if let Err(error) = staging::recover(directory) {
+        if let Err(error) = switch::recover(directory) {
             tracing::warn!(path = %directory.display(), %error, "cannot complete the catch-up of a replica");
         }
     }
@@ -228,7 +257,7 @@ async fn run(
     options: ReplicaOptions,
     stop: StopSignal,
     mut stored: Stored,
-    mut connections: mpsc::UnboundedReceiver<Incoming>,
+    mut connections: mpsc::UnboundedReceiver<Arrival>,
 ) {
     let shared = Rc::new(Shared {
         cluster: ClusterClient::new(Network::new(&options), options.node, &options.zone),
@@ -267,11 +296,18 @@ async fn run(
                     replicas.get(&group).map(|(_, greet)| greet.try_send(greeting).is_ok());
                 }
             }
-            Some(connection) = connections.recv() => {
-                let directories = replicas.iter().map(|(group, (replica, _))| (*group, replica.directory()));
-                let accepted = accept(Rc::clone(&shared), directories.collect(), connection);
-                handshakes.spawn_local(timeout(CONNECT_TIMEOUT, accepted));
-            }
+            Some(arrival) = connections.recv() => match arrival {
+                Arrival::Link(connection) => {
+                    let directories = replicas.iter().map(|(group, (replica, _))| (*group, replica.directory()));
+                    let accepted = accept(Rc::clone(&shared), directories.collect(), connection);
+                    handshakes.spawn_local(timeout(CONNECT_TIMEOUT, accepted));
+                }
+                Arrival::Lane(id, connection) => {
+                    let sessions = replicas.values().map(|(replica, _)| replica.session.borrow().clone());
+                    let accepted = accept_lane(Rc::clone(&shared), sessions.collect(), id, connection);
+                    spawn_local(timeout(CONNECT_TIMEOUT, accepted));
+                }
+            },
         }
     }
     if shared.stop.is_stopped() {
@@ -322,6 +358,20 @@ async fn request_overviews(shared: Rc<Shared>) {
     futures::future::join(request, shared.cluster.network.learn_members()).await;
 }
 
+/// Does the handshake with a shard of another node, and serves it if that node has the session with an ID.
+async fn accept_lane(
+    shared: Rc<Shared>,
+    sessions: Vec<Weak<Session>>,
+    id: u64,
+    connection: Incoming,
+) -> io::Result<()> {
+    let (node, end) = shared.cluster.network.accept_lane(connection).await?;
+    let session =
+        (sessions.iter().filter_map(Weak::upgrade)).find(|session| session.key() == Some((id, node)));
+    let session = session.ok_or(io::ErrorKind::NotFound)?;
+    system::spawn_lane(end, move |socket, disk| lane_server::serve(session, socket, disk))
+}
+
 /// Does the handshake with another node. Returns the group and the greeting of a primary.
 ///
 /// A dropped replica gets the lineage of the replica in `directories` instead.
@@ -344,7 +394,7 @@ async fn accept(
                 node,
                 epoch,
                 settings,
-                wants_position: features.iter().any(|feature| feature == position::FEATURE),
+                features,
                 reader,
                 writer,
             };

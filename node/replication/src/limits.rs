@@ -40,7 +40,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a primary connects to a replica again.
 pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 
-/// Pauses before a catch-up that has failed begins again. Each one reads the whole tree.
+/// Pauses before a catch-up that has failed is tried again. Each attempt opens the tree of the learner.
 pub(crate) const CATCH_UP_BACKOFF: filegrid_common::backoff::Backoff =
     filegrid_common::backoff::Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
@@ -94,6 +94,8 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time for which the successor waits for the replicas that can stay in sync. Clients wait too.
 pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// [`HAND_OVER_TIMEOUT`] for a replica that has accepted the connection, and is opening its tree.
+pub(crate) const CONNECTED_HEIR_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for which a primary that starts again waits for the position of a backup.
 ///
 /// A failover would take as long.
@@ -173,3 +175,42 @@ pub(crate) const CHECKED_ROWS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Number of rows of blobs that a backup reads at a time when it searches for damage.
 pub(crate) const SCRUB_STEP_COUNT: usize = 1000;
+
+/// Interval between two marks of the journal while the store changes.
+pub(crate) const MARK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Marks that the journal keeps while no replica is missing. A power cut can take the rows of the last half minute.
+pub(crate) const KEPT_MARKS_COUNT: usize = 120;
+
+/// Number of its last marks that a learner offers.
+pub(crate) const OFFERED_MARKS_COUNT: usize = 1000;
+
+/// Length to which any journal may grow: the names of some 250,000 files. Simulations must reach it too.
+pub(crate) const JOURNAL_MIN_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 32 << 20 };
+
+/// Divisor for the part of a large tree to which its journal may grow. Beyond that, little is saved.
+pub(crate) const JOURNAL_TREE_PART: u64 = 10;
+
+/// Private rows that are removed at a time: more than the batches between two marks.
+pub(crate) const PRUNED_ROWS_MAX_COUNT: usize = 1 << 16;
+
+/// Staged rows that are merged between two batches of the primary. Simulations must need several steps.
+pub(crate) const MERGED_ROWS_COUNT: usize = if cfg!(test) { 2 } else { 2000 };
+
+/// Changed files beyond which a catch-up compares all files, not to remember their names: some 100 MiB.
+pub(crate) const NAMED_FILES_MAX_COUNT: usize = 250_000;
+
+/// Bytes of a file that one fingerprint covers. A replica gets at least so many for a changed byte.
+pub(crate) const SUMMED_CHUNK_BYTES: usize = if cfg!(test) { 4 << 10 } else { 64 << 10 };
+
+/// Bytes of a file whose chunks one request compares.
+pub(crate) const SUMMED_WINDOW_BYTES: u64 = if cfg!(test) { 32 << 10 } else { 64 << 20 };
+
+/// Time for which the rows of a busy primary gather. No client waits for them.
+pub(crate) const ROWS_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Bytes on a lane without a reply, beyond which an upload waits for its writes. Both sides may hold them.
+pub(crate) const LANE_WINDOW_BYTES: usize = 16 << 20;
+
+/// Pause before a shard tries again to open a lane. The link carries its operations meanwhile.
+pub(crate) const LANE_RETRY_PAUSE: Duration = Duration::from_secs(10);

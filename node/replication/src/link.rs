@@ -1,19 +1,22 @@
 //! State of a primary for one other replica: queued requests, awaited replies, and changed files.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
 
 use bytes::Bytes;
+use filegrid_base::stop_signal::{StopSender, StopSignal};
 use futures::channel::oneshot;
 use tokio::sync::mpsc;
 
-use crate::frame::{FileOp, Request};
+use crate::frame::{Feature, FileOp, Request};
 use crate::limits::{
-    BACKUP_SILENCE_MAX, CHANGED_FILES_MAX_COUNT, DISK_STALL_MAX, LEARNER_REQUEST_MAX, LEARNER_SILENCE_MAX,
-    REQUEST_MAX,
+    BACKUP_SILENCE_MAX, CHANGED_FILES_MAX_COUNT, LEARNER_REQUEST_MAX, LEARNER_SILENCE_MAX, REQUEST_MAX,
 };
+use crate::pending::{Awaited, PendingRequests};
+use crate::system::LaneEnd;
 use crate::{since, system};
 
 /// Range that stands for all bytes of a file.
@@ -22,8 +25,8 @@ pub(crate) const WHOLE: Range<u64> = 0..u64::MAX;
 /// Paths that have changed, each with a range that contains its changed bytes.
 pub(crate) type Changed = BTreeMap<PathBuf, Range<u64>>;
 
-/// Receives the payload of a reply. It is cancelled if the link ends first.
-pub(crate) type Awaited = oneshot::Receiver<Bytes>;
+/// Receives a new connection for a shard.
+pub(crate) type LaneRequest = oneshot::Sender<io::Result<LaneEnd>>;
 
 /// A request in a queue.
 pub(crate) struct Message {
@@ -38,10 +41,11 @@ pub(crate) enum Payload {
     Later(oneshot::Receiver<Bytes>),
 }
 
-/// Receiving ends of the two queues of a link. The bytes of large files do not delay the log.
+/// Receiving ends of the queues of a link. The bytes of large files do not delay the log.
 pub(crate) struct Queues {
     pub urgent: mpsc::UnboundedReceiver<Message>,
     pub bulk: mpsc::UnboundedReceiver<Message>,
+    pub lanes: mpsc::UnboundedReceiver<LaneRequest>,
 }
 
 pub(crate) enum Phase {
@@ -55,12 +59,6 @@ pub(crate) enum Phase {
     Live,
 }
 
-struct Pending {
-    reply: oneshot::Sender<Bytes>,
-    since: Instant,
-    is_file_op: bool,
-}
-
 /// The queues need no limit: the store waits for each file operation, and heartbeats wait for rows.
 pub(crate) struct Link {
     /// Distinguishes it from earlier links to the same node.
@@ -72,18 +70,25 @@ pub(crate) struct Link {
     pub free_bytes: u64,
     /// True if the clock of its node differs from that of most members.
     pub has_wrong_clock: bool,
+    /// True while the rows that the replica has are those of the primary, so that a mark may join them.
+    pub takes_marks: bool,
+    /// Error of one of its lanes, which breaks the whole link.
+    pub lane_error: Option<String>,
+    /// Stops its lanes when the link is dropped.
+    pub released: (StopSender, StopSignal),
+    features: Vec<Feature>,
+    lanes: mpsc::UnboundedSender<LaneRequest>,
     urgent: mpsc::UnboundedSender<Message>,
     bulk: mpsc::UnboundedSender<Message>,
-    pending: BTreeMap<u64, Pending>,
-    last_request: u64,
-    /// Time of the last reply, and of the last one to an operation on a file.
+    pending: PendingRequests,
+    /// Time of the last reply.
     heard: Instant,
-    progressed: Instant,
 }
 
 impl Link {
     /// Creates a link. `greeted` is the time at which its greeting was sent.
-    pub(crate) fn new(number: u64, greeted: Instant) -> (Self, Queues) {
+    pub(crate) fn new(number: u64, greeted: Instant, features: Vec<Feature>) -> (Self, Queues) {
+        let (lanes, lane_queue) = mpsc::unbounded_channel();
         let ((urgent, urgent_queue), (bulk, bulk_queue)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let link = Self {
@@ -94,14 +99,18 @@ impl Link {
             has_wrong_clock: false,
             urgent,
             bulk,
-            pending: BTreeMap::new(),
-            last_request: 0,
+            takes_marks: false,
+            lane_error: None,
+            released: StopSignal::channel(),
+            features,
+            lanes,
+            pending: PendingRequests::new(),
             heard: system::now(),
-            progressed: greeted,
         };
         let queues = Queues {
             urgent: urgent_queue,
             bulk: bulk_queue,
+            lanes: lane_queue,
         };
         (link, queues)
     }
@@ -109,6 +118,23 @@ impl Link {
     /// Returns true if the store waits for this replica.
     pub(crate) fn is_required(&self) -> bool {
         matches!(self.phase, Phase::Switching(_) | Phase::Live)
+    }
+
+    pub(crate) fn offers(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Returns true if the shards can send their operations by connections of their own.
+    pub(crate) fn takes_lanes(&self) -> bool {
+        matches!(self.phase, Phase::Live) && self.offers(Feature::Lanes)
+    }
+
+    /// Requests a connection for a shard.
+    pub(crate) fn request_lane(&self) -> oneshot::Receiver<io::Result<LaneEnd>> {
+        let (request, reply) = oneshot::channel();
+        // After the end of the connection the reply is cancelled.
+        let _ = self.lanes.send(request);
+        reply
     }
 
     /// Queues a request of the catch-up, a heartbeat or a read.
@@ -125,27 +151,20 @@ impl Link {
         awaited
     }
 
-    /// Queues rows of the store, which get no reply: the log has their changes.
-    pub(crate) fn replicate_rows(&mut self, rows: Bytes) {
+    /// Queues a request that gets no reply, such as rows of the store: the log has their changes.
+    pub(crate) fn notify(&mut self, request: &Request, payload: Bytes) {
         let message = Message {
             number: 0,
-            request: Request::Rows.encode(),
-            payload: Payload::Ready(rows),
+            request: request.encode(),
+            payload: Payload::Ready(payload),
         };
         self.queue_or_hold(message, false);
     }
 
     fn prepare(&mut self, request: &Request, payload: Payload) -> (Message, Awaited) {
-        let (reply, awaited) = oneshot::channel();
-        self.last_request += 1;
-        let pending = Pending {
-            reply,
-            since: system::now(),
-            is_file_op: matches!(request, Request::File(_)),
-        };
-        self.pending.insert(self.last_request, pending);
+        let (number, awaited) = self.pending.add(request, 0);
         let message = Message {
-            number: self.last_request,
+            number,
             request: request.encode(),
             payload,
         };
@@ -169,7 +188,7 @@ impl Link {
         match std::mem::replace(&mut self.phase, phase) {
             Phase::Copying(changed) => return changed,
             Phase::Switching(held) => {
-                self.progressed = system::now();
+                self.pending.progressed = system::now();
                 held.into_iter()
                     .for_each(|(message, is_bulk)| self.queue(message, is_bulk));
             }
@@ -206,17 +225,11 @@ impl Link {
     /// Passes on the reply to a request.
     pub(crate) fn receive(&mut self, number: u64, payload: Bytes) {
         self.heard = system::now();
-        if let Some(pending) = self.pending.remove(&number) {
-            if pending.is_file_op {
-                self.progressed = self.heard;
-            }
-            // The client may have disconnected.
-            let _ = pending.reply.send(payload);
-        }
+        self.pending.receive(number, payload);
     }
 
     /// Checks that the replica keeps up.
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
+    pub(crate) fn check(&self) -> Result<(), &str> {
         let (silence_max, request_max) = if self.is_required() {
             (BACKUP_SILENCE_MAX, REQUEST_MAX)
         } else {
@@ -229,19 +242,9 @@ impl Link {
         if matches!(&self.phase, Phase::Copying(changed) if changed.len() > CHANGED_FILES_MAX_COUNT) {
             return Err("too many files have changed during its catch-up");
         }
-        let mut pending = self.pending.values();
-        if pending
-            .clone()
-            .next()
-            .is_some_and(|oldest| since(oldest.since) > request_max)
-        {
-            return Err("it has not executed a request in time");
+        if let Some(error) = &self.lane_error {
+            return Err(error);
         }
-        let oldest_op = pending.find(|pending| pending.is_file_op);
-        let is_stalled = oldest_op.is_some_and(|op| since(op.since.max(self.progressed)) > DISK_STALL_MAX);
-        if is_stalled && matches!(self.phase, Phase::Live) {
-            return Err("its disk completes no write");
-        }
-        Ok(())
+        self.pending.check(request_max, matches!(self.phase, Phase::Live))
     }
 }

@@ -101,7 +101,7 @@ impl Peer {
             let (link, id) = (connection.link.clone(), connection.replica);
             let Err(error) = tokio::select! {
                 biased;
-                failed = connection.run() => failed,
+                failed = connection.run(&shared.cluster.network, address) => failed,
                 failed = self.promote(&lead, &link, id) => failed,
             };
             let was_current = matches!(self.contact.get(), Contact::Current(_));
@@ -165,12 +165,14 @@ impl Peer {
             shared.cluster.tick().await;
         }
         let begun = system::now();
+        let mut way = "none";
         if !is_broken(Rule::CatchUpFirst) {
-            catch_up(link, &shared.catch_up_pace, &self.progress).await?;
+            way = catch_up(link, &shared.catch_up_pace, &self.progress).await?;
         }
         tracing::info!(
             group = format!("{:016x}", lead.replica.group),
             node = format!("{:016x}", self.node),
+            way,
             duration_ms = since(begun).as_millis(),
             "a replica has caught up"
         );

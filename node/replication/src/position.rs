@@ -19,11 +19,9 @@ use filegrid_tree::View;
 use parking_lot::Mutex;
 
 use crate::file_ops::{Files, ignore_missing, list};
-use crate::staging;
+use crate::switch;
 use crate::system::fs;
 
-/// Feature of a greeting that asks for the position.
-pub(crate) const FEATURE: &str = "position";
 const MARK: &str = "newer";
 
 /// Refusal of a catch-up.
@@ -119,7 +117,7 @@ pub(crate) fn lineage_payload(root: &Path) -> io::Result<Vec<u8>> {
 
 /// Returns the position of the replica in a directory, unconfirmed changes included.
 pub(crate) fn read_position(root: &Path) -> io::Result<Option<ReplicaPosition>> {
-    staging::recover(root)?;
+    switch::complete(root)?;
     Ok(read_state(root)?.map(|state| ReplicaPosition {
         sequences: read_tails(root, state.logs).iter().map(|tail| tail.end).collect(),
         lineage: state.lineage,

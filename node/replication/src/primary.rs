@@ -19,9 +19,9 @@ use tokio::time::{sleep, timeout};
 use self::end::End;
 use crate::hand_over::{Heirs, Seal, seal_all};
 use crate::limits::{
-    CLOSE_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT, POSITION_STANDBY_DELAY,
-    POSITION_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX, RUNNING_POSITION_TIMEOUT, STOP_GRACE, TICK,
-    TRANSFER_TIMEOUT,
+    CLOSE_TIMEOUT, CONNECTED_HEIR_TIMEOUT, DISK_PROBE_WAIT, FAILED_START_PAUSE, HAND_OVER_TIMEOUT,
+    MARK_INTERVAL, POSITION_STANDBY_DELAY, POSITION_TIMEOUT, RETURN_DELAY, RETURN_DELAY_MAX,
+    RUNNING_POSITION_TIMEOUT, STOP_GRACE, TICK, TRANSFER_TIMEOUT,
 };
 use crate::peer::Peer;
 use crate::position::read_position;
@@ -30,7 +30,7 @@ use crate::replicator::Replicator;
 use crate::rules::{Contact, Situation};
 use crate::system::blocking;
 use crate::term::{Progress, Term};
-use crate::{Gap, placement, since, staging, system};
+use crate::{Gap, placement, since, switch, system};
 
 /// Time for which the node that has created a group must be current before it gets the role back.
 #[derive(Default)]
@@ -146,6 +146,7 @@ pub(crate) async fn lead(replica: &Rc<Replica>, start: u64, claim: Claim) {
         biased;
         has_failed = lead.serve(term) => has_failed,
         never = lead.keep_configuration() => match never {},
+        never = lead.keep_journal() => match never {},
     };
     lead.end();
     let shared = &replica.shared;
@@ -282,7 +283,18 @@ impl Lead {
 
     async fn start_node(&self, term: Term) -> Result<(), String> {
         let (cluster, begun) = (&self.replica.shared.cluster, system::now());
-        while self.heirs.are_awaited() && since(begun) < HAND_OVER_TIMEOUT {
+        let is_awaited = |node| {
+            let peers = self.peers.borrow();
+            let is_up = (peers.get(&node))
+                .is_some_and(|(peer, _)| peer.view(&self.replicator).contact == Contact::Up);
+            since(begun)
+                < if is_up {
+                    CONNECTED_HEIR_TIMEOUT
+                } else {
+                    HAND_OVER_TIMEOUT
+                }
+        };
+        while self.heirs.any(is_awaited) {
             cluster.tick().await;
         }
         self.heirs.give_up();
@@ -296,7 +308,7 @@ impl Lead {
             return Err("a backup has newer changes".to_owned());
         }
         let directory = term.directory.clone();
-        let recovered = blocking(move || staging::recover(&directory)).await;
+        let recovered = blocking(move || switch::recover(&directory)).await;
         recovered.map_err(|error| format!("cannot complete a catch-up: {error}"))?;
         self.replica.shared.runner().start(term).await?;
         self.is_serving.set(true);
@@ -377,6 +389,21 @@ impl Lead {
                 None => {}
             }
             cluster.tick().await;
+        }
+    }
+
+    /// Adds marks to the journals while the store changes.
+    async fn keep_journal(&self) -> Infallible {
+        loop {
+            sleep(MARK_INTERVAL).await;
+            if self.is_serving.get() && self.replicator.needs_mark() {
+                let is_complete = self.configuration().is_none_or(|group| group.learners.is_empty());
+                let replicator = Arc::clone(&self.replicator);
+                // The store reports a tree that has failed.
+                if let Err(error) = blocking(move || replicator.add_mark(is_complete)).await {
+                    tracing::debug!(%error, "cannot add a mark to the journal");
+                }
+            }
         }
     }
 

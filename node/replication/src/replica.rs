@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use filegrid_base::metrics;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::registry::{Group, ReplicaCommand};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, spawn_local};
@@ -49,6 +50,8 @@ pub(crate) struct Replica {
     /// Time before which it does not request to become primary.
     paused_until: Cell<Instant>,
     pub return_delay: ReturnDelay,
+    /// Connection of the primary that it has served last.
+    pub session: RefCell<Weak<Session>>,
 }
 
 /// Connection of the primary that a replica serves.
@@ -91,6 +94,7 @@ impl Replica {
             reported: RefCell::default(),
             paused_until: Cell::new(system::now()),
             return_delay: ReturnDelay::default(),
+            session: RefCell::default(),
         }))
     }
 
@@ -418,7 +422,17 @@ impl Replica {
             self.shared.options.low_water_bytes,
             self.shared.options.runner.bin_bytes(),
         );
-        let session = Session::new(&self.directory(), room, distrusted, (seal, self.newer.clone()));
+        // Version 0.3 could not complete such a switch, and a relaxed log may have lost what the marks promise.
+        let options = &self.shared.options;
+        let may_update = options.runner.cluster_version() >= Level::V0_4 && !options.is_relaxed;
+        let session = Session::new(
+            &self.directory(),
+            room,
+            distrusted,
+            (seal, self.newer.clone()),
+            may_update,
+        );
+        self.session.replace(Arc::downgrade(&session));
         following.session = Arc::downgrade(&session);
         let (replica, heard, id) = (Rc::clone(self), Rc::clone(heard), self.id());
         let task = spawn_local(async move {

@@ -2,18 +2,17 @@
 //!
 //! The rows of the primary decide what is intact: those of the learner may lack its last files.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use filegrid_base::limits::BLOCK_BYTES;
-use filegrid_store::{
-    Fingerprint, Fingerprints, StoredBlob, blob_named, blobs_after, extents_of, generation_of,
-};
-use filegrid_tree::{Extent, Id, View};
+use filegrid_store::limits::BATCH_TARGET_BYTES;
+use filegrid_store::{Fingerprint, Fingerprints, InlineRecord, blob_named, extents_of};
+use filegrid_tree::{Extent, View};
 
-use crate::file_ops::{Files, sync_parent};
-use crate::limits::{CHUNK_BYTES, SCRUB_STEP_COUNT};
+use crate::file_ops::{Files, read_past_bad_blocks, sync_parent};
+use crate::frame::is_zeros;
+use crate::limits::CHUNK_BYTES;
 use crate::system::fs::{self, File};
 
 /// Returns true if a file is a large blob with a fingerprint, and is whole and durable.
@@ -56,7 +55,7 @@ fn read_extent(
     Ok(())
 }
 
-fn has_extent(path: &Path, extent: &Extent) -> bool {
+pub(crate) fn has_extent(path: &Path, extent: &Extent) -> bool {
     let mut sum = crc32fast::Hasher::new();
     let read = read_extent(path, extent, |_, bytes| {
         sum.update(bytes);
@@ -78,62 +77,49 @@ pub(crate) fn rescue_extents(view: &dyn View, old: &Path, staged: &Path) -> io::
     Ok(())
 }
 
-/// Segment of the old state that the switch would replace or remove.
-pub(crate) struct OldSegment {
-    pub path: PathBuf,
-    /// File that replaces it; `None` if the primary lacks the segment.
-    pub staged: Option<PathBuf>,
-}
-
-/// Copies each record that only an old segment has intact to the staged one.
+/// Copies each record that only an old segment has intact to the staged one. Returns true if there is such a record.
 ///
-/// Returns the segments without a staged one that have such a record.
-pub(crate) fn rescue_records<'s>(
-    view: &dyn View,
-    segments: &'s [OldSegment],
-) -> io::Result<BTreeSet<&'s Path>> {
-    let (mut by_name, mut needed) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
-    for segment in segments {
-        let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
-        if fs::exists(&segment.path).unwrap_or(false) {
-            let generations =
-                [Some(&segment.path), segment.staged.as_ref()].map(|path| generation_of(&Files, path?));
-            by_name
-                .entry(name.into_owned())
-                .or_default()
-                .push((segment, generations));
+/// `staged` is `None` if the primary lacks the segment.
+pub(crate) fn rescue_records(view: &dyn View, old: &Path, staged: Option<&Path>) -> io::Result<bool> {
+    let Ok((size, old)) = File::open(old).and_then(|file| Ok((file.size()?, file))) else {
+        return Ok(false);
+    };
+    let (new, mut is_needed) = (staged.map(File::open).transpose()?, false);
+    for start in (0..size).step_by(CHUNK_BYTES) {
+        // The window has the end of each record that begins in its chunk.
+        let length = usize::try_from(size - start)
+            .unwrap_or(usize::MAX)
+            .min(CHUNK_BYTES + BATCH_TARGET_BYTES);
+        let Ok((old_bytes, _)) = read_past_bad_blocks(&old, start, length) else {
+            continue;
+        };
+        let mut new_bytes = vec![0; length];
+        new.iter()
+            .try_for_each(|file| file.read_at(&mut new_bytes, start).map(drop))?;
+        let blocks = old_bytes.chunks(BLOCK_BYTES).zip(new_bytes.chunks(BLOCK_BYTES));
+        let equal_bytes = BLOCK_BYTES * blocks.take_while(|(old, new)| old == new).count();
+        if equal_bytes >= length || is_zeros(&old_bytes) {
+            continue;
         }
-    }
-    let mut next = (!by_name.is_empty()).then_some(Id([0; 16]));
-    while let Some(after) = next {
-        let blobs;
-        (blobs, next) = blobs_after(view, after, SCRUB_STEP_COUNT).map_err(io::Error::other)?;
-        for blob in blobs {
-            let StoredBlob::Inline(record) = blob else {
+        for at in (0..length.min(CHUNK_BYTES)).step_by(8) {
+            let end = old_bytes
+                .get(at..)
+                .and_then(InlineRecord::length_at)
+                .map(|length| at + length);
+            let Some(bytes) = end
+                .filter(|end| *end > equal_bytes)
+                .and_then(|end| old_bytes.get(at..end))
+            else {
                 continue;
             };
-            for (OldSegment { path, staged }, generations) in
-                by_name.get(&record.segment()).into_iter().flatten()
+            let offset = start + at as u64;
+            if InlineRecord::of(view, bytes, offset).is_some()
+                && new_bytes.get(at..at + bytes.len()) != Some(bytes)
             {
-                // All logs use the same names. One first batch may be damaged or outdated, so both must disagree.
-                if generations
-                    .iter()
-                    .all(|one| one.is_some_and(|one| one != record.generation()))
-                {
-                    continue;
-                }
-                if staged
-                    .as_ref()
-                    .is_none_or(|staged| record.read(&Files, staged).is_err())
-                    && let Ok(bytes) = record.read(&Files, path)
-                {
-                    match staged {
-                        Some(staged) => fs::write(staged, record.offset(), &bytes, true)?,
-                        None => drop(needed.insert(path.as_path())),
-                    }
-                }
+                is_needed = true;
+                staged.map_or(Ok(()), |staged| fs::write(staged, offset, bytes, true))?;
             }
         }
     }
-    Ok(needed)
+    Ok(is_needed)
 }

@@ -20,6 +20,20 @@ pub(crate) enum Rule {
     WaitForPromoted,
     /// 11: a learner is promoted only after its catch-up.
     CatchUpFirst,
+    /// 12: a backup replies to a durable write only when that is durable.
+    SyncBeforeReply,
+    /// 8: a read uses only a confirmation that was sent after its arrival.
+    ConfirmAfterArrival,
+    /// 15: the journal names each row that a replica writes.
+    NameEachRow,
+    /// 16: a catch-up from the journal includes the names of the learner.
+    NamesOfLearner,
+    /// 16: so does a resumed one, and those of the primary.
+    NamesOfResumed,
+    /// 17: a file counts as changed until it is closed.
+    NameOpenFiles,
+    /// 18: on a lane, a sync follows the earlier writes of its file.
+    SyncCoversWrites,
 }
 
 /// Connection of the primary to another replica.

@@ -9,38 +9,71 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filegrid_base::metrics;
-use filegrid_store::kv::KvStore as _;
 use filegrid_store::limits::SCRUB_SMALL_FILE_BYTES;
 use filegrid_store::{InlineRecord, StoredBlob, blobs_after, extents_of, large_blob_path};
 use filegrid_tree::{BlobId, Extent, Id, View};
 use tokio::time::sleep;
 
 use crate::backup::Session;
-use crate::catch_up::{Pace, send_rows};
+use crate::catch_up::Pace;
 use crate::connection::LinkRef;
 use crate::file_ops::{Files, list};
 use crate::frame::{Request, RowRange, invalid, scan_rows};
-use crate::limits::{CHECKED_ROWS_BYTES, CHUNK_BYTES, SCRUB_DELAY, SCRUB_PAUSE, SCRUB_STEP_COUNT};
-use crate::system::blocking;
+use crate::limits::{
+    CHECKED_ROWS_BYTES, CHECKED_ROWS_TIMEOUT, CHUNK_BYTES, SCRUB_DELAY, SCRUB_PAUSE, SCRUB_STEP_COUNT,
+};
+use crate::private_rows::Kind;
+use crate::replica_tree::ReplicaTree;
+use crate::row_copy::send_in_order;
 use crate::system::fs::File;
+use crate::system::{self, blocking};
+
+/// Position before all blobs.
+const FIRST: BlobId = Id([0; 16]);
 
 /// Lets a backup compare all rows with those of the primary, round after round.
 pub(crate) async fn check_rows(link: &LinkRef, pace: &Pace) -> io::Result<Infallible> {
     sleep(SCRUB_DELAY).await;
+    let mut from = Vec::new();
     loop {
-        send_rows(link, pace, Request::CheckRows, CHECKED_ROWS_BYTES).await?;
-        sleep(SCRUB_PAUSE).await;
+        let link = link.clone();
+        let (compared, bytes, rest) = blocking(move || {
+            // The scan may have to pass millions of removed rows.
+            let (view, begun) = (link.replicator.open_rows()?.snapshot(), system::now());
+            let (rows, rest) = scan_rows(view.as_ref(), &from, CHECKED_ROWS_BYTES)?;
+            if crate::since(begun) > CHECKED_ROWS_TIMEOUT {
+                return Ok((None, rows.len(), rest));
+            }
+            let (compared, (bytes, rest)) = send_in_order(&link, &Request::CheckRows, |view| {
+                let (rows, rest) = scan_rows(view, &from, CHECKED_ROWS_BYTES)?;
+                let range = RowRange::of(from, &rows, rest.clone());
+                Ok((serde_json::to_vec(&range)?, (rows.len(), rest)))
+            })?;
+            Ok((Some(compared), bytes, rest))
+        })
+        .await?;
+        if let Some(compared) = compared {
+            compared.await.map_err(io::Error::other)?;
+        }
+        pace.spend(bytes).await;
+        if rest.is_none() {
+            sleep(SCRUB_PAUSE).await;
+        }
+        from = rest.unwrap_or_default();
     }
 }
 
 /// Executes [`Request::CheckRows`]. Blocks.
-pub(crate) fn compare_rows(view: &dyn View, payload: &[u8]) -> io::Result<()> {
+pub(crate) fn compare_rows(tree: &ReplicaTree, payload: &[u8]) -> io::Result<()> {
     let theirs: RowRange = serde_json::from_slice(payload)?;
-    let (rows, rest) = scan_rows(view, &theirs.from, CHECKED_ROWS_BYTES)?;
+    let (rows, rest) = scan_rows(tree.snapshot().as_ref(), &theirs.from, CHECKED_ROWS_BYTES)?;
     if RowRange::of(theirs.from.clone(), &rows, rest) == theirs {
         return Ok(());
     }
     metrics::mine().replica_conflicts.add(1);
+    // No journal names a row that has changed by itself.
+    tree.journal.clear(&tree.rows)?;
+    tree.persist()?;
     Err(invalid("its rows differ from those of the primary"))
 }
 
@@ -55,8 +88,10 @@ pub(crate) async fn check_blobs(
     let mut logs = blocking(move || list(&root)).await?.1;
     logs.retain(|name| name.starts_with("shard-"));
     let mut logs: Vec<_> = logs.iter().map(|name| session.root.join(name)).collect();
+    let stored = read_tree(session, |view| Kind::ScrubCursor.get(view, &[])).await??;
+    let mut first = stored.and_then(|id| id.try_into().ok()).map_or(FIRST, Id);
     loop {
-        let mut next = Some(Id([0; 16]));
+        let mut next = Some(first);
         while let Some(after) = next {
             let step = read_tree(session, move |view| blobs_after(view, after, SCRUB_STEP_COUNT));
             let blobs;
@@ -67,9 +102,16 @@ pub(crate) async fn check_blobs(
                     StoredBlob::Inline(record) => check_record(session, &mut logs, record, pace).await?,
                 }
             }
+            let cursor = next.unwrap_or(FIRST).0.to_vec();
+            session
+                .with_tree(|_, tree| tree.put(Kind::ScrubCursor.key(&[]), cursor))
+                .await?;
             pace.spend(CHECKED_ROWS_BYTES).await;
         }
-        sleep(pause).await;
+        // The rest of an earlier connection's round earns no pause.
+        if std::mem::replace(&mut first, FIRST) == FIRST {
+            sleep(pause).await;
+        }
     }
 }
 
@@ -77,14 +119,9 @@ async fn read_tree<T: Send + 'static>(
     session: &Arc<Session>,
     read: impl FnOnce(&dyn View) -> T + Send + 'static,
 ) -> io::Result<T> {
-    let session = Arc::clone(session);
-    blocking(move || {
-        let tree = session
-            .tree()
-            .ok_or_else(|| io::Error::other("the tree is closed"))?;
-        Ok(read(tree.snapshot().as_ref()))
-    })
-    .await
+    session
+        .with_tree(|_, tree| Ok(read(tree.snapshot().as_ref())))
+        .await
 }
 
 /// Verifies a blob, which is in the directory of one of the logs.

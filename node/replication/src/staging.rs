@@ -1,48 +1,56 @@
-//! New state of a learner, beside its old one, and the switch between the two.
-//!
-//! # Layout
-//!
-//! `next/tree` is the new tree. `next/files` has the files that differ, named by their paths with `+` for each slash.
-//! `next/switch` lists the files to remove, as JSON.
-//!
-//! # Crash
-//!
-//! Without `next/switch` the old state is whole, and `next` is removed. With it the switch is completed.
+//! New state of a learner, beside its old one. [`crate::switch`] has its layout. Everything here blocks.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
-use filegrid_store::Fingerprints;
-use filegrid_store::kv::KvStore as _;
+use filegrid_store::{Fingerprint, Fingerprints, full_segment_fingerprint};
 use filegrid_tree::View;
 use parking_lot::Mutex;
 
-use crate::catch_up::is_published;
-use crate::file_ops::{Files, create_directories, ignore_missing, list, sync_parent};
-use crate::frame::{Listed, check_path};
-use crate::rescue::{OldSegment, is_intact_blob, rescue_extents, rescue_records};
+use crate::file_copy::is_published;
+use crate::file_ops::{Files, create_directories, ignore_missing, is_segment, list, sync_parent};
+use crate::frame::{Listed, Survey, is_blob};
+use crate::journal::{Since, last_marks};
+use crate::private_rows::Kind;
+use crate::replica_tree::{ReplicaTree, StagedView};
+use crate::rescue::{is_intact_blob, rescue_extents, rescue_records};
 use crate::room::Room;
-use crate::system::fs::{self, File, Tree};
-
-const NEXT: &str = "next";
-const FILES: &str = "next/files";
-const NEXT_TREE: &str = "next/tree";
-const MARK: &str = "next/switch";
+use crate::switch::{self, FILES, NEXT, NEXT_TREE};
+use crate::system::fs::{self, File};
 
 /// Damaged files by name and generation, each with true once a catch-up has copied it again.
 pub(crate) type Distrusted = Arc<Mutex<BTreeMap<(String, u64), bool>>>;
 
-/// A catch-up on the side of the learner. All methods block.
+/// Way in which a replica catches up.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Way<M> {
+    /// It gets a new tree, and compares all files.
+    Full,
+    /// It continues the new tree of an earlier attempt, which has a mark.
+    Resumed(M),
+    /// It gets the rows and files that have changed since a mark.
+    Journal(M),
+}
+
+/// A catch-up on the side of the learner.
 pub(crate) struct Staging {
     root: PathBuf,
+    /// True if the primary has asked for the marks, so that it also compares files by their chunks.
+    is_surveyed: AtomicBool,
+    way: OnceLock<Way<Since>>,
     /// Tree of the old state; `None` if there is none, or it is damaged.
-    old_tree: Mutex<Option<Tree>>,
-    /// Tree of the new state, while it is open.
-    new_tree: Mutex<Weak<Tree>>,
+    old_tree: Mutex<Option<Arc<ReplicaTree>>>,
+    /// New tree of an earlier attempt, from the survey until the catch-up begins.
+    unfinished_tree: Mutex<Option<ReplicaTree>>,
+    /// Tree that gets the new rows, while it is open.
+    new_tree: Mutex<Weak<ReplicaTree>>,
     /// Files of the old state that the primary lacks; after the switch only its remaining blobs.
     discarded: Mutex<BTreeSet<PathBuf>>,
+    /// Files that an earlier attempt has staged, and that this one has not compared.
+    unclaimed: Mutex<BTreeSet<PathBuf>>,
     distrusted: Distrusted,
 }
 
@@ -50,9 +58,13 @@ impl Staging {
     pub(crate) fn new(root: &Path, distrusted: Distrusted) -> Self {
         Self {
             root: root.to_owned(),
+            is_surveyed: AtomicBool::new(false),
+            way: OnceLock::new(),
             old_tree: Mutex::default(),
+            unfinished_tree: Mutex::default(),
             new_tree: Mutex::default(),
             discarded: Mutex::default(),
+            unclaimed: Mutex::default(),
             distrusted,
         }
     }
@@ -64,18 +76,101 @@ impl Staging {
         !*self.distrusted.lock().entry(file).or_insert(false)
     }
 
-    /// Begins a catch-up, and returns the new, empty tree. `check` sees the old rows first, and may refuse.
+    /// Returns the names of the damaged files that no catch-up has copied.
+    fn distrusted_names(&self) -> HashSet<String> {
+        let distrusted = self.distrusted.lock();
+        let uncopied = distrusted.iter().filter(|(_, is_copied)| !**is_copied);
+        uncopied.map(|((name, _), _)| name.clone()).collect()
+    }
+
+    fn open_old_tree(&self) -> io::Result<()> {
+        switch::complete(&self.root)?;
+        let tree = switch::open_tree(&self.root)?;
+        tree.iter().try_for_each(|tree| tree.journal.verify(&tree.rows))?;
+        *self.old_tree.lock() = tree.map(Arc::new);
+        Ok(())
+    }
+
+    /// Returns the marks from which the replica can catch up. Those of its old state count only if it `may_update`.
+    pub(crate) fn survey(&self, may_update: bool) -> io::Result<Survey> {
+        if self.is_surveyed.swap(true, Ordering::AcqRel) {
+            return Err(io::Error::other("the replica was surveyed twice"));
+        }
+        self.open_old_tree()?;
+        // A tree that cannot be read is built anew.
+        let unfinished = switch::open_tree(&self.root.join(NEXT)).unwrap_or_default();
+        let marks = |view: Option<Box<dyn View + Send>>| view.and_then(|view| last_marks(view.as_ref()).ok());
+        let is_trusted = may_update && self.distrusted_names().is_empty();
+        let survey = Survey {
+            current: marks(self.old_view().filter(|_| is_trusted)).unwrap_or_default(),
+            unfinished: marks(unfinished.as_ref().map(ReplicaTree::snapshot)).unwrap_or_default(),
+        };
+        *self.unfinished_tree.lock() = unfinished;
+        Ok(survey)
+    }
+
+    /// Begins a catch-up, and returns the tree for the new rows. `check` sees the old rows first, and may refuse.
     pub(crate) fn begin(
         &self,
+        way: Way<u64>,
         check: impl FnOnce(Option<&dyn View>) -> io::Result<()>,
-    ) -> io::Result<Arc<Tree>> {
-        *self.old_tree.lock() = open_current_tree(&self.root)?;
-        let old_rows = self.old_view();
-        check(old_rows.as_deref().map(|rows| rows as &dyn View))?;
+    ) -> io::Result<Arc<ReplicaTree>> {
+        if !self.is_surveyed.load(Ordering::Acquire) {
+            self.open_old_tree()?;
+            switch::remove_next(&self.root)?;
+        }
+        check(self.old_view().as_deref().map(|rows| rows as &dyn View))?;
+        let unfinished = self.unfinished_tree.lock().take();
+        let unfinished = unfinished.filter(|_| matches!(way, Way::Resumed(_)));
+        if unfinished.is_none() {
+            switch::remove_next_tree(&self.root)?;
+        }
         create_directories(&self.root.join(FILES))?;
-        let tree = Arc::new(fs::create_tree(&self.root.join(NEXT_TREE))?);
+        let staged = list(&self.root.join(FILES))?.0;
+        *self.unclaimed.lock() = staged.iter().map(|name| switch::path_of_staged(name)).collect();
+        let at_mark = |tree: Option<Arc<ReplicaTree>>, id| {
+            let since = tree
+                .as_ref()
+                .map(|tree| tree.journal.since(tree.snapshot().as_ref(), &[id]));
+            let found = tree.zip(since.transpose()?.flatten());
+            found.ok_or_else(|| io::Error::other("the journal lacks the common mark"))
+        };
+        let (tree, way) = match way {
+            Way::Full => {
+                let path = self.root.join(NEXT_TREE);
+                (
+                    Arc::new(ReplicaTree::new(fs::create_tree(&path)?, &path)?),
+                    Way::Full,
+                )
+            }
+            Way::Resumed(id) => {
+                let (tree, since) = at_mark(unfinished.map(Arc::new), id)?;
+                (tree, Way::Resumed(since))
+            }
+            Way::Journal(id) => {
+                let (tree, since) = at_mark(self.old_tree.lock().clone(), id)?;
+                while tree.journal.remove_leftovers(&tree.rows)? {}
+                (tree, Way::Journal(since))
+            }
+        };
+        let _ = self.way.set(way);
         *self.new_tree.lock() = Arc::downgrade(&tree);
         Ok(tree)
+    }
+
+    /// Returns true if the new rows wait in the old tree.
+    pub(crate) fn stages_rows(&self) -> bool {
+        matches!(self.way.get(), Some(Way::Journal(_)))
+    }
+
+    /// Reads names that this replica has changed since the common mark. See [`Since::read`].
+    pub(crate) fn names(&self, from: u64) -> io::Result<(Vec<u8>, Option<u64>)> {
+        match self.way.get() {
+            Some(Way::Resumed(since) | Way::Journal(since)) => {
+                since.read(self.new_tree()?.snapshot().as_ref(), from)
+            }
+            Some(Way::Full) | None => Err(io::Error::other("the catch-up has no common mark")),
+        }
     }
 
     /// Returns the place of a staged file.
@@ -85,8 +180,8 @@ impl Staging {
             .join(path.to_string_lossy().replace('/', "+"))
     }
 
-    /// Returns the indexes of the primary's files that differ here, and discards files that it lacks.
-    pub(crate) fn compare(&self, directory: &Path, files: &[Listed]) -> io::Result<Vec<usize>> {
+    /// Discards the files of a directory that the primary has not listed.
+    pub(crate) fn discard_others(&self, directory: &Path, files: &[Listed]) -> io::Result<()> {
         let path = self.root.join(directory);
         create_directories(&path)?;
         let names: HashSet<_> = files.iter().map(|(name, _)| name).collect();
@@ -95,66 +190,139 @@ impl Staging {
         self.discarded
             .lock()
             .extend(others.map(|name| directory.join(name)));
-        let distrusted = self.distrusted.lock().clone().into_iter();
-        let distrusted: HashSet<_> = distrusted
-            .filter_map(|((name, _), is_copied)| (!is_copied).then_some(name))
-            .collect();
-        let (old, new) = (self.old_view(), self.new_view()?);
+        Ok(())
+    }
+
+    /// Returns the indexes of the primary's files in a directory that may differ here.
+    pub(crate) fn compare(&self, directory: &Path, files: &[Listed]) -> io::Result<Vec<usize>> {
+        let path = self.root.join(directory);
+        create_directories(&path)?;
+        let (old, new, distrusted) = (self.old_view(), self.new_view()?, self.distrusted_names());
         // Without fingerprints everything is copied.
         let own = old
             .as_ref()
             .and_then(|view| Fingerprints::new(view.as_ref(), &Files, &path).ok());
+        let own_fingerprint = |name: &str| match self.way.get()? {
+            Way::Journal(since) => own.as_ref()?.quickly_of(name, Some(since.mark.start)),
+            Way::Full | Way::Resumed(_) if self.is_surveyed.load(Ordering::Acquire) => {
+                own.as_ref()?.quickly_of(name, None)
+            }
+            Way::Full | Way::Resumed(_) => own.as_ref()?.of(name),
+        };
         let is_equal = |(name, theirs): &Listed| {
-            let has_fingerprint = || own.as_ref().and_then(|own| own.of(name)) == *theirs;
             theirs.is_some_and(|theirs| {
                 !distrusted.contains(name)
-                    && (has_fingerprint() || is_intact_blob(new.as_ref(), &path, name, theirs))
+                    && (own_fingerprint(name) == Some(theirs)
+                        || self.claim_copy(new.as_ref(), &directory.join(name), theirs)
+                        || is_intact_blob(new.as_ref(), &path, name, theirs))
             })
         };
         let indexes = files.iter().enumerate().filter(|(_, file)| !is_equal(file));
         Ok(indexes.map(|(index, _)| index).collect())
     }
 
-    /// Returns the rows of the old state, if it has any.
-    pub(crate) fn old_view(&self) -> Option<Box<dyn View + Send>> {
-        self.old_tree.lock().as_ref().map(Tree::snapshot)
+    /// Notes that a file is complete and durable, so that a resumed catch-up need not read it.
+    pub(crate) fn note_copied(&self, tree: &ReplicaTree, path: &Path, fingerprint: &[u8]) -> io::Result<()> {
+        // A blob that is still staged could vanish with a power cut, and leave the old one in its place.
+        if is_segment(path) != fs::exists(&self.staged(path))? || self.discarded.lock().contains(path) {
+            return Ok(());
+        }
+        tree.put(
+            Kind::Copied.key(path.to_string_lossy().as_bytes()),
+            fingerprint.to_vec(),
+        )
     }
 
-    /// Returns the rows of the new state.
-    pub(crate) fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
+    /// Returns true, and keeps the file, if an earlier attempt has copied one with a fingerprint.
+    fn claim_copy(&self, view: &dyn View, path: &Path, wanted: Fingerprint) -> bool {
+        let noted = || Kind::Copied.get(view, path.to_string_lossy().as_bytes()).ok()?;
+        if !matches!(self.way.get(), Some(Way::Resumed(_))) || noted().is_none_or(|noted| noted != wanted) {
+            return false;
+        }
+        if !is_segment(path) {
+            return fs::exists(&self.root.join(path)).unwrap_or(false);
+        }
+        // A later attempt may have begun to copy the next use of the segment.
+        full_segment_fingerprint(&Files, &self.staged(path)) == Some(wanted)
+            && self.unclaimed.lock().remove(path)
+    }
+
+    /// Returns the file whose chunks the primary compares with its own, and true if it is a staged one.
+    ///
+    /// The primary must then complete it.
+    pub(crate) fn claim_base(&self, path: &Path) -> io::Result<Option<(PathBuf, bool)>> {
+        let (own, staged) = (self.root.join(path), self.staged(path));
+        self.unclaimed.lock().remove(path);
+        if fs::exists(&staged)? {
+            return Ok(Some((staged, true)));
+        }
+        let has_own = !self.discarded.lock().contains(path) && fs::exists(&own)?;
+        Ok(has_own.then_some((own, false)))
+    }
+
+    fn remove_unclaimed(&self) -> io::Result<()> {
+        let mut unclaimed = self.unclaimed.lock();
+        while let Some(path) = unclaimed.first() {
+            ignore_missing(fs::remove_file(self.staged(path)))?;
+            unclaimed.pop_first();
+        }
+        Ok(())
+    }
+
+    /// Returns the length of all staged files.
+    pub(crate) fn staged_bytes(&self) -> u64 {
+        fs::occupied_bytes(&self.root.join(FILES))
+    }
+
+    /// Returns the rows of the old state, if it has any.
+    pub(crate) fn old_view(&self) -> Option<Box<dyn View + Send>> {
+        self.old_tree.lock().as_ref().map(|tree| tree.snapshot())
+    }
+
+    fn new_tree(&self) -> io::Result<Arc<ReplicaTree>> {
         let tree = self.new_tree.lock().upgrade();
-        Ok(tree
-            .ok_or_else(|| io::Error::other("the tree is closed"))?
-            .snapshot())
+        tree.ok_or_else(|| io::Error::other("the tree is closed"))
+    }
+
+    /// Returns the rows of the new state. In a catch-up from the journal, a scan shows only the changed ones.
+    pub(crate) fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
+        let view = self.new_tree()?.snapshot();
+        Ok(if self.stages_rows() {
+            Box::new(StagedView(view))
+        } else {
+            view
+        })
     }
 
     /// Keeps the records that are intact in the old segments, and that the primary has lost.
     pub(crate) fn rescue(&self) -> io::Result<()> {
-        let staged = list(&self.root.join(FILES))?.0.into_iter();
-        let staged = staged.map(|name| OldSegment {
-            path: self.root.join(name.replace('+', "/")),
-            staged: Some(self.root.join(FILES).join(name)),
-        });
+        self.remove_unclaimed()?;
+        let view = self.new_view()?;
+        for name in list(&self.root.join(FILES))?.0 {
+            let path = switch::path_of_staged(&name);
+            if is_segment(&path) {
+                rescue_records(view.as_ref(), &self.root.join(&path), Some(&self.staged(&path)))?;
+            }
+        }
         let discarded = self.discarded.lock().clone();
-        let discarded = discarded.iter().map(|path| OldSegment {
-            path: self.root.join(path),
-            staged: None,
-        });
-        let is_segment = |old: &OldSegment| old.path.parent().is_some_and(|parent| parent.ends_with("log"));
-        let segments: Vec<_> = staged.chain(discarded).filter(is_segment).collect();
-        let needed = rescue_records(self.new_view()?.as_ref(), &segments)?;
-        self.discarded
-            .lock()
-            .retain(|path| !needed.contains(self.root.join(path).as_path()));
+        for path in discarded.iter().filter(|path| is_segment(path)) {
+            if rescue_records(view.as_ref(), &self.root.join(path), None)? {
+                self.keep(path);
+            }
+        }
         Ok(())
     }
 
     /// Prepares a staged file for writes, if the disk has room.
     pub(crate) fn stage(&self, path: &Path, (size, is_whole): (u64, bool), room: &Room) -> io::Result<()> {
         let (own, staged) = (self.root.join(path), self.staged(path));
+        if self.unclaimed.lock().remove(path) {
+            ignore_missing(fs::remove_file(&staged))?;
+        }
         let is_staged = fs::exists(&staged)?;
-        if !is_staged {
-            room.check(self, &self.root, size)?;
+        if !is_staged && let Err(error) = room.check(self, &self.root, size) {
+            // The next attempt may fit without them.
+            return self.remove_unclaimed().and(Err(error));
         }
         let was_discarded = self.discarded.lock().remove(path);
         if !is_whole && !is_staged {
@@ -193,17 +361,15 @@ impl Staging {
         ignore_missing(fs::remove_file(self.staged(path)))
     }
 
-    /// Replaces the old state. The new tree must be durable and closed.
+    /// Replaces the old state. The new rows must be durable, and a new tree closed.
     ///
-    /// The primary need not wait for [`Staging::remove_orphan`], or for [`recover`].
+    /// The primary need not wait for [`Staging::remove_orphan`], for the merge, or for the removal of the old tree.
     pub(crate) fn switch(&self) -> io::Result<()> {
         drop(self.old_tree.lock().take());
+        self.remove_unclaimed()?;
         let discarded = std::mem::take(&mut *self.discarded.lock());
-        let is_blob = |path: &PathBuf| path.iter().any(|name| name == "blobs");
-        let (blobs, others): (Vec<_>, Vec<_>) = discarded.into_iter().partition(is_blob);
-        fs::sync_dir(&self.root.join(FILES))?;
-        fs::replace(&self.root.join(MARK), &serde_json::to_vec(&others)?)?;
-        complete(&self.root, &others)?;
+        let (blobs, others): (Vec<_>, Vec<_>) = discarded.into_iter().partition(|path| is_blob(path));
+        switch::switch(&self.root, &others, self.stages_rows())?;
         self.distrusted
             .lock()
             .values_mut()
@@ -232,53 +398,4 @@ impl Staging {
             .map(|blob| fs::remove_file(self.root.join(blob)));
         removed.is_some()
     }
-}
-
-/// Ends an interrupted catch-up, and opens the tree; `None` if it is missing or must be rebuilt.
-pub(crate) fn open_current_tree(root: &Path) -> io::Result<Option<Tree>> {
-    recover(root)?;
-    let (tree, mark) = (root.join("tree"), root.join("tree.rebuild"));
-    if !fs::exists(&tree)? || fs::exists(&mark)? {
-        return Ok(None);
-    }
-    match fs::open_tree(&tree) {
-        Err(_) if fs::exists(&mark)? => Ok(None),
-        opened => opened.map(Some),
-    }
-}
-
-/// Completes a switch that has begun, and removes what an unfinished catch-up has left. Blocks.
-pub(crate) fn recover(root: &Path) -> io::Result<()> {
-    match fs::read(root.join(MARK)) {
-        Ok(removed) => complete(root, &serde_json::from_slice::<Vec<PathBuf>>(&removed)?)?,
-        Err(error) => ignore_missing(Err(error))?,
-    }
-    ignore_missing(fs::remove_dir_all(root.join(NEXT)))
-}
-
-fn complete(root: &Path, removed: &[PathBuf]) -> io::Result<()> {
-    let mut changed = BTreeSet::from([root.to_owned()]);
-    for path in removed {
-        let path = root.join(check_path(path)?);
-        ignore_missing(fs::remove_file(&path))?;
-        changed.extend(path.parent().map(Path::to_owned));
-    }
-    for name in list(&root.join(FILES))?.0 {
-        let path = root.join(check_path(Path::new(&name.replace('+', "/")))?);
-        path.parent().map_or(Ok(()), create_directories)?;
-        fs::rename(root.join(FILES).join(name), &path)?;
-        changed.extend(path.parent().map(Path::to_owned));
-    }
-    if fs::exists(&root.join(NEXT_TREE))? {
-        for name in ["tree.copy", "tree.rebuild"] {
-            ignore_missing(fs::remove_file(root.join(name)))?;
-        }
-        ignore_missing(fs::rename(root.join("tree"), root.join("next/old-tree")))?;
-        fs::rename(root.join(NEXT_TREE), root.join("tree"))?;
-    }
-    for directory in changed {
-        fs::sync_dir(&directory)?;
-    }
-    fs::remove_file(root.join(MARK))?;
-    sync_parent(&root.join(MARK))
 }

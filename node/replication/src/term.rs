@@ -50,16 +50,25 @@ impl Term {
     /// Returns a disk whose operations reach all replicas.
     #[must_use]
     pub fn disk(&self, local: Rc<dyn Disk>) -> Rc<dyn Disk> {
-        let replicator = Arc::clone(&self.replicator);
-        Rc::new(ReplicatedDisk { local, replicator })
+        Rc::new(ReplicatedDisk::new(local, &self.replicator, false))
     }
 
-    /// Returns a tree whose changes reach all replicas.
+    /// Returns such a disk for the shard on this thread, which gets connections of its own to the backups.
     #[must_use]
-    pub fn rows(&self, local: Arc<dyn KvStore>) -> Arc<dyn KvStore> {
-        self.replicator.set_rows(&local);
+    pub fn shard_disk(&self, local: Rc<dyn Disk>) -> Rc<dyn Disk> {
+        Rc::new(ReplicatedDisk::new(local, &self.replicator, true))
+    }
+
+    /// Returns a tree whose changes reach all replicas. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// If the tree cannot be read.
+    pub fn rows(&self, local: Arc<dyn KvStore>) -> Result<Arc<dyn KvStore>, String> {
+        let opened = self.replicator.set_rows(&local, self.is_forced);
+        opened.map_err(|error| format!("cannot open the journal of the replica: {error}"))?;
         let replicator = Arc::clone(&self.replicator);
-        Arc::new(ReplicatedRows { local, replicator })
+        Ok(Arc::new(ReplicatedRows { local, replicator }))
     }
 
     /// Returns the right to serve reads and to run jobs.

@@ -9,6 +9,7 @@ use filegrid_base::clock;
 use filegrid_base::local_groups::Hold;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_cluster::metadata::MetadataConfig;
+use filegrid_common::cluster_version::Level;
 use filegrid_common::threads;
 use filegrid_meta::node_api::Overview;
 use filegrid_replication::{Gap, ReplicaOptions, Runner, Term};
@@ -306,6 +307,10 @@ impl Runner for Nodes {
 
     fn note_overview(&self, overview: &Overview) {
         cluster_health::note(&self.context.health, self.context.registry.host(), overview);
+    }
+
+    fn cluster_version(&self) -> Level {
+        self.context.registry.current().cluster_version()
     }
 
     fn bin_bytes(&self) -> u64 {

@@ -257,7 +257,7 @@ fn open_store(
     let open_tree = || FjallStore::open(&config.data.join("tree")).map_err(|error| error.to_string());
     let rows: Arc<dyn KvStore> = match role {
         Role::Front => Arc::new(NoRows::default()),
-        Role::Primary(term) => term.rows(Arc::new(open_tree()?)),
+        Role::Primary(term) => term.rows(Arc::new(open_tree()?))?,
         Role::Alone | Role::Copy => Arc::new(open_tree()?),
     };
     // `DATA/state` belongs to a group, so that a write of the front must fail.

@@ -116,7 +116,9 @@ pub use self::error::StoreError;
 pub use self::event_log::{EventInterests, EventLog, EventPage, EventSignal, EventSubscription, StoredEvent};
 pub use self::file_reader::{BlobRange, FileChunk, FileReader};
 pub use self::file_stream::{FileSender, FileStream};
-pub use self::fingerprint::{Fingerprint, Fingerprints, StoredFiles};
+pub use self::fingerprint::{
+    Fingerprint, Fingerprints, StoredFiles, fingerprint_of, full_segment_fingerprint,
+};
 pub use self::held_content::held_ids;
 pub use self::history::{EventStream, FoundEvent, HistoryKey, HistoryPage, HistorySearch, PathHint, Probe};
 pub use self::lineage::{Lineage, LogTail, ReplicaPosition, ServedStart};
@@ -137,7 +139,8 @@ pub use self::ship_progress::ShipProgress;
 pub use self::staged_content::{StagedContent, StagedFiles, VersionRange, WantedFile, content_of};
 pub use self::start_numbers::StartNumbers;
 pub use self::stored_blobs::{
-    InlineRecord, StoredBlob, blobs_after, extents_of, generation_of, large_blob_path,
+    InlineRecord, POSITION_KEYS, StoredBlob, blobs_after, extents_of, large_blob_of_row, large_blob_path,
+    latest_start,
 };
 pub use self::usage::{
     AccountQuota, AssociationUsage, Quota, QuotaCheck, QuotaExceeded, QuotaLimit, QuotaOwner, Usage,

@@ -1,6 +1,7 @@
 //! Finds and verifies the blobs of a replica on which no store runs. Everything here blocks.
 
 use std::io;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
 use filegrid_tree::{BlobId, Extent, Id, Row, View, keys};
@@ -9,10 +10,12 @@ use crate::blob::blob_path;
 use crate::blob_index::{self, BlobRow};
 use crate::committer::read_row;
 use crate::file_reader::inline_payload;
-use crate::fingerprint::first_header;
 use crate::kv::continue_if;
-use crate::log::{RECORD_HEADER_BYTES, RecordLocation, segment_name};
+use crate::log::{Position, RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name};
 use crate::{BlobLocation, StoreError, StoredFiles};
+
+/// Keys of the applied positions of the logs. Every version writes one of these rows with each change.
+pub const POSITION_KEYS: Range<&[u8]> = b"a".as_slice()..b"b".as_slice();
 
 /// Blob that a row refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +35,29 @@ pub struct InlineRecord {
 }
 
 impl InlineRecord {
+    /// Returns the length of the inline blob's record with which some bytes seem to begin.
+    ///
+    /// Records begin at multiples of 8 bytes, so a search finds them also between damaged batch headers.
+    #[must_use]
+    pub fn length_at(bytes: &[u8]) -> Option<usize> {
+        let [a, b, c, d, _, _, _, _, kind, 1, 0, 0, 0, 0, 0, 0, ..] = *bytes else {
+            return None;
+        };
+        let is_blob = [RecordKind::Blob as u8, RecordKind::MovedBlob as u8].contains(&kind);
+        is_blob.then(|| RECORD_HEADER_BYTES + u32::from_le_bytes([a, b, c, d]) as usize)
+    }
+
+    /// Returns the record at an offset of a segment, if it is intact and the row of its blob refers to it.
+    #[must_use]
+    pub fn of(view: &dyn View, bytes: &[u8], offset: u64) -> Option<Self> {
+        let blob = Id(*bytes.get(RECORD_HEADER_BYTES..)?.first_chunk()?);
+        let BlobLocation::Inline(place) = read_row(view, blob).ok()??.place else {
+            return None;
+        };
+        let is_there = u64::from(place.offset) == offset && inline_payload(bytes, blob, &place).is_ok();
+        is_there.then_some(Self { blob, place })
+    }
+
     /// Returns the name of its segment.
     #[must_use]
     pub fn segment(&self) -> String {
@@ -76,14 +102,28 @@ impl InlineRecord {
     }
 }
 
-/// Returns the generation of the segment in a file; `None` unless its first batch is intact.
+/// Returns the blob of a row of the index, if that blob has a file of its own.
+///
+/// The row is written whenever a change refers to new bytes of that file.
 #[must_use]
-pub fn generation_of(files: &dyn StoredFiles, segment: &Path) -> Option<u64> {
-    let size = files.size(segment).ok()?;
-    let header = first_header(files, segment).filter(|header| u64::from(header.length) <= size)?;
-    let mut batch = vec![0; header.length as usize];
-    files.read_at(segment, &mut batch, 0).ok()?;
-    header.matches(&batch).then_some(header.generation)
+pub fn large_blob_of_row(key: &[u8], value: &[u8]) -> Option<BlobId> {
+    let blob = Id(key.strip_prefix(b"b")?.try_into().ok()?);
+    (BlobRow::decode(value)?.place == BlobLocation::File).then_some(blob)
+}
+
+/// Returns the number of the last start whose records a tree has applied; 0 if there is none.
+///
+/// # Errors
+///
+/// If the tree cannot be read.
+pub fn latest_start(view: &dyn View) -> Result<u32, StoreError> {
+    let mut generation = 0;
+    view.scan(POSITION_KEYS.start, POSITION_KEYS.end, &mut |_, value| {
+        let position = serde_json::from_slice::<Position>(value);
+        generation = position.map_or(0, |position| position.generation).max(generation);
+        ControlFlow::Continue(())
+    })?;
+    Ok((generation >> 32) as u32)
 }
 
 /// Returns the next `count` blobs after an ID, and the last of them.

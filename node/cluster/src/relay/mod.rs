@@ -22,7 +22,7 @@ use crate::limits::{FAILOVER_POLL, FAILOVER_WAIT, HOLD_QUERY_INTERVAL};
 
 pub use self::connection_pool::{NodeConnection, NodeConnectionPool};
 pub(crate) use self::node_dialer::ask_if_held;
-pub use self::node_dialer::{NodeDialer, NodeLink, PeerWatch, connect_to_node};
+pub use self::node_dialer::{NodeDialer, NodeLink, PeerWatch, connect_to_node, open_socket};
 pub use self::sessions::{RelayedFtpHandler, RelayedFtpSession, RelayedSshSession};
 
 /// Destination of a connection to another node. The ID of a home node converts to it.

@@ -121,7 +121,12 @@ fn identity_of(node: u64) -> Identity {
     Identity::node(&format!("{node:016x}"))
 }
 
-async fn open_socket(security: &Security, address: &str, preface: &[u8]) -> io::Result<TcpStream> {
+/// Connects to the relay port of a node, and sends `preface`. Has no timeout.
+///
+/// # Errors
+///
+/// If the node cannot be reached.
+pub async fn open_socket(security: &Security, address: &str, preface: &[u8]) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
     let allowed = addresses.iter().try_for_each(|address| security.allows(address));
     allowed.map_err(io::Error::other)?;

@@ -89,7 +89,7 @@ impl<S: TlsRole> Handshake<S> {
 
     /// Removes and returns the bytes that must be sent now.
     #[must_use]
-    pub(crate) fn take_outgoing(&mut self) -> Vec<u8> {
+    pub fn take_outgoing(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.outgoing)
     }
 

@@ -167,7 +167,11 @@ pub(super) async fn upload(service: &Service, path: TreePath, value: u64) -> Res
         );
         buffer.append(&bytes);
         writer.write(buffer).await?;
+        // Some uploads outlast the absence of a replica, with their file open or closed.
+        let pause_ms = if value.is_multiple_of(24) { 8000 } else { 1 };
+        delay(pause_ms).await;
         let (extent, pins) = writer.finish().await?;
+        delay(pause_ms).await;
         (content_of(extent, None), None, Some(pins))
     } else {
         let (content, inline) = store.small_content(bytes)?;

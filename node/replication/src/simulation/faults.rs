@@ -61,14 +61,16 @@ pub(super) enum Fault {
     DecayOfPrimary(Damage),
     /// A backup loses the bytes of a segment just before it gets the role.
     Truncation,
+    /// A backup loses its disk, and is killed again and again while it gets its new copy.
+    BrokenCatchUp,
     /// Many faults that overlap. None of them destroys a disk.
     Storm,
 }
 
 use Fault::{
-    Blackout, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain, FailedProbe,
-    FullDisk, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause, PowerCut,
-    Rollback, StalledDisk, Stop, Storm, Truncation,
+    Blackout, BrokenCatchUp, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain,
+    FailedProbe, FullDisk, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause,
+    PowerCut, Rollback, StalledDisk, Stop, Storm, Truncation,
 };
 
 impl Fault {
@@ -79,10 +81,10 @@ impl Fault {
     ];
     /// All faults, the more productive ones several times.
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 28] = [
+    pub(super) const ALL: [Self; 29] = [
         Kill, PowerCut, Stop, Pause, Isolation, OneWayCut, MembersAway, Drain, FullDisk, DiskError, StalledDisk,
         LostDisk, OlderDisk, Blackout, Decay, CutAt(Trap::Promotion), CutAt(Trap::LatePromotion), CutAt(Trap::Removal),
-        Rollback, ClockLeap, Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
+        Rollback, ClockLeap, BrokenCatchUp, Storm, Storm, Storm, Storm, Storm, Storm, Storm, Storm,
     ];
 }
 
@@ -96,6 +98,9 @@ impl Run {
                 .chain([group.primary])
                 .collect::<Vec<_>>(),
         );
+        world()
+            .has_damage
+            .update(|has| has || matches!(fault, Truncation | Decay | DecayOfPrimary(_)));
         match fault {
             Storm => self.storm().await,
             OlderDisk => self.return_to_older_disk(node).await,
@@ -103,6 +108,7 @@ impl Run {
             ClockLeap => self.leap_clocks().await?,
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
+            BrokenCatchUp => self.break_catch_ups().await,
             DeadDisk => self.break_disk_and_link().await?,
             FailedProbe => self.fail_probe_of_successor().await?,
             Truncation => self.hand_over_to_truncated().await?,
@@ -187,7 +193,20 @@ impl Run {
                 }
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
-            | Truncation | Rollback | LongRollback | ClockLeap | Storm => {}
+            | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | Storm => {}
+        }
+    }
+
+    async fn break_catch_ups(&mut self) {
+        let (node, world) = (self.backup(), world());
+        self.begin(LostDisk, node).await;
+        for _ in 0..3 {
+            self.switched_off.remove(&node);
+            // The catch-up must last for some marks.
+            world.machine(node).slowness_ms.set(150);
+            self.pass(Duration::from_millis(3000 + below(4000))).await;
+            self.begin(Kill, node).await;
+            self.pass(Duration::from_millis(below(3000))).await;
         }
     }
 
@@ -244,6 +263,7 @@ impl Run {
         machine.is_paused.set(false);
         machine.waker.take().into_iter().for_each(std::task::Waker::wake);
         machine.is_stalled.set(false);
+        machine.slowness_ms.set(0);
         let disk = machine.storage.borrow().disk.clone();
         disk.others_bytes().store(0, Ordering::Relaxed);
         if !disk.is_down() {

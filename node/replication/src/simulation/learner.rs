@@ -10,7 +10,7 @@ use crate::file_ops::create_directories;
 use crate::frame::FileOp;
 use crate::limits::CHANGED_FILES_MAX_COUNT;
 use crate::link::{Changed, Link, Phase};
-use crate::staging::{Distrusted, Staging};
+use crate::staging::{Distrusted, Staging, Way};
 use crate::system::{self, fs};
 
 const ROOT: &str = "/learner";
@@ -23,7 +23,7 @@ fn during_catch_up(test: impl FnOnce(&Staging)) {
         world().running.set(1);
         create_directories(&Path::new(ROOT).join(BLOBS)).unwrap();
         let staging = Staging::new(Path::new(ROOT), Distrusted::default());
-        let _tree = staging.begin(|_| Ok(())).unwrap();
+        let _tree = staging.begin(Way::Full, |_| Ok(())).unwrap();
         test(&staging);
     });
     World::end();
@@ -37,7 +37,7 @@ fn an_orphan_whose_name_is_used_again_stays() {
         stored
             .iter()
             .for_each(|blob| drop(fs::File::create(blob).unwrap()));
-        staging.compare(Path::new(BLOBS), &[]).unwrap();
+        staging.discard_others(Path::new(BLOBS), &[]).unwrap();
         staging.switch().unwrap();
         staging.keep(&again);
         while staging.remove_orphan() {}
@@ -48,7 +48,7 @@ fn an_orphan_whose_name_is_used_again_stays() {
 #[test]
 fn a_catch_up_ends_when_too_many_files_have_changed() {
     during_catch_up(|_| {
-        let (mut link, _queues) = Link::new(1, system::now());
+        let (mut link, _queues) = Link::new(1, system::now(), Vec::new());
         link.enter(Phase::Copying(Changed::new()));
         for number in 0..CHANGED_FILES_MAX_COUNT {
             link.note(&FileOp::Create(PathBuf::from(number.to_string())));

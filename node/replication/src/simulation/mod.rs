@@ -12,13 +12,16 @@
 //! | `accidents` | snapshots that return, and clocks that leap |
 //! | `world`, `system` | machines, links and members; their interface to this crate |
 //! | `process`, `node` | a process with its replicas; the store of a primary |
-//! | `learner` | tests of single steps of a catch-up |
+//! | `audit` | the comparison of a learner with its primary after each catch-up |
+//! | `learner`, `journal` | tests of single steps of a catch-up, and of the journal |
 //! | `clients` | uploads and downloads, and their history |
 
 mod accidents;
+mod audit;
 mod clients;
 mod damage;
 mod faults;
+mod journal;
 mod learner;
 mod node;
 mod process;
@@ -33,6 +36,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use filegrid_base::uring::run_simulated;
 use filegrid_journal::sim::{play_all, seeds};
 
+use self::audit::DIFFERENCE;
 use self::damage::Damage;
 use self::faults::Fault;
 use self::run::Run;
@@ -138,6 +142,18 @@ fn rollbacks_and_leaps_lose_nothing() {
 
 #[test]
 #[ignore = "slow"]
+fn a_replica_that_returns_catches_up_from_the_journal() {
+    assert_met(seeds(2), Fault::Kill, "way=\"journal\"");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_catch_up_is_resumed() {
+    assert_met(seeds(4), Fault::BrokenCatchUp, "way=\"resumed\"");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_run() {
     play_all(0..2, |seed| {
         let ((first, _), (second, _)) = (play(seed, None, &Fault::ALL), play(seed, None, &Fault::ALL));
@@ -231,7 +247,7 @@ fn notices_a_promotion_without_a_catch_up() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_backup_that_does_not_sync() {
-    assert_noticed(Mistake::SkipSyncs, &[Fault::Blackout], "");
+    assert_noticed(Mistake::Break(Rule::SyncBeforeReply), &[Fault::Blackout], "");
 }
 
 #[test]
@@ -244,4 +260,52 @@ fn notices_replicas_that_compare_no_positions() {
 #[ignore = "slow"]
 fn notices_removals_that_trust_the_wall_clock() {
     assert_noticed(Mistake::TrustClock, &[Fault::ClockLeap], "the bin has lost");
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_row_without_its_name() {
+    assert_noticed(Mistake::Break(Rule::NameEachRow), &[Fault::Kill], DIFFERENCE);
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_catch_up_without_the_names_of_the_learner() {
+    assert_noticed(
+        Mistake::Break(Rule::NamesOfLearner),
+        &[Fault::CutAt(Trap::Removal)],
+        DIFFERENCE,
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_resumed_catch_up_without_names() {
+    assert_noticed(
+        Mistake::Break(Rule::NamesOfResumed),
+        &[Fault::BrokenCatchUp],
+        DIFFERENCE,
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_journal_without_the_files_of_running_uploads() {
+    assert_noticed(Mistake::Break(Rule::NameOpenFiles), &[Fault::Kill], "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_sync_that_overtakes_a_write() {
+    assert_noticed(Mistake::Break(Rule::SyncCoversWrites), &[Fault::Blackout], "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn notices_a_read_that_shares_an_earlier_confirmation() {
+    assert_noticed(
+        Mistake::Break(Rule::ConfirmAfterArrival),
+        &[Fault::Pause],
+        NOT_LINEARIZABLE,
+    );
 }

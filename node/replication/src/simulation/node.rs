@@ -138,7 +138,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         state,
         chance: None,
         data: data.clone(),
-        rows: term.rows(Arc::new(fs::open_tree(&data.join("tree"))?)),
+        rows: term.rows(Arc::new(fs::open_tree(&data.join("tree"))?))?,
         pins: AllPins::new(1),
         events: Arc::default(),
         uploads: UploadLocks::default(),
@@ -150,7 +150,7 @@ async fn open(host: u64, term: &Term) -> Result<(Service, Rc<Committer>, Shared)
         early_checksums: Arc::default(),
         returnable: Arc::default(),
     };
-    let (disk, spawn) = (term.disk(Rc::clone(&local)), Rc::new(uring::spawn) as Spawn);
+    let (disk, spawn) = (term.shard_disk(Rc::clone(&local)), Rc::new(uring::spawn) as Spawn);
     let store = Store::new(shared.clone(), 0, Rc::clone(&disk));
     let options = CommitterOptions {
         number: 0,

@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use filegrid_base::stop_signal::{StopSender, StopSignal};
+use filegrid_common::cluster_version::Level;
 use filegrid_common::rpc::Security;
 use filegrid_meta::node_api::Overview;
 use futures::future::LocalBoxFuture;
@@ -151,6 +152,10 @@ impl Runner for Host {
     /// The clients find a node that serves without a relay.
     fn stand_by(self: Arc<Self>) -> LocalBoxFuture<'static, ()> {
         Box::pin(async {})
+    }
+
+    fn cluster_version(&self) -> Level {
+        Level::OWN
     }
 
     fn bin_bytes(&self) -> u64 {

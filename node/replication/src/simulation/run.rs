@@ -10,6 +10,7 @@ use filegrid_meta::cluster_state::Reply;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::audit::DIFFERENCE;
 use super::clients::{ASSOCIATION, Clients, serving_nodes};
 use super::faults::Fault;
 use super::process::Process;
@@ -89,7 +90,12 @@ impl Run {
             process.kill(false).await;
         }
         // A wrong file explains more than the failure that has followed.
-        self.clients.history.borrow().check().and(played)
+        let audited = if world().trace.count(DIFFERENCE) > 0 {
+            Err(DIFFERENCE.to_owned())
+        } else {
+            Ok(())
+        };
+        self.clients.history.borrow().check().and(audited).and(played)
     }
 
     async fn suffer(&mut self, faults: &[Fault]) -> Verdict {

@@ -20,8 +20,8 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::node::Node;
+use crate::Arrival;
 use crate::rules::Rule;
-use crate::system::Incoming;
 
 /// IDs of the nodes. The first one has created the group of the only association.
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
@@ -48,8 +48,6 @@ pub(crate) enum Mistake {
     OpenAtOnce,
     /// 8: reads rely on the lease alone.
     TrustLease,
-    /// 12: a backup replies before its bytes are durable.
-    SkipSyncs,
     /// Replicas know no positions to compare.
     ForgetPositions,
     /// Removals by age believe the wall clock.
@@ -144,8 +142,10 @@ pub(crate) struct Machine {
     pub lost_time: Cell<Duration>,
     /// True while work on its disk for other primaries does not complete.
     pub is_stalled: Cell<bool>,
+    /// Further time that such work may take.
+    pub slowness_ms: Cell<u64>,
     /// Relay port of the process.
-    pub listener: RefCell<Option<mpsc::UnboundedSender<Incoming>>>,
+    pub listener: RefCell<Option<mpsc::UnboundedSender<Arrival>>>,
     /// Nodes that serve clients, by group.
     pub nodes: RefCell<BTreeMap<u64, Node>>,
     /// True if the process must end with an error.
@@ -163,6 +163,8 @@ pub(crate) struct World {
     pub cuts: RefCell<BTreeSet<(u64, u64)>>,
     /// Fault that waits for a command of the group.
     pub trap: Cell<Option<Trap>>,
+    /// True once bytes or rows were damaged on purpose.
+    pub has_damage: Cell<bool>,
     pub member: SimulatedMember,
     /// Time of each node's last request for the overview.
     pub seen: RefCell<BTreeMap<u64, Instant>>,
@@ -177,6 +179,10 @@ thread_local! {
 /// Returns the world of this thread's run.
 pub(crate) fn world() -> Rc<World> {
     WORLD.with_borrow(|world| Rc::clone(world.as_ref().unwrap()))
+}
+
+pub(crate) fn is_running() -> bool {
+    WORLD.with_borrow(Option::is_some)
 }
 
 /// Returns a random number below `end`.
@@ -212,6 +218,7 @@ impl World {
                 clock: SimulatedClock::new(mistake != Some(Mistake::TrustClock)),
                 lost_time: Cell::default(),
                 is_stalled: Cell::default(),
+                slowness_ms: Cell::default(),
                 listener: RefCell::default(),
                 nodes: RefCell::default(),
                 has_failed: Cell::default(),
@@ -226,6 +233,7 @@ impl World {
             running: Cell::new(0),
             cuts: RefCell::default(),
             trap: Cell::new(None),
+            has_damage: Cell::new(false),
             member: SimulatedMember(Arc::new(
                 MetadataStore::open(&directory.path().join("member")).unwrap(),
             )),

@@ -3,20 +3,26 @@
 //! No other module reaches them. Tests of this crate replace this module by `simulation/system`, with the same items.
 
 pub(crate) mod fs;
+mod lane;
 mod network;
 
 use std::io;
+use std::path::Path;
 use std::time::Instant;
 
+use bytes::Bytes;
 use filegrid_base::clock;
 use filegrid_base::runtime_thread::RuntimeThread;
 use filegrid_common::credentials::random_node;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
+pub(crate) use self::lane::{LaneEnd, LaneSocket, spawn_lane};
 pub(crate) use self::network::{Incoming, Network};
+use crate::replica_tree::ReplicaTree;
+use crate::replicator::Replicator;
 use crate::rules::Rule;
-use crate::{ReplicaOptions, placement};
+use crate::{Arrival, ReplicaOptions, placement};
 
 /// Starts the thread that runs all replicas of a node. When it stops, they pass on their roles.
 ///
@@ -27,7 +33,7 @@ use crate::{ReplicaOptions, placement};
 /// A message for the operator.
 pub fn start(
     options: ReplicaOptions,
-    connections: mpsc::UnboundedReceiver<Incoming>,
+    connections: mpsc::UnboundedReceiver<Arrival>,
 ) -> Result<RuntimeThread, String> {
     let stored = placement::find_all(&options)?;
     RuntimeThread::start("replication", async move |stop| {
@@ -69,6 +75,19 @@ pub(crate) fn new_replica_id() -> io::Result<u64> {
 pub(crate) const fn is_broken(_: Rule) -> bool {
     false
 }
+
+/// Returns the payload of a switch. The simulation sends the rows that the learner must have then.
+pub(crate) fn expected_rows(_: &Replicator) -> Bytes {
+    Bytes::new()
+}
+
+/// Returns the check with which the simulation compares a learner with its primary after the switch.
+pub(crate) fn prepare_audit(_: &ReplicaTree, _are_staged: bool, _expected: &[u8]) -> fn(&Path) {
+    |_| ()
+}
+
+/// Lets the simulation delay an operation of a lane, as a disk does.
+pub(crate) async fn wait_for_disk() {}
 
 /// Starts work on a thread that may block.
 pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {

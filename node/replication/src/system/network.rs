@@ -2,22 +2,26 @@
 
 use std::io;
 
-use filegrid_cluster::relay::connect_to_node;
+use filegrid_cluster::relay::{connect_to_node, open_socket};
 use filegrid_common::rpc::{Dialer, Identity, Reader, Security, Writer};
 use filegrid_meta::cluster_state::{Reply, StoreCommand};
 use filegrid_meta::node_api::{GROUPS, NodeReport, Overview, READ_OVERVIEW};
 use filegrid_meta::raft::Client;
 use filegrid_net::GroupPreface;
 pub(crate) use filegrid_net::Handoff as Incoming;
+use filegrid_net::tls::{Handshake, NodeTls};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::LaneEnd;
 use crate::ReplicaOptions;
 use crate::limits::{CONNECT_TIMEOUT, MEMBER_TIMEOUT};
 
 pub(crate) struct Network {
     members: Client,
     security: Security,
+    /// The same certificates for the rings; `None` without TLS.
+    lane_tls: Option<NodeTls>,
 }
 
 impl Network {
@@ -27,6 +31,7 @@ impl Network {
         Self {
             members: Client::new(dialer, options.members.clone()),
             security: options.security.clone(),
+            lane_tls: NodeTls::of(&options.security),
         }
     }
 
@@ -34,6 +39,28 @@ impl Network {
     pub(crate) async fn connect(&self, node: u64, address: &str, group: u64) -> io::Result<(Reader, Writer)> {
         let preface = GroupPreface::Replication(group).write();
         connect_to_node(&self.security, node, address, &preface).await
+    }
+
+    /// Connects a lane to the session with an ID on a node.
+    pub(crate) async fn connect_lane(&self, node: u64, address: &str, session: u64) -> io::Result<LaneEnd> {
+        let stream = open_socket(&self.security, address, &GroupPreface::Lane(session).write()).await?;
+        let handshake = self.lane_tls.as_ref().map(|tls| tls.begin_handshake(node));
+        Ok(LaneEnd::new(stream, handshake.transpose()?).await?.1)
+    }
+
+    /// Does the handshake of a lane, and returns the ID in the certificate of the other node.
+    pub(crate) async fn accept_lane(&self, connection: Incoming) -> io::Result<(u64, LaneEnd)> {
+        let _permit = connection.permit;
+        let handshake = self
+            .lane_tls
+            .as_ref()
+            .map(|tls| Handshake::new(tls.server(), &[]));
+        let (node, end) =
+            LaneEnd::new(TcpStream::from_std(connection.fd.into())?, handshake.transpose()?).await?;
+        Ok((
+            node.ok_or_else(|| io::Error::other("the certificate does not belong to a node"))?,
+            end,
+        ))
     }
 
     /// Returns the relay address of a node if a process has its certificate there.

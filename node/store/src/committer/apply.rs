@@ -192,6 +192,12 @@ impl<'a> Applier<'a> {
         for blob in blobs.iter().filter(|blob| !is_in(&known, blob)) {
             self.link(*blob, upload.id, "")?;
         }
+        // A large one may have grown, and a catch-up finds changed blobs by their rows.
+        for blob in blobs.iter().filter(|blob| is_in(&known, blob)) {
+            if let Some(row) = self.row(*blob)?.filter(|row| row.place == BlobLocation::File) {
+                self.blobs.insert(*blob, Some(row));
+            }
+        }
         for blob in known.iter().filter(|blob| !is_in(&blobs, blob)) {
             self.release(*blob, upload.id, "")?;
         }

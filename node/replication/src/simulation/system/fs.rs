@@ -12,7 +12,8 @@ pub(crate) use filegrid_store::kv::MemoryStore as Tree;
 use futures::FutureExt as _;
 
 use crate::file_ops::{ignore_missing, sync_parent};
-use crate::simulation::world::{Mistake, below, makes, world};
+use crate::rules::Rule;
+use crate::simulation::world::{below, world};
 
 pub(crate) struct File(Rc<dyn DiskFile>);
 
@@ -92,7 +93,12 @@ impl File {
 }
 
 pub(crate) fn write(path: &Path, offset: u64, bytes: &[u8], is_durable: bool) -> io::Result<()> {
-    File::open_as(path, false, is_durable && !makes(Mistake::SkipSyncs))?.write_at(bytes, offset)
+    File::open_as(
+        path,
+        false,
+        is_durable && !super::is_broken(Rule::SyncBeforeReply),
+    )?
+    .write_at(bytes, offset)
 }
 
 pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
@@ -161,6 +167,11 @@ pub(crate) fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 
 pub(crate) fn list(directory: &Path) -> io::Result<Vec<DirEntry>> {
     finish(disk()?.list(directory))
+}
+
+/// Trees take no space, and no run lets a catch-up nearly fit.
+pub(crate) fn occupied_bytes(_: &Path) -> u64 {
+    0
 }
 
 pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {

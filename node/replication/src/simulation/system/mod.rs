@@ -3,6 +3,7 @@
 //! The real module documents each item.
 
 pub(crate) mod fs;
+mod lane;
 mod network;
 
 use std::io;
@@ -12,7 +13,9 @@ use filegrid_base::clock;
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
+pub(crate) use self::lane::{LaneEnd, LaneSocket, spawn_lane};
 pub(crate) use self::network::{Incoming, Network};
+pub(crate) use super::audit::{expected_rows, prepare_audit};
 use crate::rules::Rule;
 use crate::simulation::world::{Mistake, below, delay, makes, world};
 
@@ -43,8 +46,8 @@ pub(crate) fn is_broken(rule: Rule) -> bool {
 }
 
 /// Waits as a thread does for the disk. Work on other threads overtakes meanwhile.
-async fn wait_for_disk() {
-    delay(3).await;
+pub(crate) async fn wait_for_disk() {
+    delay(3 + world().here().map_or(0, |machine| machine.slowness_ms.get())).await;
     while world().here().is_some_and(|machine| machine.is_stalled.get()) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -11,8 +11,9 @@ use filegrid_meta::node_api::{NodeReport, Overview};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::time::sleep;
 
-use crate::ReplicaOptions;
+use super::LaneEnd;
 use crate::simulation::world::{GROUP, MEMBERS, Trap, below, delay, world};
+use crate::{Arrival, ReplicaOptions};
 
 /// Bytes that a socket buffers.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -62,13 +63,33 @@ impl Network {
         _address: &str,
         _group: u64,
     ) -> io::Result<(Reader, Writer)> {
+        self.open(node, Arrival::Link).await
+    }
+
+    pub(crate) async fn connect_lane(&self, node: u64, _address: &str, session: u64) -> io::Result<LaneEnd> {
+        self.open(node, |incoming| Arrival::Lane(session, incoming)).await
+    }
+
+    async fn open(
+        &self,
+        node: u64,
+        arrival: impl FnOnce(Incoming) -> Arrival,
+    ) -> io::Result<(Reader, Writer)> {
         travel(self.node, node).await;
         travel(node, self.node).await;
         let ((writer, their_reader), (their_writer, reader)) = (pipe(self.node, node), pipe(node, self.node));
-        let listener = world().machine(node).listener.borrow().clone();
-        let sent = listener.and_then(|listener| listener.send((self.node, their_reader, their_writer)).ok());
+        let (listener, arrival) = (
+            world().machine(node).listener.borrow().clone(),
+            arrival((self.node, their_reader, their_writer)),
+        );
+        let sent = listener.and_then(|listener| listener.send(arrival).ok());
         sent.map(|()| (reader, writer))
             .ok_or(io::ErrorKind::ConnectionRefused.into())
+    }
+
+    pub(crate) async fn accept_lane(&self, connection: Incoming) -> io::Result<(u64, LaneEnd)> {
+        let (node, reader, writer) = self.accept(connection).await?;
+        Ok((node, (reader, writer)))
     }
 
     pub(crate) async fn accept(&self, connection: Incoming) -> io::Result<Incoming> {

@@ -1,0 +1,84 @@
+//! Requests on one connection to another replica that have no reply yet.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+
+use crate::frame::Request;
+use crate::limits::DISK_STALL_MAX;
+use crate::{since, system};
+
+/// Receives the payload of a reply. It is cancelled if the link ends first.
+pub(crate) type Awaited = oneshot::Receiver<Bytes>;
+
+struct Pending {
+    reply: oneshot::Sender<Bytes>,
+    since: Instant,
+    payload_bytes: usize,
+    is_file_op: bool,
+    /// True if a client waits for the reply.
+    is_urgent: bool,
+}
+
+pub(crate) struct PendingRequests {
+    requests: BTreeMap<u64, Pending>,
+    last_number: u64,
+    /// Length of their payloads.
+    pub payload_bytes: usize,
+    /// Time of the last reply to an operation on a file.
+    pub progressed: Instant,
+}
+
+impl PendingRequests {
+    pub(crate) fn new() -> Self {
+        Self {
+            requests: BTreeMap::new(),
+            last_number: 0,
+            payload_bytes: 0,
+            progressed: system::now(),
+        }
+    }
+
+    /// Adds a request, and returns its number.
+    pub(crate) fn add(&mut self, request: &Request, payload_bytes: usize) -> (u64, Awaited) {
+        let (reply, awaited) = oneshot::channel();
+        let pending = Pending {
+            reply,
+            since: system::now(),
+            payload_bytes,
+            is_file_op: matches!(request, Request::File(_)),
+            is_urgent: matches!(request, Request::File(_) | Request::Confirm),
+        };
+        self.last_number += 1;
+        self.payload_bytes += payload_bytes;
+        self.requests.insert(self.last_number, pending);
+        (self.last_number, awaited)
+    }
+
+    /// Passes on the reply to a request.
+    pub(crate) fn receive(&mut self, number: u64, payload: Bytes) {
+        if let Some(pending) = self.requests.remove(&number) {
+            if pending.is_file_op {
+                self.progressed = system::now();
+            }
+            self.payload_bytes -= pending.payload_bytes;
+            // The client may have disconnected.
+            let _ = pending.reply.send(payload);
+        }
+    }
+
+    /// Checks that no request is older than `request_max`, and that the disk of a replica that `is_live` works.
+    pub(crate) fn check(&self, request_max: Duration, is_live: bool) -> Result<(), &'static str> {
+        let oldest = self.requests.values().next();
+        if oldest.is_some_and(|oldest| since(oldest.since) > request_max) {
+            return Err("it has not executed a request in time");
+        }
+        let urgent = self.requests.values().find(|pending| pending.is_urgent);
+        if is_live && urgent.is_some_and(|urgent| since(urgent.since.max(self.progressed)) > DISK_STALL_MAX) {
+            return Err("its disk completes no write");
+        }
+        Ok(())
+    }
+}
