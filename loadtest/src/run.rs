@@ -315,8 +315,8 @@ impl Run {
             .map(|before| after.since(before, requests))
             .unwrap_or_default();
         usage.server_memory_peak_bytes = self.processes.memory_peak_bytes()?;
-        if let Some(used) = after.servers.filter(|_| self.shared.config.settle) {
-            usage.server_cpu_after_s = Some(self.settle(used).await?);
+        if let Some((used, idle_cores)) = after.servers.zip(self.shared.config.settle) {
+            usage.server_cpu_after_s = Some(self.settle(used, idle_cores).await?);
         }
         Ok(Measured {
             usage,
@@ -327,8 +327,8 @@ impl Run {
     }
 
     /// Waits until the servers are idle and returns the CPU seconds since they had used `used`.
-    async fn settle(&mut self, used: f64) -> Result<f64, String> {
-        let mut idle = IdleDetector::new(used);
+    async fn settle(&mut self, used: f64, idle_cores: f64) -> Result<f64, String> {
+        let mut idle = IdleDetector::new(used, idle_cores);
         loop {
             tokio::select! {
                 () = tokio::time::sleep(IDLE_SAMPLE_INTERVAL) => {}

@@ -161,8 +161,8 @@ pub struct RunConfig {
     pub grace: Duration,
     pub seed: u64,
     pub pids: Vec<u32>,
-    /// Waits at the end until the processes of [`RunConfig::pids`] are idle.
-    pub settle: bool,
+    /// Waits at the end until the processes of [`RunConfig::pids`] are idle, which may take so many cores.
+    pub settle: Option<f64>,
     pub json: Option<PathBuf>,
     pub html: Option<PathBuf>,
     pub quiet: bool,
@@ -242,7 +242,7 @@ impl RunConfig {
             grace: options.grace,
             seed,
             pids: options.pid,
-            settle: options.settle,
+            settle: options.settle.then_some(0.0),
             json: options.json,
             html: options.html,
             quiet: options.quiet,

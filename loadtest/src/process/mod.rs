@@ -43,7 +43,7 @@ pub fn memory_bytes(pid: u32) -> Result<u64, String> {
 #[allow(clippy::disallowed_methods, reason = "measurements may sleep")]
 pub fn wait_until_idle(pid: u32) -> Result<f64, String> {
     let mut tree = ProcessTree::new(pid)?;
-    let mut idle = IdleDetector::new(tree.cpu_seconds()?);
+    let mut idle = IdleDetector::new(tree.cpu_seconds()?, 0.0);
     loop {
         std::thread::sleep(IDLE_SAMPLE_INTERVAL);
         let now = tree.cpu_seconds()?;
@@ -58,15 +58,17 @@ pub fn wait_until_idle(pid: u32) -> Result<f64, String> {
 pub struct IdleDetector {
     before: f64,
     looks: u32,
+    idle_cores: f64,
 }
 
 impl IdleDetector {
-    /// Starts with the CPU seconds so far.
+    /// Starts with the CPU seconds so far. The processes may use `idle_cores` while they are idle.
     #[must_use]
-    pub fn new(cpu_seconds: f64) -> Self {
+    pub fn new(cpu_seconds: f64, idle_cores: f64) -> Self {
         Self {
             before: cpu_seconds,
             looks: 0,
+            idle_cores,
         }
     }
 
@@ -76,7 +78,7 @@ impl IdleDetector {
     pub fn is_over(&mut self, cpu_seconds: f64) -> bool {
         let used = cpu_seconds - std::mem::replace(&mut self.before, cpu_seconds);
         self.looks += 1;
-        used <= IDLE_CPU_SECONDS
+        used <= IDLE_CPU_SECONDS + self.idle_cores * IDLE_SAMPLE_INTERVAL.as_secs_f64()
             || IDLE_SAMPLE_INTERVAL * self.looks >= Duration::from_secs(SETTLE_MAX_SECONDS)
     }
 }

@@ -71,7 +71,7 @@ fn plan(access: HttpAccess, server: SocketAddr, profile: Profile) -> RunConfig {
         grace: Duration::from_secs(10),
         seed: 3,
         pids: Vec::new(),
-        settle: false,
+        settle: None,
         json: None,
         html: None,
         quiet: true,
@@ -271,7 +271,7 @@ fn a_server_that_forks_is_seen_whole() {
     let mut plan = plan(by_put(), nginx.address, Profile::Upload);
     plan.files.sizes = "1MiB".parse().unwrap();
     plan.pids = vec![nginx.child.id()];
-    plan.settle = true;
+    plan.settle = Some(0.0);
     let outcome = run(plan).unwrap();
     went_well(&outcome, 40);
     // The first process does nothing itself: its worker does everything.

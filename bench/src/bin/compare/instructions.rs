@@ -89,7 +89,7 @@ fn profile(server: &RunningServer, id: &str, of: Transfer) -> Result<(), String>
             verify: false,
         };
         transfer::run(RunConfig {
-            settle: false,
+            settle: None,
             ..transfer::plan(server, door, of, round)
         })?;
         wait_until_idle(server.pid)
@@ -109,7 +109,7 @@ fn profile(server: &RunningServer, id: &str, of: Transfer) -> Result<(), String>
 #[allow(clippy::disallowed_methods, reason = "a benchmark may sleep")]
 fn wait_until_idle(pid: u32) -> Result<(), String> {
     let used = || process::cpu_seconds(pid).map(|seconds| seconds / IDLE_SLOWDOWN);
-    let mut idle = IdleDetector::new(used()?);
+    let mut idle = IdleDetector::new(used()?, 0.0);
     loop {
         std::thread::sleep(IDLE_SAMPLE_INTERVAL);
         if idle.is_over(used()?) {

@@ -123,7 +123,7 @@ pub(crate) fn growth(server: &RunningServer, files: u64, bytes: u64, print: fn(&
         };
         let sample = transfer::run(RunConfig {
             // A pause would let background work catch up, and hide its backlog.
-            settle: false,
+            settle: None,
             ..transfer::plan(server, door, of, round)
         })?;
         done += requests;

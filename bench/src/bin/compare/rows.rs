@@ -174,7 +174,15 @@ pub(crate) fn of_clusters() -> Vec<Row> {
         "sftp-put-4k",
         "sftp-get-4k",
     ];
-    all().into_iter().filter(|row| IDS.contains(&row.id)).collect()
+    let mut rows: Vec<_> = all().into_iter().filter(|row| IDS.contains(&row.id)).collect();
+    // The picture of a camera: too large for the log, and so short that its round trips count.
+    let pictures = of(Service::Http, 256 * KIB, 2_000, 16);
+    rows.push(transfer(
+        "http-upload-256k",
+        "HTTP, files of 256 KiB, 16 connections",
+        pictures,
+    ));
+    rows
 }
 
 /// Returns the rows of a short run: small files, concurrent large uploads and distant clients.

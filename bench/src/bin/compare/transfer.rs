@@ -164,7 +164,7 @@ pub(crate) fn plan(server: &RunningServer, door: &Endpoint, of: Transfer, round:
         grace: TIMEOUT,
         seed,
         pids: vec![server.pid],
-        settle: server.settles,
+        settle: Some(server.idle_cores),
         keep: true,
         is_prepared: round.is_prepared,
         json: None,

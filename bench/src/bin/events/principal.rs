@@ -154,7 +154,7 @@ impl Principal {
             grace: TIMEOUT,
             seed: SEED,
             pids: vec![pid],
-            settle: false,
+            settle: None,
             json: None,
             html: None,
             quiet: true,

@@ -68,7 +68,7 @@ fn kind(
 /// Starts a cluster whose heartbeats use more CPU than an idle server may.
 fn start_busy(place: &ServerEnvironment, replicas: u8) -> Result<RunningServer, String> {
     let mut server = start(place, 1, replicas)?;
-    server.settles = false;
+    server.idle_cores = super::CLUSTER_IDLE_CORES;
     Ok(server)
 }
 

@@ -217,10 +217,13 @@ pub(crate) struct RunningServer {
     pub(crate) files: Option<PathBuf>,
     /// Time from the start of the process to the first accepted connection.
     pub(crate) started_after: Duration,
-    /// False if it is never idle, so that the work after a reply cannot be counted.
-    pub(crate) settles: bool,
+    /// Cores that it may use and still count as idle. The work after a reply is counted until then.
+    pub(crate) idle_cores: f64,
     _process: Process,
 }
+
+/// Cores that the heartbeats of an idle cluster may use.
+const CLUSTER_IDLE_CORES: f64 = 0.1;
 
 impl RunningServer {
     /// Creates the handle of a server that accepts connections.
@@ -230,7 +233,7 @@ impl RunningServer {
             endpoints,
             files,
             started_after: process.opened_after(),
-            settles: true,
+            idle_cores: 0.0,
             _process: process,
         }
     }

@@ -123,7 +123,11 @@ fn start<const COPIES: usize>(place: &ServerEnvironment) -> Result<RunningServer
     prepare(&mut process, &door)?;
     let mut server = RunningServer::new(process, vec![door], None);
     // Several nodes are never idle.
-    server.settles = COPIES == 1;
+    server.idle_cores = if COPIES > 1 {
+        super::CLUSTER_IDLE_CORES
+    } else {
+        0.0
+    };
     Ok(server)
 }
 
