@@ -49,6 +49,8 @@ pub(crate) struct Session {
     pub newer: NewerAlarm,
     /// True if the replica may catch up from its journal.
     pub may_update: bool,
+    /// True if the primary sends marks.
+    pub gets_marks: bool,
     /// Tree of the current state, which belongs to the [`TreeWorker`].
     tree: OnceLock<Weak<ReplicaTree>>,
     /// Reports that `tree` is set.
@@ -97,7 +99,7 @@ impl Session {
         room: Room,
         distrusted: Distrusted,
         (seal, newer): (SealSlot, NewerAlarm),
-        may_update: bool,
+        (may_update, gets_marks): (bool, bool),
     ) -> Arc<Self> {
         Arc::new(Self {
             root: root.to_owned(),
@@ -106,6 +108,7 @@ impl Session {
             seal,
             newer,
             may_update,
+            gets_marks,
             tree: OnceLock::new(),
             entry: OnceLock::new(),
             switched: Notify::new(),
@@ -342,7 +345,10 @@ impl Session {
             (Some(Request::Stage { path, size, is_whole }), Stage::CatchingUp) => {
                 staging.stage(check_path(path)?, (*size, *is_whole), &self.room)?;
             }
-            (Some(Request::Rescue), Stage::CatchingUp) => staging.rescue()?,
+            (Some(Request::Rescue), Stage::CatchingUp) => {
+                return Ok(Vec::from_iter(staging.rescue()?.then_some(1)));
+            }
+            (Some(Request::Released), Stage::CatchingUp) => return staging.released_blobs(),
             (Some(Request::Settle(path)), Stage::CatchingUp) => staging.settle(check_path(path)?)?,
             (Some(Request::Discard(path)), Stage::CatchingUp) => staging.discard(check_path(path)?)?,
             (other, _) => return Err(invalid(&format!("unexpected request {other:?}"))),

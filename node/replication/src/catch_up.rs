@@ -25,9 +25,11 @@ use parking_lot::Mutex;
 use crate::connection::LinkRef;
 use crate::file_copy::copy_file;
 use crate::file_ops::{Files, list};
-use crate::frame::{Feature, Listed, Request, Survey};
+use crate::frame::{Feature, Listed, Request, Survey, is_blob};
 use crate::journal::Since;
-use crate::limits::{CATCH_UP_PARALLEL_COUNT, LAST_ROUND_MAX, MEASURE_DELAY, ROUNDS_MAX_COUNT};
+use crate::limits::{
+    CATCH_UP_PARALLEL_COUNT, LAST_ROUND_MAX, MEASURE_DELAY, ROUNDS_MAX_COUNT, STAGED_LATE_MAX_BYTES,
+};
 use crate::link::{Changed, Phase, WHOLE};
 use crate::progress::CatchUpProgress;
 use crate::rules::Rule;
@@ -162,28 +164,43 @@ async fn choose_way(link: &LinkRef) -> io::Result<Way<Since>> {
 /// Copies what has changed since the catch-up began, and switches.
 async fn finish(link: &LinkRef) -> io::Result<()> {
     // With relaxed durability any segment may lack records that rows refer to.
-    if !link.replicator.is_relaxed {
-        link.call(&Request::Rescue, Bytes::new()).await?;
-    }
+    while !link.replicator.is_relaxed && !link.call(&Request::Rescue, Bytes::new()).await?.is_empty() {}
     copy_file(link, Path::new("state"), WHOLE, None).await?;
-    for _ in 0..ROUNDS_MAX_COUNT {
-        let begun = system::now();
-        copy_changed(
-            link,
-            link.with(|link| link.enter(Phase::Copying(Changed::new())))?,
-        )
-        .await?;
-        if since(begun) < LAST_ROUND_MAX {
-            break;
+    // The learner stages a file by copying its own. Clients must not wait for that if the file is large.
+    let (mut staged, mut is_persisted, mut count) = (BTreeSet::new(), false, 0);
+    let mut is_short = false;
+    let last = loop {
+        count += 1;
+        let (changed, is_last) = link.with(|link| {
+            let Phase::Copying(changed) = &link.phase else {
+                return (Changed::new(), true);
+            };
+            let large = changed
+                .iter()
+                .filter(|(_, range)| range.start >= STAGED_LATE_MAX_BYTES);
+            let new_count = large
+                .filter(|(path, _)| is_blob(path) && staged.insert((*path).clone()))
+                .count();
+            let is_last = is_short && (new_count == 0 || count > 2 * ROUNDS_MAX_COUNT);
+            let next = if is_last {
+                Phase::Switching(Vec::new())
+            } else {
+                Phase::Copying(Changed::new())
+            };
+            (link.enter(next), is_last)
+        })?;
+        if is_last {
+            break changed;
         }
-    }
-    link.call(&Request::Persist, Bytes::new()).await?;
-    copy_changed(
-        link,
-        link.with(|link| link.enter(Phase::Copying(Changed::new())))?,
-    )
-    .await?;
-    let last = link.with(|link| link.enter(Phase::Switching(Vec::new())))?;
+        let begun = system::now();
+        copy_changed(link, changed).await?;
+        let is_settled = since(begun) < LAST_ROUND_MAX || count >= ROUNDS_MAX_COUNT;
+        // Another round copies what has changed during the sync of the rows.
+        is_short = is_settled && is_persisted;
+        if is_settled && !std::mem::replace(&mut is_persisted, true) {
+            link.call(&Request::Persist, Bytes::new()).await?;
+        }
+    };
     let expected = system::expected_rows(&link.replicator);
     copy_changed(link, last).await?;
     link.call(&Request::Switch, expected).await?;

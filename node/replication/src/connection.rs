@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::Shared;
-use crate::frame::{FEATURES, Frame, Greeted, POSITION, Request, number_of};
+use crate::frame::{FEATURES, Frame, Greeted, MARKS, POSITION, Request, number_of};
 use crate::limits::{CONNECT_TIMEOUT, HEARTBEAT_INTERVAL, ROWS_INTERVAL, TICK};
 use crate::link::{LaneRequest, Link, Message, Payload, Queues};
 use crate::replicator::Replicator;
@@ -73,6 +73,7 @@ impl ReplicaConnection {
             let greeted = system::now();
             let settings = shared.options.shared_settings.clone();
             let features = [FEATURES].into_iter().chain(wants_position.then_some(POSITION));
+            let features = features.chain((!replicator.is_relaxed).then_some(MARKS));
             Frame::write(
                 &mut writer,
                 1,
@@ -153,8 +154,8 @@ async fn send(
     loop {
         if urgent.is_empty() && bulk.is_empty() {
             writer.flush().await?;
-            // Beside lanes no client waits for this connection, so the next rows may gather without waking a thread.
-            if std::mem::take(&mut has_sent_rows) && link.with(|link| link.takes_lanes())? {
+            // The next rows gather without waking a thread.
+            if std::mem::take(&mut has_sent_rows) && link.with(|link| link.is_bypassed())? {
                 sleep(ROWS_INTERVAL).await;
             }
         }

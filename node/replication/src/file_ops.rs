@@ -1,11 +1,12 @@
 //! Executes the operations of a primary's store on the disk of another replica. Everything here blocks.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
-use filegrid_store::StoredFiles;
+use filegrid_store::{StoredFiles, large_blob_path};
+use filegrid_tree::BlobId;
 
 use crate::frame::{FileOp, check_path, invalid};
 use crate::limits::PAYLOAD_MAX_BYTES;
@@ -32,7 +33,7 @@ pub(crate) fn execute(
         FileOp::CreateDir(path) if staging.is_some() => create_directories(&directory(path)?),
         FileOp::CreateDir(path) => create_directory(&directory(path)?),
         FileOp::SyncDir(path) => fs::sync_dir(&directory(path)?),
-        FileOp::Rename(from, to) => excuse_missing_orphan(op, fs::rename(file(from)?, file(to)?)),
+        FileOp::Rename(from, to) => excuse_missing_blob(op, fs::rename(file(from)?, file(to)?)),
         FileOp::Remove(path) => ignore_missing(fs::remove_file(file(path)?)),
         FileOp::Write {
             path,
@@ -49,15 +50,21 @@ pub(crate) fn execute(
         }
         FileOp::Sync(path) => File::open_to_write(&file(path)?)?.sync(),
         FileOp::Allocate { path, offset, length } => {
-            File::open_to_write(&file(path)?)?.allocate(*offset, *length)
+            let opened = File::open_to_write(&file(path)?);
+            excuse_missing_blob(op, opened.and_then(|file| file.allocate(*offset, *length)))
         }
-        FileOp::Truncate { path, length } => File::open_to_write(&file(path)?)?.set_size(*length),
+        FileOp::Truncate { path, length } => {
+            let opened = File::open_to_write(&file(path)?);
+            excuse_missing_blob(op, opened.and_then(|file| file.set_size(*length)))
+        }
     }
 }
 
-/// Accepts that this replica lacks a blob that the primary sets aside. The journal may have lost an orphan's name.
-pub(crate) fn excuse_missing_orphan(rename: &FileOp, result: io::Result<()>) -> io::Result<()> {
-    if rename.is_on_blob() {
+/// Accepts that this replica lacks a blob that nobody needs. A sync of it would fail.
+///
+/// The removal of a cancelled upload may have come first, and the journal may have lost the name of an orphan.
+pub(crate) fn excuse_missing_blob(op: &FileOp, result: io::Result<()>) -> io::Result<()> {
+    if op.is_on_blob() {
         ignore_missing(result)
     } else {
         result
@@ -103,6 +110,16 @@ pub(crate) fn read_past_bad_blocks(file: &File, offset: u64, length: usize) -> i
         return Err(error);
     }
     Ok((bytes, good_count == length.div_ceil(BLOCK_BYTES)))
+}
+
+/// Returns the path of a large blob in one of the logs below `root`. Its row does not name the log.
+pub(crate) fn find_blob(root: &Path, logs: &[PathBuf], blob: BlobId) -> io::Result<Option<PathBuf>> {
+    for path in logs.iter().map(|log| large_blob_path(log, blob)) {
+        if fs::exists(&root.join(&path))? {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns true if a path is in the directory with the segments of a log.

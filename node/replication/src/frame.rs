@@ -27,6 +27,8 @@ use crate::limits::{CHUNK_BYTES, PAYLOAD_MAX_BYTES, REQUEST_MAX_BYTES};
 pub(crate) const POSITION: &str = "position";
 /// Feature of a greeting that asks for the features of the replica.
 pub(crate) const FEATURES: &str = "features";
+/// Feature of a greeting that promises marks, without which a journal would never be shortened.
+pub(crate) const MARKS: &str = "marks";
 
 /// Length of a value that stands for the removal of its row.
 const REMOVED: u32 = u32::MAX;
@@ -90,6 +92,8 @@ pub(crate) enum Request {
     ///
     /// The reply has the offset of the next names or 0 (8), and the names.
     Names { from: u64 },
+    /// The reply has the names of the learner's large blobs whose rows are staged as removed.
+    Released,
     /// The payload has the next of all rows, and the cursor behind them.
     Scanned,
     /// Adds a mark to the journal. The payload has the names of the files that have changed since the last one.
@@ -117,6 +121,8 @@ pub(crate) enum Request {
     /// Notes a file that the primary does not have.
     Discard(PathBuf),
     /// Keeps the small files that the replica has intact, and the staged segments have not.
+    ///
+    /// After a `Survey`, a reply that is not empty asks for another such request.
     Rescue,
     /// Ends a catch-up: replaces the tree and the files in one step that survives a crash.
     Switch,
@@ -252,6 +258,14 @@ impl Request {
     pub(crate) fn encode(&self) -> Bytes {
         // The store has only ASCII names. The receiver would refuse an empty request.
         serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    /// Returns the length of a write, which zeros have too; 0 for other requests.
+    pub(crate) fn written_bytes(&self) -> usize {
+        match self {
+            Self::File(FileOp::Write { length, .. }) => *length,
+            _ => 0,
+        }
     }
 
     /// Returns true if the request may wait for others: bytes of blobs, and what must not overtake them.

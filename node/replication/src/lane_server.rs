@@ -22,12 +22,12 @@ use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 
 use crate::backup::Session;
-use crate::file_ops::{excuse_missing_orphan, fill, ignore_missing};
+use crate::file_ops::{excuse_missing_blob, fill, ignore_missing};
 use crate::frame::{FileOp, Frame, Request, check_path, invalid};
 use crate::limits::UNAPPLIED_MAX_BYTES;
 use crate::outbox::Outbox;
 use crate::rules::Rule;
-use crate::system::{self, LaneSocket, is_broken};
+use crate::system::{self, LaneSocket, blocking, fs, is_broken};
 
 /// Resolves when an operation has ended, in whichever way.
 type Ended = Shared<oneshot::Receiver<()>>;
@@ -42,6 +42,16 @@ struct OpenFile {
     /// Its last operation other than a write, and the unfinished writes since.
     barrier: Option<Ended>,
     writes: Vec<Ended>,
+}
+
+impl OpenFile {
+    fn is_busy(&self) -> bool {
+        self.barrier.iter().chain(&self.writes).any(is_running)
+    }
+}
+
+fn is_running(operation: &Ended) -> bool {
+    operation.clone().now_or_never().is_none()
 }
 
 /// Order of the operations that have arrived.
@@ -84,10 +94,20 @@ impl Order {
         }
         match op {
             FileOp::CreateDir(_) | FileOp::SyncDir(_) | FileOp::Rename(..) | FileOp::Remove(_) => {}
-            FileOp::Write { path, .. } => {
+            FileOp::Write {
+                path,
+                offset,
+                is_durable,
+                ..
+            } => {
+                // A log has begun a segment. The primary keeps the full ones open, but this side need not.
+                if *is_durable && *offset == 0 {
+                    self.files
+                        .retain(|other, file| other.parent() != path.parent() || file.is_busy());
+                }
                 let file = self.files.entry(path.clone()).or_default();
                 earlier.extend(file.barrier.clone());
-                file.writes.retain(|write| write.clone().now_or_never().is_none());
+                file.writes.retain(is_running);
                 file.writes.push(ended);
                 handles = Rc::clone(&file.handles);
             }
@@ -163,7 +183,10 @@ pub(crate) async fn serve(session: Arc<Session>, socket: LaneSocket, disk: Rc<dy
             outbox.push(number, &[], &[]);
             continue;
         }
-        let (turn, bytes) = (order.add(&request), payload.capacity());
+        let (turn, bytes) = (
+            order.add(&request),
+            payload.capacity().max(request.written_bytes()),
+        );
         held_bytes += bytes;
         running.push(
             executor
@@ -223,9 +246,10 @@ impl Executor {
             FileOp::SyncDir(_) => self.disk.sync_dir(&path).await,
             FileOp::Rename(_, to) => {
                 staging.keep(to);
-                excuse_missing_orphan(op, self.disk.rename(&path, &root.join(check_path(to)?)).await)
+                excuse_missing_blob(op, self.disk.rename(&path, &root.join(check_path(to)?)).await)
             }
-            FileOp::Remove(_) => ignore_missing(self.disk.remove(&path).await),
+            // The disk removes files on one thread of the process, which a disk that hangs would stop for all groups.
+            FileOp::Remove(_) => ignore_missing(blocking(move || fs::remove_file(path)).await),
             FileOp::Write {
                 offset,
                 length,

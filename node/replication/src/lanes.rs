@@ -195,7 +195,7 @@ impl Backup {
         if let Ok(mut released) = self.link.with(|link| link.released.1.clone()) {
             let carry = async {
                 let lane = self.connect().await;
-                let Err(error) = slot.lane.get_or_init(|| lane).carry().await;
+                let Err(error) = slot.lane.get_or_init(|| lane).carry(&self.link).await;
                 // An error means that the link has ended already.
                 let _ = self.link.with(|link| link.lane_error = Some(error.to_string()));
                 std::future::pending::<Infallible>().await
@@ -246,13 +246,13 @@ impl Lane {
         let Some(pending) = &mut *pending else {
             return (oneshot::channel().1, false);
         };
-        let (number, reply) = pending.add(request, payload.len());
+        let (number, reply) = pending.add(request);
         self.outbox.push(number, &request.encode(), payload);
-        (reply, pending.payload_bytes <= LANE_WINDOW_BYTES)
+        (reply, pending.written_bytes <= LANE_WINDOW_BYTES)
     }
 
     /// Carries requests and replies until the connection fails or the backup does not keep up.
-    async fn carry(&self) -> io::Result<Infallible> {
+    async fn carry(&self, link: &LinkRef) -> io::Result<Infallible> {
         let receive = async {
             loop {
                 let reply = self.outbox.receive().await?;
@@ -266,8 +266,11 @@ impl Lane {
             let mut has_failed = false;
             loop {
                 sleep(HEARTBEAT_INTERVAL).await;
-                let checked =
-                    (self.pending.borrow().as_ref()).map_or(Ok(()), |all| all.check(REQUEST_MAX, true));
+                let mut pending = self.pending.borrow_mut();
+                let Some(pending) = &mut *pending else { continue };
+                // One slow operation is no stall while the disk completes those of other lanes.
+                pending.progressed = link.with(|link| link.share_progress(pending.progressed))?;
+                let checked = pending.check(REQUEST_MAX, true);
                 if std::mem::replace(&mut has_failed, checked.is_err()) {
                     checked.map_err(io::Error::other)?;
                 }

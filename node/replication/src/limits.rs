@@ -214,3 +214,13 @@ pub(crate) const LANE_WINDOW_BYTES: usize = 16 << 20;
 
 /// Pause before a shard tries again to open a lane. The link carries its operations meanwhile.
 pub(crate) const LANE_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// Time for which a learner searches its old segments for records to keep, before it replies.
+pub(crate) const RESCUE_STEP_MAX: Duration = if cfg!(test) {
+    Duration::ZERO
+} else {
+    Duration::from_secs(10)
+};
+
+/// Length of an unfinished upload that a learner may copy on its disk while clients wait for the switch.
+pub(crate) const STAGED_LATE_MAX_BYTES: u64 = 64 << 20;

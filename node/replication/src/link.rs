@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 
 use crate::frame::{Feature, FileOp, Request};
 use crate::limits::{
-    BACKUP_SILENCE_MAX, CHANGED_FILES_MAX_COUNT, LEARNER_REQUEST_MAX, LEARNER_SILENCE_MAX, REQUEST_MAX,
+    BACKUP_SILENCE_MAX, CHANGED_FILES_MAX_COUNT, HEARTBEAT_INTERVAL, LEARNER_REQUEST_MAX,
+    LEARNER_SILENCE_MAX, REQUEST_MAX,
 };
 use crate::pending::{Awaited, PendingRequests};
 use crate::system::LaneEnd;
@@ -83,6 +84,8 @@ pub(crate) struct Link {
     pending: PendingRequests,
     /// Time of the last reply.
     heard: Instant,
+    /// Time of the last operation of the store that no lane has taken.
+    carried: Instant,
 }
 
 impl Link {
@@ -106,6 +109,7 @@ impl Link {
             lanes,
             pending: PendingRequests::new(),
             heard: system::now(),
+            carried: greeted,
         };
         let queues = Queues {
             urgent: urgent_queue,
@@ -129,6 +133,17 @@ impl Link {
         matches!(self.phase, Phase::Live) && self.offers(Feature::Lanes)
     }
 
+    /// Returns true if the lanes have carried all recent operations, so that no client waits for this connection.
+    pub(crate) fn is_bypassed(&self) -> bool {
+        self.takes_lanes() && since(self.carried) > HEARTBEAT_INTERVAL
+    }
+
+    /// Notes the last progress of the replica's disk that a lane has seen, and returns the last that any has seen.
+    pub(crate) fn share_progress(&mut self, progressed: Instant) -> Instant {
+        self.pending.progressed = self.pending.progressed.max(progressed);
+        self.pending.progressed
+    }
+
     /// Requests a connection for a shard.
     pub(crate) fn request_lane(&self) -> oneshot::Receiver<io::Result<LaneEnd>> {
         let (request, reply) = oneshot::channel();
@@ -146,6 +161,7 @@ impl Link {
 
     /// Queues an operation of the store, or holds it during a switch.
     pub(crate) fn replicate(&mut self, request: &Request, payload: Bytes) -> Awaited {
+        self.carried = system::now();
         let (message, awaited) = self.prepare(request, Payload::Ready(payload));
         self.queue_or_hold(message, request.is_bulk());
         awaited
@@ -162,7 +178,7 @@ impl Link {
     }
 
     fn prepare(&mut self, request: &Request, payload: Payload) -> (Message, Awaited) {
-        let (number, awaited) = self.pending.add(request, 0);
+        let (number, awaited) = self.pending.add(request);
         let message = Message {
             number,
             request: request.encode(),

@@ -16,7 +16,7 @@ pub(crate) type Awaited = oneshot::Receiver<Bytes>;
 struct Pending {
     reply: oneshot::Sender<Bytes>,
     since: Instant,
-    payload_bytes: usize,
+    written_bytes: usize,
     is_file_op: bool,
     /// True if a client waits for the reply.
     is_urgent: bool,
@@ -25,8 +25,8 @@ struct Pending {
 pub(crate) struct PendingRequests {
     requests: BTreeMap<u64, Pending>,
     last_number: u64,
-    /// Length of their payloads.
-    pub payload_bytes: usize,
+    /// Length of the writes among them.
+    pub written_bytes: usize,
     /// Time of the last reply to an operation on a file.
     pub progressed: Instant,
 }
@@ -36,23 +36,23 @@ impl PendingRequests {
         Self {
             requests: BTreeMap::new(),
             last_number: 0,
-            payload_bytes: 0,
+            written_bytes: 0,
             progressed: system::now(),
         }
     }
 
     /// Adds a request, and returns its number.
-    pub(crate) fn add(&mut self, request: &Request, payload_bytes: usize) -> (u64, Awaited) {
+    pub(crate) fn add(&mut self, request: &Request) -> (u64, Awaited) {
         let (reply, awaited) = oneshot::channel();
         let pending = Pending {
             reply,
             since: system::now(),
-            payload_bytes,
+            written_bytes: request.written_bytes(),
             is_file_op: matches!(request, Request::File(_)),
             is_urgent: matches!(request, Request::File(_) | Request::Confirm),
         };
         self.last_number += 1;
-        self.payload_bytes += payload_bytes;
+        self.written_bytes += pending.written_bytes;
         self.requests.insert(self.last_number, pending);
         (self.last_number, awaited)
     }
@@ -63,7 +63,7 @@ impl PendingRequests {
             if pending.is_file_op {
                 self.progressed = system::now();
             }
-            self.payload_bytes -= pending.payload_bytes;
+            self.written_bytes -= pending.written_bytes;
             // The client may have disconnected.
             let _ = pending.reply.send(payload);
         }

@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, spawn_local};
 
 use crate::backup::{Ended, Greeting, Session};
 use crate::former::{self, Comparison};
+use crate::frame::MARKS;
 use crate::hand_over::SealSlot;
 use crate::limits::{FIRST_OVERVIEW_WAIT, HEARTBEAT_INTERVAL, PRIMARY_SILENCE_MAX};
 use crate::position::{NewerAlarm, NewerChanges, last_change_ms};
@@ -430,7 +431,10 @@ impl Replica {
             room,
             distrusted,
             (seal, self.newer.clone()),
-            may_update,
+            (
+                may_update,
+                greeting.features.iter().any(|feature| feature == MARKS),
+            ),
         );
         self.session.replace(Arc::downgrade(&session));
         following.session = Arc::downgrade(&session);

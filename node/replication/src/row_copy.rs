@@ -7,12 +7,13 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes};
-use filegrid_store::{large_blob_of_row, large_blob_path};
+use filegrid_store::large_blob_of_row;
 use filegrid_tree::View;
 use futures::channel::oneshot;
 
 use crate::catch_up::{Pace, logs_in};
 use crate::connection::LinkRef;
+use crate::file_ops::find_blob;
 use crate::frame::{Request, check_path, invalid, put_row, scan_rows};
 use crate::journal::{Name, Since, read_names};
 use crate::limits::{CATCH_UP_PARALLEL_COUNT, CHUNK_BYTES, NAMED_FILES_MAX_COUNT};
@@ -20,7 +21,7 @@ use crate::link::Payload;
 use crate::pending::Awaited;
 use crate::private_rows::{self, Kind, PRIVATE};
 use crate::rules::Rule;
-use crate::system::{blocking, fs, is_broken};
+use crate::system::{blocking, is_broken};
 
 /// Queues a request whose payload `read` takes from the tree at that point of the stream. Blocks.
 pub(crate) fn send_in_order<T>(
@@ -97,7 +98,7 @@ pub(crate) async fn send_named(
     pace: &Pace,
     own: Since,
 ) -> io::Result<Option<BTreeSet<PathBuf>>> {
-    let (mut files, mut in_flight) = (Some(BTreeSet::new()), InFlight::default());
+    let (mut files, mut in_flight) = (NamedFiles(Some(BTreeSet::new())), InFlight::default());
     let logs = logs_in(&link.replicator.root).await?;
     for is_own in [true, false] {
         let mut next = (is_own || !is_broken(Rule::NamesOfLearner)).then_some(0);
@@ -109,17 +110,44 @@ pub(crate) async fn send_named(
             } else {
                 request_names(link, from).await?
             };
-            let (link, logs) = (link.clone(), logs.clone());
-            let (applied, bytes, paths) = blocking(move || send_rows_of(&link, &names, &logs)).await?;
-            files
-                .iter_mut()
-                .for_each(|files| files.extend(paths.iter().cloned()));
-            files.take_if(|files| files.len() > NAMED_FILES_MAX_COUNT);
-            in_flight.add(applied).await?;
-            pace.spend(bytes).await;
+            let mut keys = files.take_from(&names)?;
+            while !keys.is_empty() {
+                let (link, logs) = (link.clone(), logs.clone());
+                let sent = blocking(move || Ok((send_first_rows(&link, &mut keys, &logs)?, keys))).await?;
+                let (applied, bytes, blobs) = sent.0;
+                keys = sent.1;
+                blobs.into_iter().for_each(|blob| files.add(blob));
+                in_flight.add(applied).await?;
+                pace.spend(bytes).await;
+            }
         }
     }
-    in_flight.wait(0).await.map(|()| files)
+    in_flight.wait(0).await?;
+    // A primary that has caught up itself lacks the names of the files that were removed meanwhile.
+    files.take_from(&link.call(&Request::Released, Bytes::new()).await?)?;
+    Ok(files.0)
+}
+
+/// Paths of the files that may differ; `None` once they are too many.
+struct NamedFiles(Option<BTreeSet<PathBuf>>);
+
+impl NamedFiles {
+    fn add(&mut self, path: PathBuf) {
+        self.0
+            .take_if(|paths| paths.insert(path) && paths.len() > NAMED_FILES_MAX_COUNT);
+    }
+
+    /// Adds the paths in a list of names, and returns the keys.
+    fn take_from(&mut self, names: &[u8]) -> io::Result<BTreeSet<Vec<u8>>> {
+        let mut keys = BTreeSet::new();
+        for name in read_names(names).ok_or_else(|| invalid("names are malformed"))? {
+            match name {
+                Name::Row(key) => drop(keys.insert(key.to_vec())),
+                Name::File(path) => self.add(check_path(path)?.to_owned()),
+            }
+        }
+        Ok(keys)
+    }
 }
 
 async fn request_names(link: &LinkRef, from: u64) -> io::Result<(Vec<u8>, Option<u64>)> {
@@ -128,36 +156,28 @@ async fn request_names(link: &LinkRef, from: u64) -> io::Result<(Vec<u8>, Option
     Ok((reply.into(), (next > 0).then_some(next)))
 }
 
-/// Sends the rows with some names. Also returns their length, and the files that are named or belong to them. Blocks.
-fn send_rows_of(
+/// Sends one chunk of rows, and removes their keys. Also returns its length, and the files of its blobs. Blocks.
+fn send_first_rows(
     link: &LinkRef,
-    names: &[u8],
+    keys: &mut BTreeSet<Vec<u8>>,
     logs: &[PathBuf],
 ) -> io::Result<(Awaited, usize, Vec<PathBuf>)> {
-    let (mut keys, mut paths) = (BTreeSet::new(), Vec::new());
-    for name in read_names(names).ok_or_else(|| invalid("names are malformed"))? {
-        match name {
-            Name::Row(key) => drop(keys.insert(key)),
-            Name::File(path) => paths.push(check_path(path)?.to_owned()),
-        }
-    }
     let (applied, (bytes, blobs)) = send_in_order(link, &Request::Rows, |view| {
         let (mut rows, mut blobs) = (Vec::new(), Vec::new());
-        for key in keys {
-            let value = private_rows::get(view, key)?;
-            put_row(&mut rows, key, value.as_deref());
-            blobs.extend(value.and_then(|value| large_blob_of_row(key, &value)));
+        while rows.len() < CHUNK_BYTES
+            && let Some(key) = keys.pop_first()
+        {
+            let value = private_rows::get(view, &key)?;
+            put_row(&mut rows, &key, value.as_deref());
+            blobs.extend(value.and_then(|value| large_blob_of_row(&key, &value)));
         }
         let bytes = rows.len();
         Ok((rows, (bytes, blobs)))
     })?;
-    for blob in blobs {
-        // A row does not name the log of its blob.
-        for path in logs.iter().map(|log| large_blob_path(log, blob)) {
-            if fs::exists(&link.replicator.root.join(&path))? {
-                paths.push(path);
-            }
-        }
-    }
-    Ok((applied, bytes, paths))
+    let find = |blob| find_blob(&link.replicator.root, logs, blob).transpose();
+    Ok((
+        applied,
+        bytes,
+        blobs.into_iter().filter_map(find).collect::<Result<_, _>>()?,
+    ))
 }

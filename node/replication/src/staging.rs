@@ -6,19 +6,24 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use filegrid_store::{Fingerprint, Fingerprints, full_segment_fingerprint};
+use filegrid_store::kv::KvBatch;
+use filegrid_store::{
+    BLOB_KEYS, Fingerprint, Fingerprints, full_segment_fingerprint, large_blob_of_row, may_have_live_bytes,
+};
 use filegrid_tree::View;
 use parking_lot::Mutex;
 
 use crate::file_copy::is_published;
-use crate::file_ops::{Files, create_directories, ignore_missing, is_segment, list, sync_parent};
+use crate::file_ops::{Files, create_directories, find_blob, ignore_missing, is_segment, list, sync_parent};
 use crate::frame::{Listed, Survey, is_blob};
-use crate::journal::{Since, last_marks};
-use crate::private_rows::Kind;
+use crate::journal::{Since, last_marks, names_of};
+use crate::limits::{NAMED_FILES_MAX_COUNT, RESCUE_STEP_MAX};
+use crate::private_rows::{self, Kind, rest_of, visit};
 use crate::replica_tree::{ReplicaTree, StagedView};
 use crate::rescue::{is_intact_blob, rescue_extents, rescue_records};
 use crate::room::Room;
 use crate::switch::{self, FILES, NEXT, NEXT_TREE};
+use crate::system;
 use crate::system::fs::{self, File};
 
 /// Damaged files by name and generation, each with true once a catch-up has copied it again.
@@ -51,6 +56,8 @@ pub(crate) struct Staging {
     discarded: Mutex<BTreeSet<PathBuf>>,
     /// Files that an earlier attempt has staged, and that this one has not compared.
     unclaimed: Mutex<BTreeSet<PathBuf>>,
+    /// Last segment whose records were rescued.
+    last_rescued: Mutex<PathBuf>,
     distrusted: Distrusted,
 }
 
@@ -65,6 +72,7 @@ impl Staging {
             new_tree: Mutex::default(),
             discarded: Mutex::default(),
             unclaimed: Mutex::default(),
+            last_rescued: Mutex::default(),
             distrusted,
         }
     }
@@ -295,22 +303,72 @@ impl Staging {
     }
 
     /// Keeps the records that are intact in the old segments, and that the primary has lost.
-    pub(crate) fn rescue(&self) -> io::Result<()> {
+    ///
+    /// Returns true if it has stopped after some seconds, and the primary must repeat its request.
+    pub(crate) fn rescue(&self) -> io::Result<bool> {
         self.remove_unclaimed()?;
-        let view = self.new_view()?;
-        for name in list(&self.root.join(FILES))?.0 {
-            let path = switch::path_of_staged(&name);
-            if is_segment(&path) {
-                rescue_records(view.as_ref(), &self.root.join(&path), Some(&self.staged(&path)))?;
+        let (view, begun, mut last) = (self.new_view()?, system::now(), self.last_rescued.lock());
+        let staged = list(&self.root.join(FILES))?.0;
+        let staged = staged.iter().map(|name| (switch::path_of_staged(name), true));
+        let discarded = self
+            .discarded
+            .lock()
+            .clone()
+            .into_iter()
+            .map(|path| (path, false));
+        let mut segments: BTreeMap<_, _> = discarded
+            .chain(staged)
+            .filter(|(path, _)| is_segment(path))
+            .collect();
+        segments.retain(|path, _| *path > *last && may_have_live_bytes(view.as_ref(), path));
+        for (path, is_staged) in segments {
+            let staged = is_staged.then(|| self.staged(&path));
+            if rescue_records(view.as_ref(), &self.root.join(&path), staged.as_deref())? {
+                self.keep(&path);
+            }
+            *last = path;
+            if self.is_surveyed.load(Ordering::Acquire) && crate::since(begun) >= RESCUE_STEP_MAX {
+                return Ok(true);
             }
         }
-        let discarded = self.discarded.lock().clone();
-        for path in discarded.iter().filter(|path| is_segment(path)) {
-            if rescue_records(view.as_ref(), &self.root.join(path), None)? {
-                self.keep(path);
-            }
+        Ok(false)
+    }
+
+    /// Returns the names of the large blobs of the old state whose rows the staged ones remove.
+    pub(crate) fn released_blobs(&self) -> io::Result<Vec<u8>> {
+        let Some(view) = self.old_view().filter(|_| self.stages_rows()) else {
+            return Ok(Vec::new());
+        };
+        let logs = list(&self.root)?
+            .1
+            .into_iter()
+            .filter(|name| name.starts_with("shard-"));
+        let (logs, mut paths): (Vec<_>, _) = (logs.map(PathBuf::from).collect(), Vec::new());
+        let keys = Kind::Staged.key(BLOB_KEYS.start)..Kind::Staged.key(BLOB_KEYS.end);
+        visit(view.as_ref(), &keys, |key, staged| {
+            let old = (staged == [0]).then(|| private_rows::get(view.as_ref(), rest_of(key)).ok()?);
+            let blob = old
+                .flatten()
+                .and_then(|old| large_blob_of_row(rest_of(key), &old));
+            paths.extend(blob.and_then(|blob| find_blob(&self.root, &logs, blob).ok()?));
+            // With more of them the primary compares all files.
+            paths.len() <= NAMED_FILES_MAX_COUNT
+        })?;
+        Ok(names_of(&paths))
+    }
+
+    /// Withdraws the note that a segment was copied, before a new file takes the place of that copy.
+    fn forget_copy(&self, path: &Path) -> io::Result<()> {
+        let (tree, key) = (
+            self.new_tree()?,
+            Kind::Copied.key(path.to_string_lossy().as_bytes()),
+        );
+        if !is_segment(path) || private_rows::get(tree.snapshot().as_ref(), &key)?.is_none() {
+            return Ok(());
         }
-        Ok(())
+        let entries = vec![(key, None)];
+        tree.write_unnoted(KvBatch { entries })?;
+        tree.persist()
     }
 
     /// Prepares a staged file for writes, if the disk has room.
@@ -323,6 +381,9 @@ impl Staging {
         if !is_staged && let Err(error) = room.check(self, &self.root, size) {
             // The next attempt may fit without them.
             return self.remove_unclaimed().and(Err(error));
+        }
+        if !is_staged {
+            self.forget_copy(path)?;
         }
         let was_discarded = self.discarded.lock().remove(path);
         if !is_whole && !is_staged {
@@ -387,6 +448,11 @@ impl Staging {
     pub(crate) fn keep_published(&self, view: &dyn View) {
         let mut orphans = self.discarded.lock();
         orphans.retain(|blob| !is_published(view, &self.root.join(blob)));
+    }
+
+    /// Returns true until [`Self::remove_orphan`] has removed all blobs that the primary lacked at the switch.
+    pub(crate) fn has_orphans(&self) -> bool {
+        !self.discarded.lock().is_empty()
     }
 
     /// Removes a blob that the primary lacked at the switch. Returns false if none is left.

@@ -68,7 +68,11 @@ impl TreeWorker {
                 return Ok(serde_json::to_vec(&session.staging.survey(session.may_update)?)?);
             }
             Some(Request::Resume { .. }) => {
-                self.make_current(Arc::new(hand_over::reopen(&session.root, &frame.payload)?));
+                let tree = hand_over::reopen(&session.root, &frame.payload)?;
+                if !session.gets_marks {
+                    tree.journal.clear(&tree.rows)?;
+                }
+                self.make_current(Arc::new(tree));
                 return Ok(Vec::new());
             }
             Some(Request::Begin) => Way::Full,
@@ -103,6 +107,8 @@ impl TreeWorker {
                     .staging
                     .note_copied(tree, check_path(path)?, &frame.payload)
             }
+            // From an earlier mark, the next catch-up finds these files again.
+            Some(Request::Mark { .. }) if self.is_current && session.staging.has_orphans() => Ok(()),
             Some(Request::Mark { mark, is_complete }) if !stages_rows => {
                 tree.add_mark(frame.payload.to_vec(), *mark, *is_complete)?;
                 if self.is_current && !tree.is_merging() {
@@ -160,7 +166,7 @@ impl TreeWorker {
             }
         };
         self.make_current(current);
-        // The start as primary, or a full catch-up, finds those that remain.
+        // The next catch-up, or the start as primary, finds those that remain.
         let lasting = Arc::downgrade(&session);
         let remove_next = move || {
             lasting

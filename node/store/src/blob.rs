@@ -92,8 +92,8 @@ pub struct BlobWriter {
     allocated: u64,
     /// Offset up to which the client has announced bytes; 0 if it is unknown.
     announced: u64,
-    /// Number of its log and directory of that log's blobs, until the name of the file is durable.
-    unsynced_name: Option<(u8, PathBuf)>,
+    /// Number of its log, until the name of the file is durable.
+    unsynced_name: Option<u8>,
     sum: crc32fast::Hasher,
     /// Checksums of the first bytes, as far as the shard had time for them.
     early: Box<PartialSum>,
@@ -125,7 +125,7 @@ impl BlobWriter {
         let opened = files.disk.open(&path, OpenHow::CREATE).await;
         let file = opened.map_err(|error| StoreError::disk("create", &path, &error))?;
         Ok(Self {
-            unsynced_name: Some((log, blobs.to_owned())),
+            unsynced_name: Some(log),
             ..Self::new(files, path, file, blob, pin)
         })
     }
@@ -354,11 +354,12 @@ impl BlobWriter {
 
     /// Makes the name of a new file durable, with the directories above it.
     async fn sync_name(&self) -> io::Result<()> {
-        let (Some((log, blobs)), Some(parent)) = (&self.unsynced_name, self.path.parent()) else {
+        let (parent, blobs) = (self.path.parent(), self.path.ancestors().nth(3));
+        let (Some(log), Some(parent), Some(blobs)) = (self.unsynced_name, parent, blobs) else {
             return Ok(());
         };
-        let (disk, directories) = (self.files.disk.as_ref(), self.files.pins.directories(*log));
-        let above = directories.sync(disk, blobs, directory_of(*log, self.blob));
+        let (disk, directories) = (self.files.disk.as_ref(), self.files.pins.directories(log));
+        let above = directories.sync(disk, blobs, directory_of(log, self.blob));
         let (name, above) = futures::join!(disk.sync_dir(parent), above);
         name.and(above)
     }

@@ -77,9 +77,7 @@ impl<'a> Fingerprints<'a> {
         files: &'a dyn StoredFiles,
         directory: &'a Path,
     ) -> Result<Self, StoreError> {
-        let log = directory.parent().filter(|_| directory.ends_with("log"));
-        let log = log.and_then(|log| log.file_name()?.to_str()?.strip_prefix("shard-")?.parse().ok());
-        let log = log.map(|log| applied_log(view, files, directory, log));
+        let log = log_of_segments(directory).map(|log| applied_log(view, files, directory, log));
         Ok(Self {
             view,
             files,
@@ -137,6 +135,12 @@ impl<'a> Fingerprints<'a> {
             None => None,
         }
     }
+}
+
+/// Returns the number of the log whose segments are in a directory.
+pub(crate) fn log_of_segments(directory: &Path) -> Option<u8> {
+    let log = directory.parent().filter(|_| directory.ends_with("log"))?;
+    log.file_name()?.to_str()?.strip_prefix("shard-")?.parse().ok()
 }
 
 /// Returns the fingerprint that the segment in a file has if it is full.

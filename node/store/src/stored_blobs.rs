@@ -8,14 +8,18 @@ use filegrid_tree::{BlobId, Extent, Id, Row, View, keys};
 
 use crate::blob::blob_path;
 use crate::blob_index::{self, BlobRow};
-use crate::committer::read_row;
+use crate::committer::{live_key, read_row};
 use crate::file_reader::inline_payload;
+use crate::fingerprint::log_of_segments;
 use crate::kv::continue_if;
-use crate::log::{Position, RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name};
+use crate::log::{Position, RECORD_HEADER_BYTES, RecordKind, RecordLocation, segment_name, segment_number};
 use crate::{BlobLocation, StoreError, StoredFiles};
 
 /// Keys of the applied positions of the logs. Every version writes one of these rows with each change.
 pub const POSITION_KEYS: Range<&[u8]> = b"a".as_slice()..b"b".as_slice();
+
+/// Keys of the index of blobs.
+pub const BLOB_KEYS: Range<&[u8]> = b"b".as_slice()..b"c".as_slice();
 
 /// Blob that a row refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,8 +111,19 @@ impl InlineRecord {
 /// The row is written whenever a change refers to new bytes of that file.
 #[must_use]
 pub fn large_blob_of_row(key: &[u8], value: &[u8]) -> Option<BlobId> {
-    let blob = Id(key.strip_prefix(b"b")?.try_into().ok()?);
+    let blob = Id(key.strip_prefix(BLOB_KEYS.start)?.try_into().ok()?);
     (BlobRow::decode(value)?.place == BlobLocation::File).then_some(blob)
+}
+
+/// Returns false if no row refers to a record of the segment at a path.
+#[must_use]
+pub fn may_have_live_bytes(view: &dyn View, segment: &Path) -> bool {
+    let log = segment.parent().and_then(log_of_segments);
+    let number = segment
+        .file_name()
+        .and_then(|name| segment_number(name.to_str()?));
+    let key = log.zip(number).map(|(log, number)| live_key(log, number));
+    key.is_some_and(|key| view.get(&key, &mut |_| ()) != Ok(false))
 }
 
 /// Returns the number of the last start whose records a tree has applied; 0 if there is none.
@@ -138,7 +153,7 @@ pub fn blobs_after(
 ) -> Result<(Vec<StoredBlob>, Option<BlobId>), StoreError> {
     let (mut from, mut blobs, mut last) = (blob_index::key(after), Vec::new(), None);
     from.push(0);
-    view.scan(&from, b"c", &mut |key, value| {
+    view.scan(&from, BLOB_KEYS.end, &mut |key, value| {
         last = key.last_chunk().map(|id| Id(*id));
         blobs.extend(
             last.zip(BlobRow::decode(value))

@@ -6,7 +6,10 @@ use std::time::Duration;
 use filegrid_base::clock;
 use filegrid_common::registry::RegistryCommand;
 use filegrid_store::disk::sim::Faults;
+use futures::FutureExt;
+use tokio::task::spawn_local;
 
+use super::clients::send;
 use super::damage::{Damage, replica_on};
 use super::process::LOW_WATER_BYTES;
 use super::run::{Run, Verdict, operate};
@@ -63,14 +66,16 @@ pub(super) enum Fault {
     Truncation,
     /// A backup loses its disk, and is killed again and again while it gets its new copy.
     BrokenCatchUp,
+    /// The reply to a confirmation is delayed, and the next request does not arrive.
+    HeldConfirmation,
     /// Many faults that overlap. None of them destroys a disk.
     Storm,
 }
 
 use Fault::{
     Blackout, BrokenCatchUp, ClockLeap, CutAt, DeadDisk, Deafness, Decay, DecayOfPrimary, DiskError, Drain,
-    FailedProbe, FullDisk, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk, OneWayCut, Pause,
-    PowerCut, Rollback, StalledDisk, Stop, Storm, Truncation,
+    FailedProbe, FullDisk, HeldConfirmation, Isolation, Kill, LongRollback, LostDisk, MembersAway, OlderDisk,
+    OneWayCut, Pause, PowerCut, Rollback, StalledDisk, Stop, Storm, Truncation,
 };
 
 impl Fault {
@@ -109,6 +114,7 @@ impl Run {
             Blackout => self.black_out(node).await,
             CutAt(trap) => self.set_trap(trap).await,
             BrokenCatchUp => self.break_catch_ups().await,
+            HeldConfirmation => self.hold_confirmation().await?,
             DeadDisk => self.break_disk_and_link().await?,
             FailedProbe => self.fail_probe_of_successor().await?,
             Truncation => self.hand_over_to_truncated().await?,
@@ -165,7 +171,7 @@ impl Run {
                 .into_iter()
                 .for_each(|process| process.stop.stop()),
             Pause if !machine.is_paused.replace(true) && below(2) == 0 => {
-                tokio::task::spawn_local(stop_clock(node));
+                spawn_local(stop_clock(node));
             }
             Isolation => world.isolate(node),
             OneWayCut => {
@@ -193,7 +199,8 @@ impl Run {
                 }
             }
             Pause | OlderDisk | Blackout | CutAt(_) | DeadDisk | FailedProbe | Decay | DecayOfPrimary(_)
-            | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | Storm => {}
+            | Truncation | Rollback | LongRollback | ClockLeap | BrokenCatchUp | HeldConfirmation | Storm => {
+            }
         }
     }
 
@@ -207,6 +214,26 @@ impl Run {
             self.pass(Duration::from_millis(3000 + below(4000))).await;
             self.begin(Kill, node).await;
             self.pass(Duration::from_millis(below(3000))).await;
+        }
+    }
+
+    async fn hold_confirmation(&mut self) -> Verdict {
+        self.clients.is_resting.set(true);
+        self.pass(Duration::from_millis(300)).await;
+        let (primary, backup, mut reads) = (self.group().primary, self.backup(), Vec::new());
+        for cut in [(backup, primary), (primary, backup)] {
+            world().cuts.borrow_mut().insert(cut);
+            reads.push(spawn_local(send(primary, async |service| {
+                service.primary.confirm().await
+            })));
+            self.pass(Duration::from_millis(100)).await;
+        }
+        world().cuts.borrow_mut().remove(&(backup, primary));
+        self.pass(Duration::from_millis(300)).await;
+        self.clients.is_resting.set(false);
+        match reads.pop().and_then(FutureExt::now_or_never) {
+            Some(Ok(Some(true))) => Err("a read has used an earlier confirmation".to_owned()),
+            _ => Ok(()),
         }
     }
 

@@ -303,9 +303,11 @@ fn notices_a_sync_that_overtakes_a_write() {
 #[test]
 #[ignore = "slow"]
 fn notices_a_read_that_shares_an_earlier_confirmation() {
+    let faults = [Fault::HeldConfirmation];
+    assert_survives(0, &faults);
     assert_noticed(
         Mistake::Break(Rule::ConfirmAfterArrival),
-        &[Fault::Pause],
-        NOT_LINEARIZABLE,
+        &faults,
+        "an earlier confirmation",
     );
 }

@@ -105,7 +105,10 @@ pub(crate) fn spawn_lane<F: Future<Output = ()>>(
     end: LaneEnd,
     serve: impl FnOnce(LaneSocket, Rc<dyn Disk>) -> F + Send + 'static,
 ) -> io::Result<()> {
+    let replication = tokio::runtime::Handle::current();
     let run = move || {
+        // The lane shares the threads for work that blocks.
+        let _replication = replication.enter();
         let served = uring::run(None, async || {
             serve(LaneSocket::new(end)?, Rc::new(RealDisk::default())).await;
             Ok::<_, io::Error>(())

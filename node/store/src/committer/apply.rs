@@ -20,7 +20,7 @@ use crate::{StoreError, references};
 
 /// Returns the key of a segment's live bytes: `s`, log, segment (4 bytes, big endian).
 #[must_use]
-pub(super) fn live_key(log: u8, segment: u32) -> Vec<u8> {
+pub(crate) fn live_key(log: u8, segment: u32) -> Vec<u8> {
     let mut key = vec![b's', log];
     key.extend_from_slice(&segment.to_be_bytes());
     key
@@ -192,11 +192,8 @@ impl<'a> Applier<'a> {
         for blob in blobs.iter().filter(|blob| !is_in(&known, blob)) {
             self.link(*blob, upload.id, "")?;
         }
-        // A large one may have grown, and a catch-up finds changed blobs by their rows.
         for blob in blobs.iter().filter(|blob| is_in(&known, blob)) {
-            if let Some(row) = self.row(*blob)?.filter(|row| row.place == BlobLocation::File) {
-                self.blobs.insert(*blob, Some(row));
-            }
+            self.note_growth(*blob)?;
         }
         for blob in known.iter().filter(|blob| !is_in(&blobs, blob)) {
             self.release(*blob, upload.id, "")?;
@@ -320,6 +317,14 @@ impl<'a> Applier<'a> {
         let mut row = known.unwrap_or_else(|| BlobRow::new(place));
         row.link(directory, name);
         self.blobs.insert(blob, Some(row));
+        Ok(())
+    }
+
+    /// Writes the row of a large blob that may have grown. A catch-up finds changed blobs by their rows.
+    pub(super) fn note_growth(&mut self, blob: BlobId) -> Result<(), StoreError> {
+        if let Some(row) = self.row(blob)?.filter(|row| row.place == BlobLocation::File) {
+            self.blobs.insert(blob, Some(row));
+        }
         Ok(())
     }
 

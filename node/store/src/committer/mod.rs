@@ -67,6 +67,7 @@ use crate::disk::Disk;
 use crate::log::{NewRecord, RecordKind};
 
 pub use self::anchors::{Anchor, AnchorState};
+pub(crate) use self::apply::live_key;
 pub(crate) use self::apply::read_row;
 pub use self::bin::DeletedEntry;
 pub use self::change_tail::{BatchLimit, TailCursor, TailRead};

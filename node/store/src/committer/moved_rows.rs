@@ -156,6 +156,9 @@ impl Applier<'_> {
         for blob in blobs.difference(&moved.old_blobs) {
             self.link(*blob, directory, name)?;
         }
+        for blob in blobs.intersection(&moved.old_blobs) {
+            self.note_growth(*blob)?;
+        }
         for blob in moved.old_blobs.difference(&blobs) {
             self.release(*blob, directory, name)?;
         }

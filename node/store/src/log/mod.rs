@@ -32,7 +32,7 @@ pub use self::record_kind::RecordKind;
 pub use self::recovery::Recovered;
 pub(crate) use self::segment_scan::Replayed;
 pub use self::segments::SegmentInfo;
-pub(crate) use self::segments::segment_name;
+pub(crate) use self::segments::{segment_name, segment_number};
 pub use filegrid_journal::codec::Position;
 pub(crate) use filegrid_journal::codec::{
     BATCH_HEADER_BYTES, BatchHeader, RECORD_HEADER_BYTES, RecordLocation, record_bytes, verify_record,

@@ -39,7 +39,7 @@ pub(crate) fn segment_name(segment: u32) -> String {
     format!("{segment:016}.seg")
 }
 
-pub(super) fn segment_number(name: &str) -> Option<u32> {
+pub(crate) fn segment_number(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(".seg")?;
     (digits.len() == 16).then(|| digits.parse().ok()).flatten()
 }
