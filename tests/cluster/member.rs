@@ -27,6 +27,8 @@ impl Member {
         let directory = tempfile::tempdir().unwrap();
         let address = ports::reserve_address();
         let mut config = Config::embedded(directory.path().join("meta"));
+        // Otherwise the cluster would learn the address only a second after the start.
+        config.members[0].address = address.to_string();
         config.listen = Some(Listen {
             address,
             advertise: address.to_string(),
