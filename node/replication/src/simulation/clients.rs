@@ -99,6 +99,10 @@ impl Clients {
         }
     }
 
+    pub(super) fn are_waiting(&self) -> bool {
+        self.waiting.iter().any(|count| count.get() > 0)
+    }
+
     fn note_answer(&self, begun: Instant) {
         self.answered.set(self.answered.get().max(Some(begun)));
     }

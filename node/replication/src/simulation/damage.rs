@@ -42,8 +42,7 @@ impl Run {
         let reports = || world.trace.count("rows differ") + world.trace.count("is damaged:");
         let before = reports();
         // No upload may replace the damaged file.
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_millis(1500)).await;
+        self.rest().await;
         let record = match below(4) {
             0 => {
                 add_row(node);
@@ -66,8 +65,7 @@ impl Run {
     /// Damages the primary, whose bytes the catch-up of its backup must not take, and waits for the repair.
     pub(super) async fn decay_primary(&mut self, damage: Damage) -> Verdict {
         let (node, world) = (self.backup(), world());
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_millis(1500)).await;
+        self.rest().await;
         self.switch_off(node, true).await;
         let repairs = || world.trace.count("repaired a damaged blob");
         let before = repairs();
@@ -88,8 +86,7 @@ impl Run {
 
     /// Truncates a segment of a backup, and passes the role to it. All replicas must get the records back.
     pub(super) async fn hand_over_to_truncated(&mut self) -> Verdict {
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_millis(1500)).await;
+        self.rest().await;
         let (primary, node, world) = (self.group().primary, self.backup(), world());
         if let Some(record) = records_on(node).into_iter().min_by_key(InlineRecord::generation) {
             let path = segment_on(node, &record);

@@ -324,8 +324,7 @@ impl Run {
         let older = world().machine(node).storage.borrow().snapshot();
         self.pass(Duration::from_secs(2)).await;
         // Only changes that the cluster has can show that a disk is old.
-        self.clients.is_resting.set(true);
-        self.pass(Duration::from_secs(1)).await;
+        self.rest().await;
         self.switch_off(node, false).await;
         let disk = older.disk.power_cycle(healthy());
         world().machine(node).storage.replace(Storage { disk, ..older });

@@ -176,6 +176,15 @@ impl Run {
         }
     }
 
+    /// Stops the clients, and waits until their slow uploads have ended and the members have all changes.
+    pub(super) async fn rest(&mut self) {
+        self.clients.is_resting.set(true);
+        while self.clients.are_waiting() {
+            self.step().await;
+        }
+        self.pass(Duration::from_millis(1500)).await;
+    }
+
     /// Waits for a condition. Returns the complaint if that takes longer than `patience`.
     pub(super) async fn wait(
         &mut self,
