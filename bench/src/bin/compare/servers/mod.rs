@@ -222,8 +222,8 @@ pub(crate) struct RunningServer {
     _process: Process,
 }
 
-/// Cores that the heartbeats of an idle cluster may use.
-const CLUSTER_IDLE_CORES: f64 = 0.1;
+/// Cores that an idle cluster may use for its heartbeats, and for the scrub of each copy.
+const CLUSTER_IDLE_CORES: f64 = 0.25;
 
 impl RunningServer {
     /// Creates the handle of a server that accepts connections.
