@@ -54,14 +54,14 @@ def post(port: int, path: str, token: str, body: bytes, kind: str = "application
 class Server:
     """A member or a node, with the CPU time and the peak memory of all its starts."""
 
-    def __init__(self, command: list[str], directory: Path) -> None:
-        self.command, self.directory = command, directory
+    def __init__(self, command: list[str], directory: Path, settings: dict[str, str]) -> None:
+        self.command, self.directory, self.settings = command, directory, settings
         self.ended_cpu_s, self.peak_bytes = 0.0, 0
         self.process: subprocess.Popen[bytes] | None = None
         self.start()
 
     def start(self) -> None:
-        settings = {"FILEGRID_SCRUB_MIB_S": "0", "FILEGRID_TOKEN_LIFETIME_S": "86400"}
+        settings = {f"FILEGRID_{name.upper()}": value for name, value in self.settings.items()}
         with (self.directory / "log").open("ab") as log:
             self.process = subprocess.Popen(
                 self.command, cwd=self.directory, env=os.environ | settings, stdout=log, stderr=log
@@ -105,7 +105,7 @@ class Cluster:
         members = ",".join(f"{number}@127.0.0.1:{9000 + number}" for number in (1, 2, 3))
         self.control("cluster", "init", "cluster", "--members", members)
         for number in (1, 2, 3):
-            self.run("filegrid-meta", f"member-{number}", [])
+            self.run("filegrid-meta", f"member-{number}", [], {})
         self.add_node()
         log = self.nodes[0].directory / "log"
         wait_for(lambda: "OperatorToken" in log.read_text())
@@ -137,17 +137,17 @@ class Cluster:
             raise RuntimeError(f"{' '.join(words)}: {done.stderr!r}")
         return json.loads(done.stdout or "{}")
 
-    def run(self, program: str, name: str, options: list[str]) -> None:
+    def run(self, program: str, name: str, options: list[str], settings: dict[str, str]) -> None:
         command = [str(self.programs / program), "--config", f"{program}.toml", "--data", "data", *options]
-        self.servers.append(Server(command, self.directory / "cluster" / name))
+        self.servers.append(Server(command, self.directory / "cluster" / name, settings))
 
     def add_node(self) -> None:
         index, name = len(self.names), self.control("cluster", "certificate", "node", "cluster")["node"]
-        ports = {"listen": 8000, "admin": 8100, "relay": 8200}
-        options = [f"--{listener}=127.0.0.1:{port + index}" for listener, port in ports.items()]
+        options = [f"--listen=127.0.0.1:{8000 + index}", f"--admin=127.0.0.1:{8100 + index}"]
         options += [f"--{listener}=off" for listener in ("listen-tls", "ftp", "ftps", "sftp", "metrics")]
         self.names.append(name)
-        self.run("filegrid", f"node-{name}", options)
+        settings = {"relay": f"127.0.0.1:{8200 + index}", "scrub_mib_s": "0", "token_lifetime_s": "86400"}
+        self.run("filegrid", f"node-{name}", options, settings)
         wait_for((self.nodes[-1].directory / "data/ports.json").exists)
 
     def group(self) -> Any:
