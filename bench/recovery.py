@@ -101,7 +101,7 @@ class Cluster:
         self.servers: list[Server] = []
         self.names: list[str] = []
         self.operator: dict[str, str] = {}
-        stack.callback(lambda: [server.stop() for server in self.servers])
+        stack.callback(self.stop)
         members = ",".join(f"{number}@127.0.0.1:{9000 + number}" for number in (1, 2, 3))
         self.control("cluster", "init", "cluster", "--members", members)
         for number in (1, 2, 3):
@@ -126,6 +126,10 @@ class Cluster:
     @property
     def nodes(self) -> list[Server]:
         return self.servers[3:]
+
+    def stop(self) -> None:
+        for server in self.servers:
+            server.stop()
 
     def control(self, *words: str) -> Any:
         config = ["--config", "cluster/operator/filegridctl.toml"] if self.servers else []

@@ -22,6 +22,7 @@ impl Cluster {
     }
 
     /// Restarts a backup until it has a mark, which comes about a second after its first copy.
+    #[allow(clippy::disallowed_methods, reason = "a test's thread may sleep")]
     fn wait_for_journal(&mut self, node: usize) {
         Patience::CLUSTER.poll(|| {
             std::thread::sleep(Duration::from_secs(1));
