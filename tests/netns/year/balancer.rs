@@ -47,3 +47,12 @@ pub(super) fn start(net: &Net, network: &str, directory: &Path) -> Running {
         running
     })
 }
+
+/// Waits until HAProxy has found that only the first machine runs. Before its first check a node counts as ready.
+pub(super) fn wait_for_checks(directory: &Path) {
+    Patience::USUAL.poll(|| {
+        let log = std::fs::read_to_string(directory.join("haproxy.log")).unwrap();
+        let is_down = |host| log.contains(&format!("Server filegrid/node{host} is DOWN"));
+        (2..=4).all(is_down).then_some(()).ok_or(log)
+    });
+}

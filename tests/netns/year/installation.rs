@@ -81,6 +81,7 @@ impl Installation {
         new.start(1);
         new.operator_token = new.machines[&1].printed("OperatorToken: ");
         new.start_balancer();
+        balancer::wait_for_checks(new.directory.path());
         new.add_credentials(&new.machines[&1].printed("AssociationKey: "));
         new.add_customer("second", "");
         new

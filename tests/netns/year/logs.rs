@@ -11,6 +11,8 @@ const EXPECTED_WARNINGS: [&str; 3] = [
     // The limit of the test's process.
     "lowered connections_max",
 ];
+/// The error with which a removed member ends.
+const EXPECTED_ERROR: &str = "was removed from the cluster; a new member needs";
 
 /// The logs of all machines that an installation has had, and the log of the balancer.
 pub(super) struct Logs {
@@ -51,7 +53,7 @@ impl Logs {
             let read = self.read.insert(path, text.lines().count()).unwrap_or(0);
             let is_problem = |line: &&str| match line.split_once(" WARN ") {
                 Some((_, message)) => !EXPECTED_WARNINGS.iter().any(|known| message.contains(known)),
-                None => line.contains(" ERROR "),
+                None => line.contains(" ERROR ") && !line.contains(EXPECTED_ERROR),
             };
             let lines = text.lines().skip(read).filter(is_problem);
             problems.extend(lines.map(|line| format!("{name}: {line}")));
