@@ -134,6 +134,7 @@ impl Staging {
             switch::remove_next_tree(&self.root)?;
         }
         create_directories(&self.root.join(FILES))?;
+        self.sync_directories()?;
         let staged = list(&self.root.join(FILES))?.0;
         *self.unclaimed.lock() = staged.iter().map(|name| switch::path_of_staged(name)).collect();
         let at_mark = |tree: Option<Arc<ReplicaTree>>, id| {
@@ -164,6 +165,27 @@ impl Staging {
         let _ = self.way.set(way);
         *self.new_tree.lock() = Arc::downgrade(&tree);
         Ok(tree)
+    }
+
+    fn logs(&self) -> io::Result<Vec<PathBuf>> {
+        let directories = list(&self.root)?.1.into_iter();
+        let logs = directories.filter(|name| name.starts_with("shard-"));
+        Ok(logs.map(PathBuf::from).collect())
+    }
+
+    /// Makes all directories of the logs durable. A former connection may have ended between a creation and its sync.
+    fn sync_directories(&self) -> io::Result<()> {
+        for log in self.logs()? {
+            let blobs = self.root.join(log).join("blobs");
+            if fs::exists(&blobs)? {
+                for name in list(&blobs)?.1 {
+                    fs::sync_dir(&blobs.join(name))?;
+                }
+                fs::sync_dir(&blobs)?;
+            }
+            sync_parent(&blobs)?;
+        }
+        fs::sync_dir(&self.root)
     }
 
     /// Returns true if the new rows wait in the old tree.
@@ -339,11 +361,7 @@ impl Staging {
         let Some(view) = self.old_view().filter(|_| self.stages_rows()) else {
             return Ok(Vec::new());
         };
-        let logs = list(&self.root)?
-            .1
-            .into_iter()
-            .filter(|name| name.starts_with("shard-"));
-        let (logs, mut paths): (Vec<_>, _) = (logs.map(PathBuf::from).collect(), Vec::new());
+        let (logs, mut paths) = (self.logs()?, Vec::new());
         let keys = Kind::Staged.key(BLOB_KEYS.start)..Kind::Staged.key(BLOB_KEYS.end);
         visit(view.as_ref(), &keys, |key, staged| {
             let old = (staged == [0]).then(|| private_rows::get(view.as_ref(), rest_of(key)).ok()?);

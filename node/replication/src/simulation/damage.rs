@@ -30,6 +30,8 @@ impl Run {
     pub(super) async fn decay(&mut self) -> Verdict {
         let (node, world) = (self.backup(), world());
         world.trace.add(format_args!("Decay of {node}"));
+        // No upload may replace the damaged file.
+        self.rest().await;
         // The search for damage begins soon after a catch-up, and the primary stays.
         operate(RegistryCommand::Drain { node, drained: true });
         self.begin(Fault::Kill, node).await;
@@ -41,8 +43,6 @@ impl Run {
         self.pass(Duration::from_millis(500)).await;
         let reports = || world.trace.count("rows differ") + world.trace.count("is damaged:");
         let before = reports();
-        // No upload may replace the damaged file.
-        self.rest().await;
         let record = match below(4) {
             0 => {
                 add_row(node);
