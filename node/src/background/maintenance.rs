@@ -30,6 +30,17 @@ pub(super) async fn claim_ids(shard: &Background) -> Result<(), Error> {
     shard.repeat("claim of further IDs", MINUTE, step).await
 }
 
+/// Stores the epoch in which the metadata cluster has had the same rows, which spares the next start a comparison.
+pub(super) async fn save_synced_epoch(shard: &Background) -> Result<(), Error> {
+    let step = async || {
+        if let Err(error) = shard.store.save_synced_epoch().await {
+            tracing::debug!(%error, "cannot store the epoch of this start; the next start compares all rows");
+        }
+        Ok(())
+    };
+    shard.repeat("note of the epoch", SHORT_PAUSE, step).await
+}
+
 /// Verifies content again in which a reader has found damage.
 pub(super) async fn recheck(shard: &Background) -> Result<(), Error> {
     let step = async || {

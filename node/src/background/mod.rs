@@ -118,6 +118,7 @@ impl Background {
             expiry::end_resumable_uploads(self),
             expiry::end_upload_resources(self),
             maintenance::claim_ids(self),
+            maintenance::save_synced_epoch(self),
         )?;
         Ok(())
     }

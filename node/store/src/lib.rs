@@ -362,13 +362,18 @@ impl Store {
         self.0.shared.starts.raise(&self.0.disk, number).await
     }
 
-    /// Stores on all replicas that the metadata cluster has had the same rows in an epoch.
+    /// Notes that the metadata cluster has had the same rows in an epoch.
+    pub fn note_synced_epoch(&self, epoch: u64) {
+        self.0.shared.starts.note_synced_epoch(epoch);
+    }
+
+    /// Stores the noted epoch on all replicas, if it is new. The shard must not end before this has.
     ///
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn note_synced_epoch(&self, epoch: u64) -> Result<(), StoreError> {
-        self.0.shared.starts.note_synced_epoch(&self.0.disk, epoch).await
+    pub async fn save_synced_epoch(&self) -> Result<(), StoreError> {
+        self.0.shared.starts.save_synced_epoch(&self.0.disk).await
     }
 
     /// Returns the space of the disk with `DATA`; `None` if it is unknown.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::lock::Mutex;
 
@@ -13,8 +14,10 @@ use crate::disk::Disk;
 /// The state of a running node. All shards claim start numbers from it.
 pub struct StartNumbers {
     data: PathBuf,
-    /// State on the disk.
+    /// State on the disk. A task that takes this lock must end before its shard, or [`Self::close`] waits for ever.
     state: Mutex<NodeState>,
+    /// Value that [`NodeState::synced_epoch`] gets next.
+    synced_epoch: AtomicU64,
 }
 
 impl StartNumbers {
@@ -23,6 +26,7 @@ impl StartNumbers {
     pub fn new(data: PathBuf, state: NodeState) -> Self {
         Self {
             data,
+            synced_epoch: AtomicU64::new(state.synced_epoch),
             state: Mutex::new(state),
         }
     }
@@ -55,10 +59,17 @@ impl StartNumbers {
         Ok(())
     }
 
-    /// Stores [`NodeState::synced_epoch`].
-    pub(crate) async fn note_synced_epoch(&self, disk: &Rc<dyn Disk>, epoch: u64) -> Result<(), StoreError> {
+    /// Notes [`NodeState::synced_epoch`], which [`Self::save_synced_epoch`] and [`Self::close`] store.
+    pub(crate) fn note_synced_epoch(&self, epoch: u64) {
+        self.synced_epoch.store(epoch, Ordering::Release);
+    }
+
+    pub(crate) async fn save_synced_epoch(&self, disk: &Rc<dyn Disk>) -> Result<(), StoreError> {
         let mut state = self.state.lock().await;
-        state.synced_epoch = epoch;
+        let epoch = self.synced_epoch.load(Ordering::Acquire);
+        if std::mem::replace(&mut state.synced_epoch, epoch) == epoch {
+            return Ok(());
+        }
         state.save(disk, &self.data).await
     }
 
@@ -83,6 +94,7 @@ impl StartNumbers {
     pub async fn close(&self, disk: &Rc<dyn Disk>, closed: Vec<Position>) -> Result<(), StoreError> {
         let state = NodeState {
             closed: Some(closed),
+            synced_epoch: self.synced_epoch.load(Ordering::Acquire),
             ..self.state.lock().await.clone()
         };
         state.save(disk, &self.data).await
@@ -133,6 +145,23 @@ mod tests {
             starts.close(&disk, vec![Position::default()]).await.unwrap();
             let found = after_power_cut(&sim).await;
             assert_eq!((found.starts, found.closed), (7, Some(vec![Position::default()])));
+        });
+    }
+
+    #[test]
+    fn a_noted_epoch_is_stored_by_the_next_save_or_by_a_stop() {
+        let sim = SimDisk::new(1, Faults::default());
+        let disk: Rc<dyn Disk> = Rc::new(sim.clone());
+        block_on(async {
+            make_data(&sim).await;
+            let starts = StartNumbers::new("/data".into(), state(4));
+            starts.note_synced_epoch(7);
+            starts.save_synced_epoch(&disk).await.unwrap();
+            let saved = NodeState::load(&disk, Path::new("/data")).await.unwrap();
+            assert_eq!(saved.unwrap().synced_epoch, 7);
+            starts.note_synced_epoch(8);
+            starts.close(&disk, Vec::new()).await.unwrap();
+            assert_eq!(after_power_cut(&sim).await.synced_epoch, 8);
         });
     }
 

@@ -165,10 +165,8 @@ impl LogShipper {
 
     /// Notes that the cluster has the same rows, which spares the next start a comparison.
     async fn agree(&self) {
-        if let Some(epoch) = self.cluster.agree(self.log).await
-            && let Err(error) = self.store.note_synced_epoch(epoch).await
-        {
-            tracing::debug!(%error, "cannot store the epoch of this start; the next start compares all rows");
+        if let Some(epoch) = self.cluster.agree(self.log).await {
+            self.store.note_synced_epoch(epoch);
         }
     }
 

@@ -242,6 +242,7 @@ async fn maintain(store: &Store, committer: &Rc<Committer>, shared: &Shared, ter
         for run in 1.. {
             sleep(Duration::from_secs(1)).await;
             let _ = collect_garbage(committer, run).await;
+            let _ = store.save_synced_epoch().await;
         }
     };
     let scrub = async {
