@@ -209,6 +209,8 @@ pub(super) fn begin_rebuild_from_logs(data: &Path, logs: u8) -> Result<bool, Str
     if tree.exists() || data.join("tree.copy").exists() || !has_logs(data, logs) {
         return Ok(false);
     }
+    // The shards of a failed attempt may have taken the removal of their tree for damage.
+    let _ = std::fs::remove_file(data.join("tree.rebuild"));
     // Without its directory the tree would count as new, and get an empty copy at once.
     std::fs::create_dir(&tree).map_err(|error| format!("cannot create {}: {error}", tree.display()))?;
     Ok(true)
