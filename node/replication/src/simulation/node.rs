@@ -77,16 +77,23 @@ impl Node {
             report.send(Ok(())).unwrap();
             let mut running = JoinSet::new();
             let mut maintenance = std::pin::pin!(maintain(&service.store, &committer, &shared, &term));
+            let mut saves = Box::pin(async {
+                loop {
+                    sleep(Duration::from_millis(250)).await;
+                    let _ = service.store.save_synced_epoch().await;
+                }
+            });
             let drain = loop {
                 tokio::select! {
                     biased;
                     drain = &mut stopped => break drain.unwrap_or_default(),
                     () = &mut maintenance => return false,
+                    () = &mut saves => {}
                     Some(_) = running.join_next() => {}
                     Some(job) = received.recv() => drop(running.spawn_local(job(service.clone()))),
                 }
             };
-            drop(received);
+            drop((received, saves));
             let _ = timeout(drain, running.join_all()).await;
             match committer.close().await {
                 Ok(end) => shared.starts.close(&local_disk(), vec![end]).await.is_ok(),
@@ -242,7 +249,6 @@ async fn maintain(store: &Store, committer: &Rc<Committer>, shared: &Shared, ter
         for run in 1.. {
             sleep(Duration::from_secs(1)).await;
             let _ = collect_garbage(committer, run).await;
-            let _ = store.save_synced_epoch().await;
         }
     };
     let scrub = async {
