@@ -22,7 +22,9 @@ pub(crate) const SHIP_MAX_BYTES: usize = 256 << 10;
 pub(crate) const SHIP_INTERVAL_MS: u64 = 25;
 /// Number of changes in a batch from which its log counts as busy.
 pub(crate) const SHIP_BUSY_COUNT: usize = 8;
-/// Interval between the batches of a busy log to external members. A round of Raft costs more than its rows.
+/// Interval between the batches of a busy log to external members.
+///
+/// A round of Raft costs more than its rows.
 pub(crate) const SHIP_BUSY_INTERVAL: Duration = Duration::from_millis(200);
 /// Rows sent to the metadata cluster in one command.
 ///

@@ -21,7 +21,9 @@ use crate::staging::Staging;
 use crate::system::blocking;
 use crate::system::fs::File;
 
-/// Returns the fingerprints of the chunks in the window at an offset; `None` for those that cannot be read. Blocks.
+/// Returns the fingerprints of the chunks in the window at an offset. Blocks.
+///
+/// A chunk that cannot be read has `None`.
 fn sums_of(file: &File, offset: u64, size: u64) -> Vec<Option<Fingerprint>> {
     let (mut sums, mut buffer) = (Vec::new(), Vec::new());
     let end = size.min(offset.saturating_add(SUMMED_WINDOW_BYTES));

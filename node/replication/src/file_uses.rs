@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use crate::file_ops::is_segment;
 use crate::pending::Awaited;
 
-/// Returns true if the journal notes a path. Each catch-up compares the segments and copies `state` anyway.
+/// Returns true if the journal notes a path.
+///
+/// Each catch-up compares the segments and copies `state` anyway.
 pub(crate) fn is_journaled(path: &Path) -> bool {
     path.iter().count() > 2 && !is_segment(path)
 }
@@ -85,7 +87,9 @@ impl FileUses {
         closing.push((path, join_all(replies).map(drop).boxed().shared()));
     }
 
-    /// Waits until no backup executes an operation of an earlier use of a file, which another shard may have sent.
+    /// Waits until no backup executes an operation of an earlier use of a file.
+    ///
+    /// Another shard may have sent that operation.
     pub(crate) async fn wait_until_closed(&self, path: &Path) {
         let closed: Vec<_> = {
             let closing = self.closing.lock();

@@ -80,7 +80,9 @@ pub(crate) enum Request {
     ///
     /// The payload is the [`filegrid_store::Lineage`] of the primary as JSON.
     Begin,
-    /// The reply is a [`Survey`] as JSON. Only [`Feature::Journal`] offers it, and the requests that follow from it.
+    /// The reply is a [`Survey`] as JSON.
+    ///
+    /// Only [`Feature::Journal`] offers it, and the requests that follow from it.
     Survey,
     /// Works like `Begin`, but continues the new tree of an earlier attempt, which has a mark.
     ///
@@ -88,7 +90,9 @@ pub(crate) enum Request {
     Continue { mark: u64 },
     /// Works like `Begin`, but keeps the present tree, which has a mark. Rows are staged in it.
     Update { mark: u64 },
-    /// Requests the names that the learner has noted since that mark, from an offset on, or with 0 the first ones.
+    /// Requests the names that the learner has noted since that mark, from an offset on.
+    ///
+    /// The offset 0 requests the first names.
     ///
     /// The reply has the offset of the next names or 0 (8), and the names.
     Names { from: u64 },
@@ -96,7 +100,9 @@ pub(crate) enum Request {
     Released,
     /// The payload has the next of all rows, and the cursor behind them.
     Scanned,
-    /// Adds a mark to the journal. The payload has the names of the files that have changed since the last one.
+    /// Adds a mark to the journal.
+    ///
+    /// The payload has the names of the files that have changed since the last one.
     ///
     /// `is_complete` is true if no replica of the group is missing.
     Mark { mark: Mark, is_complete: bool },

@@ -54,7 +54,9 @@ pub(crate) struct Since {
     end: u64,
 }
 
-/// Journal in one open tree. Batches may be written concurrently, but not beside any other change of the journal.
+/// Journal in one open tree.
+///
+/// Batches may be written concurrently, but not beside any other change of the journal.
 pub(crate) struct Journal {
     /// Directory of the tree.
     path: PathBuf,
@@ -153,7 +155,9 @@ pub(crate) fn last_marks(view: &dyn View) -> io::Result<Vec<u64>> {
 }
 
 impl Since {
-    /// Reads some names from an offset on, or from the mark with 0. Also returns the offset of the next ones.
+    /// Reads some names from an offset on, or from the mark with 0.
+    ///
+    /// Also returns the offset of the next ones.
     pub(crate) fn read(&self, view: &dyn View, from: u64) -> io::Result<(Vec<u8>, Option<u64>)> {
         if Kind::Mark.get(view, &self.offset.to_be_bytes())?.is_none() {
             return Err(io::Error::other("the journal has grown too long"));
@@ -198,7 +202,9 @@ impl Journal {
         self.has_marks.load(Ordering::Acquire)
     }
 
-    /// Forgets the marks if the logs have advanced without the journal, as in a passive start or an earlier version.
+    /// Forgets the marks if the logs have advanced without the journal.
+    ///
+    /// That happens in a passive start, and in an earlier version.
     pub(crate) fn verify(&self, tree: &dyn KvStore) -> io::Result<()> {
         let view = tree.snapshot();
         for (key, sum) in witnesses(view.as_ref())? {

@@ -140,7 +140,9 @@ struct Executor {
     has_stopped: Cell<bool>,
 }
 
-/// Serves a lane until it or the session ends. The session lasts until the last write of the lane has ended.
+/// Serves a lane until it or the session ends.
+///
+/// The session lasts until the last write of the lane has ended.
 pub(crate) async fn serve(session: Arc<Session>, socket: LaneSocket, disk: Rc<dyn Disk>) {
     let Some(mut ended) = session.end_signal() else {
         return;

@@ -358,7 +358,9 @@ async fn request_overviews(shared: Rc<Shared>) {
     futures::future::join(request, shared.cluster.network.learn_members()).await;
 }
 
-/// Does the handshake with a shard of another node, and serves it if that node has the session with an ID.
+/// Does the handshake with a shard of another node, and serves its lane.
+///
+/// That node must have the session whose ID it sends.
 async fn accept_lane(
     shared: Rc<Shared>,
     sessions: Vec<Weak<Session>>,

@@ -179,13 +179,17 @@ pub(crate) const SCRUB_STEP_COUNT: usize = 1000;
 /// Interval between two marks of the journal while the store changes.
 pub(crate) const MARK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Marks that the journal keeps while no replica is missing. A power cut can take the rows of the last half minute.
+/// Marks that the journal keeps while no replica is missing.
+///
+/// A power cut can take the rows of the last half minute.
 pub(crate) const KEPT_MARKS_COUNT: usize = 120;
 
 /// Number of its last marks that a learner offers.
 pub(crate) const OFFERED_MARKS_COUNT: usize = 1000;
 
-/// Length to which any journal may grow: the names of some 250,000 files. Simulations must reach it too.
+/// Length to which any journal may grow: the names of some 250,000 files.
+///
+/// Simulations must reach it too.
 pub(crate) const JOURNAL_MIN_BYTES: u64 = if cfg!(test) { 12 << 10 } else { 32 << 20 };
 
 /// Divisor for the part of a large tree to which its journal may grow. Beyond that, little is saved.
@@ -209,7 +213,9 @@ pub(crate) const SUMMED_WINDOW_BYTES: u64 = if cfg!(test) { 32 << 10 } else { 64
 /// Time for which the rows of a busy primary gather. No client waits for them.
 pub(crate) const ROWS_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Bytes on a lane without a reply, beyond which an upload waits for its writes. Both sides may hold them.
+/// Bytes on a lane without a reply, beyond which an upload waits for its writes.
+///
+/// Both sides may hold them.
 pub(crate) const LANE_WINDOW_BYTES: usize = 16 << 20;
 
 /// Pause before a shard tries again to open a lane. The link carries its operations meanwhile.
@@ -222,5 +228,5 @@ pub(crate) const RESCUE_STEP_MAX: Duration = if cfg!(test) {
     Duration::from_secs(10)
 };
 
-/// Length of an unfinished upload that a learner may copy on its disk while clients wait for the switch.
+/// Length of an unfinished upload that a learner may copy on its disk while clients wait.
 pub(crate) const STAGED_LATE_MAX_BYTES: u64 = 64 << 20;

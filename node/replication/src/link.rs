@@ -133,12 +133,14 @@ impl Link {
         matches!(self.phase, Phase::Live) && self.offers(Feature::Lanes)
     }
 
-    /// Returns true if the lanes have carried all recent operations, so that no client waits for this connection.
+    /// Returns true if the lanes have carried all recent operations.
+    ///
+    /// No client waits for this connection then.
     pub(crate) fn is_bypassed(&self) -> bool {
         self.takes_lanes() && since(self.carried) > HEARTBEAT_INTERVAL
     }
 
-    /// Notes the last progress of the replica's disk that a lane has seen, and returns the last that any has seen.
+    /// Notes the progress of the replica's disk that a lane has seen. Returns the last of all lanes.
     pub(crate) fn share_progress(&mut self, progressed: Instant) -> Instant {
         self.pending.progressed = self.pending.progressed.max(progressed);
         self.pending.progressed

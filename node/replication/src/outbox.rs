@@ -1,4 +1,6 @@
-//! Sending side of a lane. It encrypts from the caller's buffer, and copies only what the socket cannot take at once.
+//! Sending side of a lane.
+//!
+//! It encrypts from the caller's buffer, and copies only what the socket cannot take at once.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

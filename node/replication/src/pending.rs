@@ -69,7 +69,9 @@ impl PendingRequests {
         }
     }
 
-    /// Checks that no request is older than `request_max`, and that the disk of a replica that `is_live` works.
+    /// Checks that no request is older than `request_max`.
+    ///
+    /// If the replica `is_live`, its disk must work too.
     pub(crate) fn check(&self, request_max: Duration, is_live: bool) -> Result<(), &'static str> {
         let oldest = self.requests.values().next();
         if oldest.is_some_and(|oldest| since(oldest.since) > request_max) {

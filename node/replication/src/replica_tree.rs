@@ -1,4 +1,6 @@
-//! Tree of a learner or a backup, with its journal and the rows that wait for a switch. Everything here blocks.
+//! Tree of a learner or a backup, with its journal and the rows that wait for a switch.
+//!
+//! Everything here blocks.
 //!
 //! A catch-up from the journal stages its rows in the existing tree, under private keys, so the old state stays whole.
 //! After the switch they are merged in steps, between the batches of the primary.

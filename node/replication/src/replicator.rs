@@ -216,7 +216,9 @@ impl Replicator {
         self.rows.get()?.upgrade()
     }
 
-    /// Writes rows to the local tree and its journal, and sends them to all replicas that have or get a tree.
+    /// Writes rows to the local tree and its journal.
+    ///
+    /// They are also sent to all replicas that have or get a tree.
     pub(crate) fn write_rows(&self, rows: &dyn KvStore, mut batch: KvBatch) -> Result<(), KvError> {
         let _order = self.row_order.read();
         let wants_rows = |link: &Link| !matches!(link.phase, Phase::Idle);
@@ -395,7 +397,9 @@ impl Replicator {
         });
     }
 
-    /// Adds or removes links. `change` returns the removed ones, whose waiting operations must see the new state.
+    /// Adds or removes links.
+    ///
+    /// `change` returns the removed ones, whose waiting operations must see the new state.
     fn replace_links<T>(&self, change: impl FnOnce(&mut BTreeMap<u64, Link>) -> T) {
         let mut links = self.links.lock();
         let removed = change(&mut links);

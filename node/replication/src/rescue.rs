@@ -77,7 +77,9 @@ pub(crate) fn rescue_extents(view: &dyn View, old: &Path, staged: &Path) -> io::
     Ok(())
 }
 
-/// Copies each record that only an old segment has intact to the staged one. Returns true if there is such a record.
+/// Copies each record that only an old segment has intact to the staged one.
+///
+/// Returns true if there is such a record.
 ///
 /// `staged` is `None` if the primary lacks the segment.
 pub(crate) fn rescue_records(view: &dyn View, old: &Path, staged: Option<&Path>) -> io::Result<bool> {

@@ -156,7 +156,9 @@ async fn request_names(link: &LinkRef, from: u64) -> io::Result<(Vec<u8>, Option
     Ok((reply.into(), (next > 0).then_some(next)))
 }
 
-/// Sends one chunk of rows, and removes their keys. Also returns its length, and the files of its blobs. Blocks.
+/// Sends one chunk of rows, and removes their keys.
+///
+/// Also returns its length, and the files of its blobs. Blocks.
 fn send_first_rows(
     link: &LinkRef,
     keys: &mut BTreeSet<Vec<u8>>,

@@ -1,4 +1,6 @@
-//! New state of a learner, beside its old one. [`crate::switch`] has its layout. Everything here blocks.
+//! New state of a learner, beside its old one.
+//!
+//! [`crate::switch`] has its layout. Everything here blocks.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
@@ -99,7 +101,9 @@ impl Staging {
         Ok(())
     }
 
-    /// Returns the marks from which the replica can catch up. Those of its old state count only if it `may_update`.
+    /// Returns the marks from which the replica can catch up.
+    ///
+    /// Those of its old state count only if it `may_update`.
     pub(crate) fn survey(&self, may_update: bool) -> io::Result<Survey> {
         if self.is_surveyed.swap(true, Ordering::AcqRel) {
             return Err(io::Error::other("the replica was surveyed twice"));
@@ -117,7 +121,9 @@ impl Staging {
         Ok(survey)
     }
 
-    /// Begins a catch-up, and returns the tree for the new rows. `check` sees the old rows first, and may refuse.
+    /// Begins a catch-up, and returns the tree for the new rows.
+    ///
+    /// `check` sees the old rows first, and may refuse.
     pub(crate) fn begin(
         &self,
         way: Way<u64>,
@@ -173,7 +179,9 @@ impl Staging {
         Ok(logs.map(PathBuf::from).collect())
     }
 
-    /// Makes all directories of the logs durable. A former connection may have ended between a creation and its sync.
+    /// Makes all directories of the logs durable.
+    ///
+    /// A former connection may have ended between a creation and its sync.
     fn sync_directories(&self) -> io::Result<()> {
         for log in self.logs()? {
             let blobs = self.root.join(log).join("blobs");
@@ -314,7 +322,9 @@ impl Staging {
         tree.ok_or_else(|| io::Error::other("the tree is closed"))
     }
 
-    /// Returns the rows of the new state. In a catch-up from the journal, a scan shows only the changed ones.
+    /// Returns the rows of the new state.
+    ///
+    /// In a catch-up from the journal, a scan shows only the changed ones.
     pub(crate) fn new_view(&self) -> io::Result<Box<dyn View + Send>> {
         let view = self.new_tree()?.snapshot();
         Ok(if self.stages_rows() {
@@ -468,7 +478,7 @@ impl Staging {
         orphans.retain(|blob| !is_published(view, &self.root.join(blob)));
     }
 
-    /// Returns true until [`Self::remove_orphan`] has removed all blobs that the primary lacked at the switch.
+    /// Returns true while blobs are left that the primary lacked at the switch.
     pub(crate) fn has_orphans(&self) -> bool {
         !self.discarded.lock().is_empty()
     }

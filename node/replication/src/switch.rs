@@ -27,7 +27,9 @@ const SWITCH: &str = "next/switch";
 const UPDATE: &str = "next/update";
 const MERGE: &str = "next/merge";
 
-/// Replaces the files, and the tree unless the rows `are_staged`. The new rows must be durable, and a new tree closed.
+/// Replaces the files, and the tree unless the rows `are_staged`.
+///
+/// The new rows must be durable, and a new tree closed.
 pub(crate) fn switch(root: &Path, removed: &[PathBuf], are_staged: bool) -> io::Result<()> {
     fs::sync_dir(&root.join(FILES))?;
     let mark = if are_staged { UPDATE } else { SWITCH };

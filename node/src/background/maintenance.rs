@@ -30,7 +30,9 @@ pub(super) async fn claim_ids(shard: &Background) -> Result<(), Error> {
     shard.repeat("claim of further IDs", MINUTE, step).await
 }
 
-/// Stores the epoch in which the metadata cluster has had the same rows, which spares the next start a comparison.
+/// Stores the epoch in which the metadata cluster has had the same rows.
+///
+/// That spares the next start a comparison.
 pub(super) async fn save_synced_epoch(shard: &Background) -> Result<(), Error> {
     let step = async || {
         if let Err(error) = shard.store.save_synced_epoch().await {

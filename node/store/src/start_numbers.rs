@@ -14,7 +14,9 @@ use crate::disk::Disk;
 /// The state of a running node. All shards claim start numbers from it.
 pub struct StartNumbers {
     data: PathBuf,
-    /// State on the disk. A task that takes this lock must end before its shard, or [`Self::close`] waits for ever.
+    /// State on the disk.
+    ///
+    /// A task that takes this lock must end before its shard, or [`Self::close`] waits for ever.
     state: Mutex<NodeState>,
     /// Value that [`NodeState::synced_epoch`] gets next.
     synced_epoch: AtomicU64,

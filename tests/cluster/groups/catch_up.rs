@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Cluster, assert_files, put_files};
 
 impl Cluster {
-    /// Returns true if a primary has logged that a replica of the association's group has caught up in a way.
+    /// Returns true if a primary has logged a way of catch-up for a replica of the first group.
     fn has_caught_up(&self, (primary, replica): (usize, usize), way: &str) -> bool {
         let (group, node) = (self.ids[0], self.ids[replica]);
         let line = format!("caught up group=\"{group:016x}\" node=\"{node:016x}\" way=\"{way}\"");

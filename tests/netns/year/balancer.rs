@@ -48,7 +48,9 @@ pub(super) fn start(net: &Net, network: &str, directory: &Path) -> Running {
     })
 }
 
-/// Waits until HAProxy has found that only the first machine runs. Before its first check a node counts as ready.
+/// Waits until HAProxy has found that only the first machine runs.
+///
+/// Before its first check a node counts as ready.
 pub(super) fn wait_for_checks(directory: &Path) {
     Patience::USUAL.poll(|| {
         let log = std::fs::read_to_string(directory.join("haproxy.log")).unwrap();

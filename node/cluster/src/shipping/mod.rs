@@ -276,7 +276,9 @@ impl LogShipper {
         Ok(())
     }
 
-    /// Lets the changes of the next batch gather. A busy log waits longer, unless a listing needs its changes.
+    /// Lets the changes of the next batch gather.
+    ///
+    /// A busy log waits longer, unless a listing needs its changes.
     async fn pause(&self, shipped_at: Instant, is_busy: bool) {
         let (interval, progress) = (Duration::from_millis(SHIP_INTERVAL_MS), self.committer.progress());
         let rest = interval.saturating_sub(clock::monotonic() - shipped_at);

@@ -23,7 +23,9 @@ pub(crate) struct LaneEnd {
 }
 
 impl LaneEnd {
-    /// Does a handshake, if the cluster has TLS. Also returns the node in the certificate of the other side.
+    /// Does a handshake, if the cluster has TLS.
+    ///
+    /// Also returns the node in the certificate of the other side.
     pub(super) async fn new<R: TlsRole>(
         mut stream: TcpStream,
         handshake: Option<Handshake<R>>,
@@ -61,7 +63,9 @@ impl LaneSocket {
         Ok(Self(Stream::new(Rc::new(socket), end.session)))
     }
 
-    /// Sends what fits now, and removes it from the parts. Returns true if nothing is left for [`Self::send_all`].
+    /// Sends what fits now, and removes it from the parts.
+    ///
+    /// Returns true if nothing is left for [`Self::send_all`].
     pub(crate) fn try_send(&self, parts: &mut [&[u8]; 2]) -> io::Result<bool> {
         while parts.iter().any(|part| !part.is_empty()) {
             let Some(mut length) = self.0.try_send(&parts.map(IoSlice::new), false)? else {

@@ -72,7 +72,9 @@ pub(super) struct KnownState<'a> {
 }
 
 impl KnownState<'_> {
-    /// Returns true if a segment with this first header is full and durable, so that no write can be running.
+    /// Returns true if a segment with this first header is full and durable.
+    ///
+    /// No write to it can be running then.
     fn is_settled(&self, segment: &Segment, header: &BatchHeader) -> bool {
         let is_applied =
             |applied: Position| header.generation < applied.generation && segment.number != applied.segment;
