@@ -28,10 +28,10 @@ pub(super) enum Damage {
 impl Run {
     /// Damages a backup, which must notice that and catch up.
     pub(super) async fn decay(&mut self) -> Verdict {
-        let (node, world) = (self.backup(), world());
-        world.trace.add(format_args!("Decay of {node}"));
         // No upload may replace the damaged file.
         self.rest().await;
+        let (node, world) = (self.backup(), world());
+        world.trace.add(format_args!("Decay of {node}"));
         // The search for damage begins soon after a catch-up, and the primary stays.
         operate(RegistryCommand::Drain { node, drained: true });
         self.begin(Fault::Kill, node).await;
