@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use filegrid_base::stop_signal::StopSignal;
 use filegrid_base::trusted_clock::{self, ClockDoubt};
 use filegrid_base::uring::AlignedBuf;
 use filegrid_common::rpc::{Reader, Writer};
@@ -17,6 +16,7 @@ use tokio::io::{AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::catch_up::Pace;
+use crate::end_signal::{EndSignal, end_signal};
 use crate::frame::{FEATURES, Feature, FileOp, Frame, Greeted, POSITION, Request, check_path, invalid};
 use crate::hand_over::SealSlot;
 use crate::limits::UNAPPLIED_MAX_BYTES;
@@ -63,7 +63,7 @@ pub(crate) struct Session {
 struct LaneEntry {
     /// ID of the session, and node of its primary.
     key: (u64, u64),
-    ended: StopSignal,
+    ended: EndSignal,
     results: Results,
 }
 
@@ -144,7 +144,7 @@ impl Session {
     }
 
     /// Returns the signal at which its lanes must end.
-    pub(crate) fn end_signal(&self) -> Option<StopSignal> {
+    pub(crate) fn end_signal(&self) -> Option<EndSignal> {
         self.entry.get().map(|entry| entry.ended.clone())
     }
 
@@ -194,7 +194,7 @@ impl Session {
         (scrub_pace, scrub_pause): (Option<&Pace>, Duration),
     ) -> Ended {
         let (results, mut done) = mpsc::unbounded_channel();
-        let (_stop_lanes, ended) = StopSignal::channel();
+        let (_stop_lanes, ended) = end_signal();
         let key = match system::random_id() {
             Ok(id) => (id, greeting.node),
             Err(error) => return Ended::Failure(error),

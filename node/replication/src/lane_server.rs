@@ -154,13 +154,13 @@ pub(crate) async fn serve(session: Arc<Session>, socket: LaneSocket, disk: Rc<dy
     };
     let (outbox, mut order, mut running) = (Outbox::new(socket), Order::default(), FuturesUnordered::new());
     let mut frames = pin!(stream::repeat(()).then(|()| outbox.receive()));
-    let (mut sending, mut ended, mut held_bytes) = (pin!(outbox.send_backlog()), pin!(ended.stopped()), 0);
+    let (mut sending, mut held_bytes) = (pin!(outbox.send_backlog()), 0);
     // The shard uses the lane only after this frame.
     outbox.push(0, &[], &[]);
     loop {
         let frame = tokio::select! {
             biased;
-            () = &mut ended => break,
+            _ = &mut ended => break,
             _ = &mut sending => break,
             Some((number, bytes)) = running.next() => {
                 if executor.has_stopped.get() {

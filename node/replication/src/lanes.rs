@@ -192,7 +192,7 @@ impl Backup {
     /// Opens a lane, and carries its frames until the link is released.
     async fn keep_lane(self: Rc<Self>, is_bulk: bool) {
         let slot = self.slot(is_bulk);
-        if let Ok(mut released) = self.link.with(|link| link.released.1.clone()) {
+        if let Ok(released) = self.link.with(|link| link.released.1.clone()) {
             let carry = async {
                 let lane = self.connect().await;
                 let Err(error) = slot.lane.get_or_init(|| lane).carry(&self.link).await;
@@ -202,7 +202,7 @@ impl Backup {
             };
             tokio::select! {
                 biased;
-                () = released.stopped() => {}
+                _ = released => {}
                 never = carry => match never {},
             }
         }

@@ -26,6 +26,7 @@ mod catch_up;
 mod chunk_sums;
 mod cluster_client;
 mod connection;
+mod end_signal;
 mod file_copy;
 mod file_ops;
 mod file_uses;

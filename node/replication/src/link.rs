@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use bytes::Bytes;
-use filegrid_base::stop_signal::{StopSender, StopSignal};
 use futures::channel::oneshot;
 use tokio::sync::mpsc;
 
+use crate::end_signal::{EndSignal, end_signal};
 use crate::frame::{Feature, FileOp, Request};
 use crate::limits::{
     BACKUP_SILENCE_MAX, CHANGED_FILES_MAX_COUNT, HEARTBEAT_INTERVAL, LEARNER_REQUEST_MAX,
@@ -76,7 +76,7 @@ pub(crate) struct Link {
     /// Error of one of its lanes, which breaks the whole link.
     pub lane_error: Option<String>,
     /// Stops its lanes when the link is dropped.
-    pub released: (StopSender, StopSignal),
+    pub released: (oneshot::Sender<()>, EndSignal),
     features: Vec<Feature>,
     lanes: mpsc::UnboundedSender<LaneRequest>,
     urgent: mpsc::UnboundedSender<Message>,
@@ -104,7 +104,7 @@ impl Link {
             bulk,
             takes_marks: false,
             lane_error: None,
-            released: StopSignal::channel(),
+            released: end_signal(),
             features,
             lanes,
             pending: PendingRequests::new(),
