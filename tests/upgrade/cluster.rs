@@ -190,6 +190,45 @@ impl Cluster {
         }
         clients.restarts[index].fetch_add(1, Ordering::AcqRel);
     }
+
+    /// Waits until both groups have both their replicas in sync.
+    fn wait_for_copies(&self) {
+        poll(|| {
+            let list = self.ctl(&["group", "list"]).unwrap_or_default();
+            (list["groups"].as_array()).is_some_and(|groups| Site::has_all_copies(groups, 2))
+        });
+    }
+
+    /// Waits until each node is the primary of the group that it has created.
+    fn wait_for_failback(&self) {
+        poll(|| {
+            self.wait_for_copies();
+            let list = self.ctl(&["group", "list"]).unwrap_or_default();
+            let is_home = |group: &Value| group["primary"] == group["id"];
+            (list["groups"].as_array()).is_some_and(|groups| groups.iter().all(is_home))
+        });
+    }
+
+    /// Kills a node, and waits until the other one serves both associations.
+    fn fail_over(&mut self, lost: usize, clients: &Clients) {
+        let process = self.processes.get_mut(&format!("node-{}", lost + 1)).unwrap();
+        process.kill().and_then(|()| process.wait()).unwrap();
+        for home in [0, 1] {
+            poll(|| clients.is_served(home, 1 - lost));
+        }
+    }
+
+    /// Asserts that one node alone has all files, and then starts the other one on an empty disk.
+    fn lose_node(&mut self, lost: usize, clients: &Clients, stored: &[Vec<String>; 2]) {
+        self.wait_for_copies();
+        self.fail_over(lost, clients);
+        let directory = format!("node-{}", lost + 1);
+        std::fs::remove_dir_all(self.home.join(&directory).join("data")).unwrap();
+        for (home, names) in stored.iter().enumerate() {
+            clients.check_at(home, |_| 1 - lost, names);
+        }
+        self.start(&directory, built_programs::directory());
+    }
 }
 
 impl Drop for Cluster {
@@ -307,24 +346,51 @@ fn a_cluster_is_upgraded_while_clients_use_it() {
     // The data of the old version gets copies, from which each node alone serves all files.
     cluster.ctl(&["cluster", "enable-groups"]).unwrap();
     for lost in [0, 1] {
-        poll(|| {
-            Site::has_all_copies(
-                cluster.ctl(&["group", "list"]).unwrap()["groups"]
-                    .as_array()
-                    .unwrap(),
-                2,
-            )
-        });
-        let directory = format!("node-{}", lost + 1);
-        let process = cluster.processes.get_mut(&directory).unwrap();
-        process.kill().and_then(|()| process.wait()).unwrap();
-        std::fs::remove_dir_all(cluster.home.join(&directory).join("data")).unwrap();
-        for (home, names) in stored.iter().enumerate() {
-            poll(|| clients.is_served(home, 1 - lost));
-            clients.check_at(home, |_| 1 - lost, names);
-        }
-        cluster.start(&directory, new);
+        cluster.lose_node(lost, &clients, &stored);
     }
+}
+
+#[test]
+#[ignore = "takes minutes; needs history, curl"]
+fn groups_fail_over_in_both_directions_while_versions_are_mixed() {
+    let (old, new) = (&release_programs::last(), built_programs::directory());
+    let (directory, port) = (tempfile::tempdir().unwrap(), ports::reserve());
+    let (mut cluster, associations, _) = create(directory.path(), port, old);
+    let clients = Clients {
+        port,
+        associations,
+        directory: directory.path().to_owned(),
+        // A change of primary can end any request, so a node always counts as restarting.
+        restarts: [1.into(), 1.into()],
+        is_over: false.into(),
+    };
+    poll(|| cluster.ctl(&["cluster", "enable-groups"]).is_ok());
+    cluster.wait_for_copies();
+    let stored = std::thread::scope(|scope| {
+        let clients = &clients;
+        let running = [0, 1].map(|home| scope.spawn(move || clients.run(home)));
+        let stop = StopAtEnd(clients);
+        cluster.replace_member(1, new);
+        cluster.replace("node-1", new);
+        // Each version takes over from the other one, and then sends it a catch-up.
+        for (lost, programs) in [(0, new), (1, old.as_path())] {
+            cluster.wait_for_failback();
+            cluster.fail_over(lost, clients);
+            cluster.start(&format!("node-{}", lost + 1), programs);
+        }
+        cluster.wait_for_copies();
+        cluster.replace_member(2, new);
+        cluster.replace("node-2", new);
+        cluster.replace_member(3, new);
+        drop(stop);
+        running.map(|client| client.join().unwrap())
+    });
+    poll(|| cluster.ctl(&["cluster", "raise-version"]).is_ok());
+    assert!(stored.iter().all(|names| !names.is_empty()));
+    for lost in [0, 1] {
+        cluster.lose_node(lost, &clients, &stored);
+    }
+    assert_eq!(cluster.ctl(&["lost"]).unwrap(), json!([]));
 }
 
 #[test]
