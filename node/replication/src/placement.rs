@@ -75,11 +75,14 @@ pub(crate) fn with_files(data: &Path) -> Vec<(u64, PathBuf)> {
 
 /// Returns true if the disk of a directory stores no file, although nothing is used up. Blocks.
 pub(crate) fn has_failed(directory: &Path, group: u64) -> bool {
+    probe(directory, group).is_err_and(|error| is_disk_failure(&error))
+}
+
+/// Returns true unless an error only says that space, memory or descriptors are used up.
+pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
     use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
-    probe(directory, group).is_err_and(|error| {
-        !matches!(error.kind(), OutOfMemory | QuotaExceeded | StorageFull)
-            && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
-    })
+    !matches!(error.kind(), OutOfMemory | QuotaExceeded | StorageFull)
+        && !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// Checks that the disk of a directory stores a file. Blocks.

@@ -436,14 +436,16 @@ impl Lead {
 
     /// Returns false if the own disk has failed, which breaks the connections to backups too.
     ///
-    /// One failure counts for the whole epoch: the node stops, and a dying disk may still store a later probe.
+    /// One failed probe or write of a log counts for the whole epoch: the node stops, and a dying disk may still store
+    /// a later probe.
     async fn may_remove(&self) -> bool {
         if !self.replica.shared.cluster.is_reachable() {
             return false;
         }
         let (directory, group) = (self.replica.directory(), self.replica.group);
         let probe = blocking(move || Ok(placement::has_failed(&directory, group)));
-        let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)));
+        let has_failed = matches!(timeout(DISK_PROBE_WAIT, probe).await, Ok(Ok(true)))
+            || self.replicator.has_failed_write.load(Ordering::Acquire);
         self.has_failed_disk.set(self.has_failed_disk.get() || has_failed);
         // A start would wait for the removal for ever.
         if has_failed && !self.is_serving.get() {

@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use crate::file_uses::{FileUse, ShardFiles, is_journaled};
 use crate::frame::{FileOp, Request, is_blob, is_zeros};
 use crate::lanes::Lanes;
+use crate::placement::is_disk_failure;
 use crate::replicator::{Acknowledgements, Replicator};
 
 pub(crate) struct ReplicatedDisk {
@@ -284,7 +285,10 @@ impl DiskFile for ReplicatedFile {
             let payload_bytes = if is_zeros(&buffer) { 0 } else { buffer.len() };
             outlet.send(&mut sent, &request, buffer.split_at(payload_bytes).0);
             let (written, buffer) = self.local.write_at(buffer, offset).await;
-            if written.is_err() {
+            if let Err(error) = &written {
+                if self.is_durable && is_disk_failure(error) {
+                    outlet.replicator.has_failed_write.store(true, Ordering::Release);
+                }
                 return (written, buffer);
             }
             outlet.send(&mut sent, &request, buffer.split_at(payload_bytes).0);

@@ -34,6 +34,8 @@ pub(crate) struct Replicator {
     pub is_relaxed: bool,
     /// True if the group has other replicas.
     pub has_others: AtomicBool,
+    /// True once the own disk has failed a durable write of a log.
+    pub has_failed_write: AtomicBool,
     /// True if the lease alone lets the primary serve a request.
     trusts_lease: bool,
     /// Links by node. A broken one stays, and the store waits, until its replica cannot become primary.
@@ -108,6 +110,7 @@ impl Replicator {
             root: root.to_owned(),
             is_relaxed: options.is_relaxed,
             has_others: AtomicBool::new(false),
+            has_failed_write: AtomicBool::new(false),
             trusts_lease: options.trusts_lease,
             links: Mutex::default(),
             last_link: AtomicU64::new(0),
