@@ -7,6 +7,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, join_all};
@@ -27,7 +28,16 @@ pub(crate) fn is_journaled(path: &Path) -> bool {
 pub(crate) struct FileUses {
     shards: Mutex<Vec<Arc<ShardFiles>>>,
     /// Files that were closed without a sync, while backups may still be writing them.
-    closing: Mutex<Vec<(PathBuf, Shared<BoxFuture<'static, ()>>)>>,
+    closing: Mutex<Vec<Closing>>,
+    /// False if there are none, which spares the shards that lock. Only a cancelled upload leaves such a file.
+    has_closing: AtomicBool,
+}
+
+/// A file, and the moment at which all backups have closed it.
+type Closing = (PathBuf, Shared<BoxFuture<'static, ()>>);
+
+fn is_pending((_, closed): &Closing) -> bool {
+    closed.clone().now_or_never().is_none()
 }
 
 /// Files of one shard. Other threads take its lock only for a mark or a catch-up.
@@ -83,16 +93,22 @@ impl FileUses {
     /// Notes that the backups have ended all operations on a file only with these replies.
     pub(crate) fn note_closing(&self, path: PathBuf, replies: Vec<Awaited>) {
         let mut closing = self.closing.lock();
-        closing.retain(|(_, closed)| closed.clone().now_or_never().is_none());
+        closing.retain(is_pending);
         closing.push((path, join_all(replies).map(drop).boxed().shared()));
+        self.has_closing.store(true, Ordering::Release);
     }
 
     /// Waits until no backup executes an operation of an earlier use of a file.
     ///
     /// Another shard may have sent that operation.
     pub(crate) async fn wait_until_closed(&self, path: &Path) {
+        if !self.has_closing.load(Ordering::Acquire) {
+            return;
+        }
         let closed: Vec<_> = {
-            let closing = self.closing.lock();
+            let mut closing = self.closing.lock();
+            closing.retain(is_pending);
+            self.has_closing.store(!closing.is_empty(), Ordering::Release);
             let own = closing.iter().filter(|(closing, _)| closing == path);
             own.map(|(_, closed)| closed.clone()).collect()
         };

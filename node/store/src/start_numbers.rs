@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures::lock::Mutex;
 
@@ -20,6 +20,8 @@ pub struct StartNumbers {
     state: Mutex<NodeState>,
     /// Value that [`NodeState::synced_epoch`] gets next.
     synced_epoch: AtomicU64,
+    /// True from a note of that epoch until a shard saves it. The other shards need no lock.
+    is_epoch_noted: AtomicBool,
 }
 
 impl StartNumbers {
@@ -28,6 +30,7 @@ impl StartNumbers {
     pub fn new(data: PathBuf, state: NodeState) -> Self {
         Self {
             data,
+            is_epoch_noted: AtomicBool::new(false),
             synced_epoch: AtomicU64::new(state.synced_epoch),
             state: Mutex::new(state),
         }
@@ -64,9 +67,13 @@ impl StartNumbers {
     /// Notes [`NodeState::synced_epoch`], which [`Self::save_synced_epoch`] and [`Self::close`] store.
     pub(crate) fn note_synced_epoch(&self, epoch: u64) {
         self.synced_epoch.store(epoch, Ordering::Release);
+        self.is_epoch_noted.store(true, Ordering::Release);
     }
 
     pub(crate) async fn save_synced_epoch(&self, disk: &Rc<dyn Disk>) -> Result<(), StoreError> {
+        if !self.is_epoch_noted.swap(false, Ordering::AcqRel) {
+            return Ok(());
+        }
         let mut state = self.state.lock().await;
         let epoch = self.synced_epoch.load(Ordering::Acquire);
         if std::mem::replace(&mut state.synced_epoch, epoch) == epoch {
