@@ -55,7 +55,8 @@ pub(crate) fn reply(staging: &Staging, path: &Path, offset: u64) -> io::Result<V
         return Ok(Vec::new());
     };
     let read = || {
-        let size = File::open(&base).and_then(|file| file.size()).ok()?;
+        let readable = File::open(&base).ok()?;
+        let size = readable.size().ok()?;
         if offset == 0 {
             // An equal file stays as it is, so the writes of a killed process must have ended, and be durable.
             let file = File::open_to_write(&base).ok()?;
@@ -64,7 +65,7 @@ pub(crate) fn reply(staging: &Staging, path: &Path, offset: u64) -> io::Result<V
         }
         let mut reply = size.to_le_bytes().to_vec();
         reply.put_u8(is_staged.into());
-        for sum in sums_of(&File::open(&base).ok()?, offset, size) {
+        for sum in sums_of(&readable, offset, size) {
             reply.put_slice(&sum?);
         }
         Some(reply)

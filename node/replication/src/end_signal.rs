@@ -1,4 +1,4 @@
-//! Signal that ends the lanes of a connection.
+//! Signal that a connection, or an operation of a lane, has ended.
 //!
 //! It wakes its tasks in a fixed order. A `watch` of tokio does not, so a simulated seed would not repeat its run.
 

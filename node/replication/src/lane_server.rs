@@ -17,20 +17,17 @@ use filegrid_base::limits::BLOCK_BYTES;
 use filegrid_base::uring::AlignedBuf;
 use filegrid_store::disk::{Disk, DiskFile, OpenHow};
 use futures::channel::oneshot;
-use futures::future::Shared;
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 
 use crate::backup::Session;
+use crate::end_signal::{EndSignal, end_signal};
 use crate::file_ops::{excuse_missing_blob, fill, ignore_missing};
 use crate::frame::{FileOp, Frame, Request, check_path, invalid};
 use crate::limits::UNAPPLIED_MAX_BYTES;
 use crate::outbox::Outbox;
 use crate::rules::Rule;
 use crate::system::{self, LaneSocket, blocking, fs, is_broken};
-
-/// Resolves when an operation has ended, in whichever way.
-type Ended = Shared<oneshot::Receiver<()>>;
 
 /// Descriptors of an open file, by their flags `direct` and `dsync`.
 type Handles = RefCell<Vec<((bool, bool), Rc<dyn DiskFile>)>>;
@@ -40,8 +37,8 @@ type Handles = RefCell<Vec<((bool, bool), Rc<dyn DiskFile>)>>;
 struct OpenFile {
     handles: Rc<Handles>,
     /// Its last operation other than a write, and the unfinished writes since.
-    barrier: Option<Ended>,
-    writes: Vec<Ended>,
+    barrier: Option<EndSignal>,
+    writes: Vec<EndSignal>,
 }
 
 impl OpenFile {
@@ -50,7 +47,7 @@ impl OpenFile {
     }
 }
 
-fn is_running(operation: &Ended) -> bool {
+fn is_running(operation: &EndSignal) -> bool {
     operation.clone().now_or_never().is_none()
 }
 
@@ -58,20 +55,20 @@ fn is_running(operation: &Ended) -> bool {
 #[derive(Default)]
 struct Order {
     files: BTreeMap<PathBuf, OpenFile>,
-    last_creation: Option<Ended>,
+    last_creation: Option<EndSignal>,
 }
 
 /// Place of an operation in that order. Later ones may begin when it is dropped.
 struct Turn {
-    earlier: Vec<Ended>,
+    earlier: Vec<EndSignal>,
     handles: Rc<Handles>,
     _running: oneshot::Sender<()>,
 }
 
 impl Order {
     fn add(&mut self, request: &Request) -> io::Result<Turn> {
-        let (running, ended) = oneshot::channel();
-        let (ended, mut earlier, mut handles) = (ended.shared(), Vec::new(), Rc::default());
+        let (running, ended) = end_signal();
+        let (mut earlier, mut handles) = (Vec::new(), Rc::default());
         let op = match request {
             Request::File(op) => op,
             Request::Close(path) => {

@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use filegrid_store::kv::damage_mark;
+
 use crate::file_ops::{create_directories, ignore_missing, list, sync_parent};
 use crate::frame::check_path;
 use crate::replica_tree::ReplicaTree;
@@ -53,7 +55,7 @@ fn replace_files(root: &Path, removed: &[PathBuf], are_staged: bool) -> io::Resu
     // The segments that the copy of a former primary needs are about to be recycled.
     ignore_missing(fs::remove_file(root.join("tree.copy")))?;
     if !are_staged && fs::exists(&root.join(NEXT_TREE))? {
-        ignore_missing(fs::remove_file(root.join("tree.rebuild")))?;
+        ignore_missing(fs::remove_file(damage_mark(&root.join("tree"))))?;
         ignore_missing(fs::rename(root.join("tree"), root.join("next/old-tree")))?;
         fs::rename(root.join(NEXT_TREE), root.join("tree"))?;
     }
@@ -143,7 +145,8 @@ pub(crate) fn remove_next_tree(root: &Path) -> io::Result<()> {
 
 /// Opens the tree in a directory; `None` if it is missing or must be rebuilt.
 pub(crate) fn open_tree(directory: &Path) -> io::Result<Option<ReplicaTree>> {
-    let (path, mark) = (directory.join("tree"), directory.join("tree.rebuild"));
+    let path = directory.join("tree");
+    let mark = damage_mark(&path);
     if !fs::exists(&path)? || fs::exists(&mark)? {
         return Ok(None);
     }

@@ -210,7 +210,7 @@ pub(super) fn begin_rebuild_from_logs(data: &Path, logs: u8) -> Result<bool, Str
         return Ok(false);
     }
     // The shards of a failed attempt may have taken the removal of their tree for damage.
-    let _ = std::fs::remove_file(data.join("tree.rebuild"));
+    let _ = std::fs::remove_file(filegrid_store::kv::damage_mark(&tree));
     // Without its directory the tree would count as new, and get an empty copy at once.
     std::fs::create_dir(&tree).map_err(|error| format!("cannot create {}: {error}", tree.display()))?;
     Ok(true)

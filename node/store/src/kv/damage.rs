@@ -32,6 +32,12 @@ pub fn is_panic_of_damage(place: Option<&Location<'_>>) -> bool {
     opened.is_some_and(|damage| damage.may_note() && damage.note().is_ok())
 }
 
+/// Returns the file that marks the tree in a directory as damaged.
+#[must_use]
+pub fn damage_mark(tree: &Path) -> PathBuf {
+    tree.with_extension("rebuild")
+}
+
 /// The mark file beside the tree. While it exists, a start rebuilds the tree.
 pub(super) struct Damage {
     tree: PathBuf,
@@ -42,7 +48,7 @@ pub(super) struct Damage {
 impl Damage {
     /// Checks for the mark beside the tree at `tree`.
     pub(super) fn of(tree: &Path) -> io::Result<Self> {
-        let mark = tree.with_extension("rebuild");
+        let mark = damage_mark(tree);
         let is_noted = AtomicBool::new(mark.try_exists()?);
         Ok(Self {
             tree: tree.to_owned(),

@@ -19,7 +19,7 @@ mod simulated;
 mod tests;
 mod write_buffer;
 
-pub use self::damage::is_panic_of_damage;
+pub use self::damage::{damage_mark, is_panic_of_damage};
 pub use self::fjall::FjallStore;
 pub use self::no_rows::NoRows;
 pub(crate) use self::row_changes::NotingView;
