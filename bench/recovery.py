@@ -29,7 +29,7 @@ FILES_PER_FORM = 1000
 PATIENCE_S = 1800
 # Time in which the write buffers reach the trees.
 REST_S = 6
-COLUMNS = ["wire, MiB", "CPU, s", "clients wait, s", "fewer copies, s"]
+COLUMNS = ["wire, MiB", "CPU, s", "of that tree.copy", "clients wait, s", "fewer copies, s"]
 
 
 def wait_for(condition: Callable[[], object]) -> None:
@@ -49,6 +49,11 @@ def post(port: int, path: str, token: str, body: bytes, kind: str = "application
         response = connection.getresponse()
         return json.loads(response.read()) if response.status < 300 else None
     return None
+
+
+def cpu_s_in(stat: str) -> float:
+    fields = stat.rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 class Server:
@@ -84,8 +89,17 @@ class Server:
     def cpu_s(self) -> float:
         if not self.process:
             return self.ended_cpu_s
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return self.ended_cpu_s + (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return self.ended_cpu_s + cpu_s_in(Path(f"/proc/{self.process.pid}/stat").read_text())
+
+    def copy_threads(self) -> dict[Path, float]:
+        """Returns the CPU time of the threads that are writing `tree.copy`."""
+        times, process = {}, self.process
+        # The process or a thread may end meanwhile.
+        with suppress(OSError):
+            for task in Path(f"/proc/{process.pid}/task").iterdir() if process else []:
+                if "(tree-copy)" in (stat := (task / "stat").read_text()):
+                    times[task] = cpu_s_in(stat)
+        return times
 
     def note_memory(self) -> None:
         if self.process:
@@ -192,15 +206,22 @@ class Cluster:
 
 def measure(cluster: Cluster, node: int, fault: Callable[[], float]) -> list[float]:
     """Runs a fault beside a client of a node. The fault returns the time with fewer copies after its end."""
-    is_over, replies = threading.Event(), [time.monotonic()]
+    is_over, is_idle, replies = threading.Event(), threading.Event(), [time.monotonic()]
+    copy_times: dict[Path, float] = {}
 
     def client() -> None:
         while not is_over.wait(0.1):
             if cluster.upload(node, 1, FILE_BYTES):
                 replies.append(time.monotonic())
 
+    def watch_copies() -> None:
+        while not is_idle.wait(0.1):
+            for server in cluster.nodes:
+                copy_times.update(server.copy_threads())
+
     before, thread = cluster.usage(), threading.Thread(target=client)
     thread.start()
+    threading.Thread(target=watch_copies, daemon=True).start()
     try:
         fewer_s = fault()
         ended = time.monotonic()
@@ -209,8 +230,10 @@ def measure(cluster: Cluster, node: int, fault: Callable[[], float]) -> list[flo
         is_over.set()
         thread.join()
     cluster.rest()
+    is_idle.set()
     wire, cpu = (after - first for first, after in zip(before, cluster.usage(), strict=True))
-    return [wire, cpu, max(later - first for first, later in zip(replies, replies[1:], strict=False)), fewer_s]
+    wait_s = max(later - first for first, later in zip(replies, replies[1:], strict=False))
+    return [wire, cpu, sum(copy_times.values()), wait_s, fewer_s]
 
 
 def run_faults(cluster: Cluster) -> dict[str, list[float]]:
