@@ -67,7 +67,9 @@ impl Api {
         files: UserFiles,
     ) -> Result<(), Error> {
         let id = parameter(exchange.head(), "id")?;
-        let download = files.prepared_download(&id)?;
+        // The route ignores unknown parameters, so it refuses no value of this one.
+        let is_last_use = parameter(exchange.head(), "release").is_ok_and(|value| value == "true");
+        let download = files.prepared_download(&id, is_last_use)?;
         self.send_prepared(exchange, &download.into(), None).await
     }
 

@@ -39,6 +39,8 @@ struct Mapping {
     modified_at: Option<i64>,
     #[serde(default)]
     replace: Option<bool>,
+    #[serde(default)]
+    crc32: Option<String>,
 }
 
 /// Directory and properties of the files of a field.
@@ -51,6 +53,8 @@ struct FieldTarget {
     modified_at: Option<i64>,
     /// False if a file that exists refuses the request.
     may_replace: bool,
+    /// Checksum that the files must have.
+    crc32: Option<u32>,
     /// True if a file has the field.
     is_used: Cell<bool>,
 }
@@ -110,6 +114,7 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
             name: None,
             modified_at: None,
             may_replace: true,
+            crc32: None,
             is_used: Cell::default(),
         };
         return place(files, upload, |_| Ok(&root)).await;
@@ -121,6 +126,7 @@ async fn new_files(files: &UserFiles, upload: &mut MultipartUpload) -> Result<Ve
             name: mapping.name.as_deref().map(parse_name).transpose()?,
             modified_at: mapping.modified_at,
             may_replace: mapping.replace != Some(false),
+            crc32: mapping.crc32.as_deref().map(parse_crc32).transpose()?,
             is_used: Cell::default(),
         };
         let field = mapping.field;
@@ -161,6 +167,13 @@ fn parse_name(name: &str) -> Result<TreePath, Error> {
     Ok(path)
 }
 
+/// Parses a CRC32 in `meta`, which is written as in events.
+fn parse_crc32(text: &str) -> Result<u32, Error> {
+    let is_valid = text.len() == 8 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let crc32 = u32::from_str_radix(text, 16).ok().filter(|_| is_valid);
+    crc32.ok_or_else(|| Error::BadRequest("the field meta: crc32 must have 8 hexadecimal digits".to_owned()))
+}
+
 /// Returns the uploaded files in the targets of their fields.
 async fn place<'t>(
     files: &UserFiles,
@@ -171,6 +184,9 @@ async fn place<'t>(
     for file in upload.files.drain(..) {
         files.pace().await?;
         let target = target_of(&file.field)?;
+        if target.crc32.is_some_and(|crc32| crc32 != file.content.crc32) {
+            return Err(Error::ChecksumMismatch);
+        }
         let path = files.path(&target.directory.join(target.name.as_ref().unwrap_or(&file.path)))?;
         upload.memory.reserve(&path)?;
         placed.push(NewFile {

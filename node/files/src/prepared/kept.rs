@@ -278,6 +278,10 @@ impl KeptDownloads {
         self.downloads.lock().get(id)?.for_reader(files)
     }
 
+    pub(super) fn remove(&self, id: &str) {
+        self.downloads.lock().remove(id);
+    }
+
     /// Keeps the archive of a link under a key, and returns it, or an equal one that the link has.
     pub(super) fn add_archive(&self, key: Digest, new: Download) -> Result<Arc<Download>, Error> {
         let association = new.owner.association;

@@ -102,14 +102,19 @@ impl UserFiles {
 
     /// Returns a download that the user has prepared with its present root.
     ///
+    /// If this `is_last_use`, the ID ends, and the memory and the files are released with the result.
+    ///
     /// # Errors
     ///
     /// [`Error::NotFound`], or those of [`UserFiles::require`].
-    pub fn prepared_download(&self, id: &str) -> Result<PreparedDownload, Error> {
+    pub fn prepared_download(&self, id: &str, is_last_use: bool) -> Result<PreparedDownload, Error> {
         self.require(Scope::FileRead)?;
         let download = self.gate().shared().downloads.get(id, self);
         let download =
             download.ok_or_else(|| Error::NotFound("there is no such prepared download".to_owned()))?;
+        if is_last_use {
+            self.gate().shared().downloads.remove(id);
+        }
         Ok(PreparedDownload::new(self, download))
     }
 
