@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use loadtest::clock;
 use loadtest::profile::Operation;
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +14,6 @@ use crate::servers::{Endpoint, Role, RunningServer, ServerEnvironment, ServerKin
 use crate::transfer::{self, Round};
 use crate::{listing, memory, network, proposals, resume};
 
-/// Duration of a warm-up round, in seconds, above which a server runs only one measured round.
-const LONG_ROUND_S: f64 = 12.0;
 /// Minimum size of uploads that are deleted after each round, to free disk space.
 ///
 /// Smaller ones stay to the end, because ext4 is slower after many deletes.
@@ -61,8 +57,6 @@ pub(crate) struct Contest<'a> {
     directories: BTreeMap<&'static str, PathBuf>,
     service: Option<Service>,
     started: usize,
-    /// Time that the current round has waited for the start of its server.
-    starting: Duration,
     /// Set by a signal that requests the end.
     interrupted: Arc<AtomicBool>,
 }
@@ -86,7 +80,6 @@ impl<'a> Contest<'a> {
             directories: BTreeMap::new(),
             service: None,
             started: 0,
-            starting: Duration::ZERO,
             interrupted: Arc::clone(interrupted),
         }
     }
@@ -218,15 +211,9 @@ impl<'a> Contest<'a> {
                 if entry.failed.is_some() || round > *rounds || self.interrupted.load(Ordering::Relaxed) {
                     return true;
                 }
-                let begun = clock::now();
-                self.starting = Duration::ZERO;
                 let done = one(self, kind, round);
-                let took = begun.elapsed().saturating_sub(self.starting).as_secs_f64();
                 // Writes back the server's dirty pages now, so that they do not burden the next server.
                 rustix::fs::sync();
-                if round == 0 && took > LONG_ROUND_S {
-                    *rounds = 1;
-                }
                 match done {
                     Ok(None) => return false,
                     Ok(Some(sample)) if round > 0 => entry.rounds.add(sample),
@@ -245,9 +232,7 @@ impl<'a> Contest<'a> {
     /// Returns the running server of a kind, and starts it if needed.
     fn server(&mut self, kind: &ServerKind) -> Result<&RunningServer, String> {
         if !self.running.contains_key(kind.name) {
-            let begun = clock::now();
             let started = self.start(kind)?;
-            self.starting = begun.elapsed();
             self.running.insert(kind.name, started);
         }
         self.running
