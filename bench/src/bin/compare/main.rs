@@ -26,6 +26,7 @@ mod resume;
 mod rows;
 mod servers;
 mod transfer;
+mod trees;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -40,7 +41,7 @@ use crate::contest::{Contest, print_progress};
 use crate::machine::Machine;
 use crate::results::Results;
 use crate::rows::{Row, Work};
-use crate::servers::{Install, Role, ServerEnvironment, ServerKind, cluster};
+use crate::servers::{Install, Role, ServerEnvironment, ServerKind, client_programs, cluster};
 
 /// Beginnings of the names of the other servers and floors in a short run.
 const SHORT_SERVERS: [&str; 8] = [
@@ -95,6 +96,10 @@ struct Options {
     /// Measure the latency of one association while another one attacks
     #[arg(long)]
     neighbours: bool,
+    /// Measure whole programs that copy a tree: filegridctl, rclone, rsync and lftp
+    /// Its rows are small, distant-small, mixed and distant-mixed, and --servers selects programs
+    #[arg(long, conflicts_with_all = ["cluster", "neighbours", "write", "baseline"])]
+    clients: bool,
     /// Count the instructions of filegrid for each request, with callgrind
     #[arg(long)]
     instructions: bool,
@@ -166,6 +171,22 @@ fn main() -> Result<(), String> {
         let (machine, rounds) = (machine.describe(), options.rounds);
         println!("{machine}. The median of {rounds} rounds.\n\n{table}");
         return Ok(());
+    }
+    if options.clients {
+        let mut programs = client_programs::all();
+        programs.retain(|program| named(program.name, &options.servers));
+        println!(
+            "{}. The median of {} rounds.\n",
+            machine.describe(),
+            options.rounds
+        );
+        return trees::measure(
+            &programs,
+            &place,
+            options.rounds,
+            |id| named(id, &options.rows),
+            &interrupted,
+        );
     }
     if options.instructions || options.memory.is_some() {
         println!("{}.", machine.describe());

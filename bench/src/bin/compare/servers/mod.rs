@@ -2,6 +2,7 @@
 
 mod account;
 mod check;
+pub(crate) mod client_programs;
 pub(crate) mod cluster;
 mod copyparty;
 mod dufs;
