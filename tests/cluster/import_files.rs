@@ -1,21 +1,17 @@
 //! Tests of `filegridctl import files`.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use filegrid_harness::{Server, built_programs, poll, random_bytes};
 use serde_json::{Value, json};
 
-/// Files by path, with size, modification time and SHA-256; directories without.
-type Tree = BTreeMap<String, Option<(u64, i64, String)>>;
+use super::transfers::{assert_equal, count, write};
 
 fn command(server: &Server, source: &Path, options: &[&str]) -> Command {
     let mut command = Command::new(built_programs::directory().join("filegridctl"));
@@ -39,74 +35,6 @@ fn import(server: &Server, source: &Path, options: &[&str]) -> Value {
     let result: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{errors}"));
     assert_eq!(output.status.success(), result["leftOutCount"] == 0, "{result}");
     result
-}
-
-fn count(result: &Value, kind: &str) -> u64 {
-    result[kind]["files"].as_u64().unwrap()
-}
-
-fn write(root: &Path, name: &str, content: &[u8], modified_ms: i64) {
-    let path = root.join(name);
-    fs::create_dir_all(path.parent().unwrap()).unwrap();
-    fs::write(&path, content).unwrap();
-    let span = Duration::from_millis(modified_ms.unsigned_abs());
-    let modified = if modified_ms < 0 {
-        SystemTime::UNIX_EPOCH - span
-    } else {
-        SystemTime::UNIX_EPOCH + span
-    };
-    File::options()
-        .write(true)
-        .open(&path)
-        .unwrap()
-        .set_modified(modified)
-        .unwrap();
-}
-
-/// Returns the files and directories below a local directory.
-fn local_tree(root: &Path, prefix: &str) -> Tree {
-    let mut tree = Tree::new();
-    for entry in fs::read_dir(root).unwrap() {
-        let entry = entry.unwrap();
-        let path = format!("{prefix}/{}", entry.file_name().to_str().unwrap());
-        let metadata = entry.metadata().unwrap();
-        if metadata.is_dir() {
-            tree.extend(local_tree(&entry.path(), &path));
-            tree.insert(path, None);
-        } else {
-            let sum = digest(&SHA256, &fs::read(entry.path()).unwrap());
-            let sum = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-            let modified_ms = metadata.mtime() * 1000 + metadata.mtime_nsec() / 1_000_000;
-            tree.insert(path, Some((metadata.len(), modified_ms, sum)));
-        }
-    }
-    tree
-}
-
-/// Returns the files and directories below `/old` on the server.
-fn remote_tree(server: &Server) -> Tree {
-    let listed = server.call("/api/list/tree", json!({ "Params": "/old" }));
-    let entries = listed.as_array().unwrap().iter().skip(1);
-    let entries = entries.map(|entry| {
-        let file = (
-            entry["size"].as_u64().unwrap(),
-            entry["mtime"].as_i64().unwrap(),
-            entry["checksum"].as_str().unwrap().to_owned(),
-        );
-        let path = entry["path"].as_str().unwrap().strip_prefix("/old").unwrap();
-        (path.to_owned(), (entry["is_dir"] == false).then_some(file))
-    });
-    entries.collect()
-}
-
-/// Asserts that the server has the same files as a local directory.
-///
-/// It computes checksums in the background.
-#[track_caller]
-fn assert_equal(server: &Server, source: &Path) {
-    let has_sum = |file: &Option<(u64, i64, String)>| file.as_ref().is_none_or(|(_, _, sum)| !sum.is_empty());
-    poll(|| remote_tree(server).values().all(has_sum));
-    assert_eq!(remote_tree(server), local_tree(source, ""));
 }
 
 #[test]

@@ -40,6 +40,7 @@ use crate::apply::ApplyOptions;
 use crate::client::OperatorClient;
 use crate::nodes::parse_node;
 use crate::output::CommandOutput;
+use crate::transfer::{PullOptions, PushOptions};
 use crate::{backup, init, settings, user};
 
 /// Manages a filegrid node or cluster.
@@ -127,6 +128,12 @@ enum Topic {
     /// Make accounts, targets, flows and other objects equal to a document.
     /// Logs in as an API user: set FILEGRIDCTL_ASSOCIATION_KEY, FILEGRIDCTL_ACCESS_KEY and FILEGRIDCTL_SECRET_KEY.
     Apply(ApplyOptions),
+    /// Upload a directory or a file. It can be repeated: files that the server has already are skipped.
+    /// Logs in as apply does, or as an account with FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD.
+    Push(PushOptions),
+    /// Download a directory or a file. It can be repeated: files that are here already are skipped.
+    /// Logs in as apply does, or as an account with FILEGRIDCTL_USERNAME and FILEGRIDCTL_PASSWORD.
+    Pull(PullOptions),
     /// Replace the key that encrypts the secrets of the cluster.
     #[command(subcommand)]
     SecretsKey(SecretsKey),
@@ -409,6 +416,8 @@ impl Cli {
             Topic::Account(command) => command.run(&node_or_members()?),
             Topic::Bin(command) => command.run(&self.admin_client()?),
             Topic::Apply(options) => options.run(self.config.as_deref()),
+            Topic::Push(options) => options.run(self.config.as_deref()),
+            Topic::Pull(options) => options.run(self.config.as_deref(), self.json),
             Topic::SecretsKey(command) => command.run(&self.admin_client()?),
             Topic::Import(command) => command.run(&self.admin_client()?),
             Topic::Webhook(command) => webhook(&self.admin_client()?, command),

@@ -34,5 +34,6 @@ pub mod rebalance;
 pub mod session;
 pub mod settings;
 mod tls;
+mod transfer;
 pub mod user;
 pub mod webhook;

@@ -15,12 +15,14 @@ use ureq::tls::TlsConfig;
 use crate::tls;
 
 /// Keys for the operator's API and the REST API. No node may get them in its configuration.
-pub(crate) const ADMIN_KEYS: [&str; 5] = [
+pub(crate) const ADMIN_KEYS: [&str; 7] = [
     "admin",
     "operator_token",
     "association_key",
     "access_key",
     "secret_key",
+    "username",
+    "password",
 ];
 
 /// Start of the names of environment variables.
@@ -44,6 +46,8 @@ struct Raw {
     association_key: String,
     access_key: String,
     secret_key: String,
+    username: String,
+    password: String,
 }
 
 impl Default for Raw {
@@ -60,6 +64,8 @@ impl Default for Raw {
             association_key: String::new(),
             access_key: String::new(),
             secret_key: String::new(),
+            username: String::new(),
+            password: String::new(),
         }
     }
 }
@@ -140,6 +146,23 @@ pub(crate) fn load_user_keys(
         Ok((field, value))
     });
     fields.collect()
+}
+
+/// Reads the name and password of an account, and returns them as the body of a login; `None` without a name.
+pub(crate) fn load_account(
+    file: Option<&Path>,
+    variables: impl Iterator<Item = (String, String)>,
+) -> Result<Option<serde_json::Value>, String> {
+    let raw: Raw = config_loader::read(config_file(file).as_deref(), variables, VARIABLE_PREFIX)?;
+    match (raw.username.as_str(), raw.password.as_str()) {
+        ("", _) => Ok(None),
+        (_, "") => Err(format!(
+            "password: it is missing; set it or {VARIABLE_PREFIX}PASSWORD"
+        )),
+        (username, password) => Ok(Some(
+            serde_json::json!({ "username": username, "password": password }),
+        )),
+    }
 }
 
 /// Returns true if the configuration names a certificate or a secret for the members.

@@ -16,6 +16,7 @@ mod secrets_key;
 mod snapshots;
 mod survival;
 mod targets;
+mod transfers;
 
 use filegrid_common::registry::Group;
 use filegrid_harness::signal::{self, Signal};

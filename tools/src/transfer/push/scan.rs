@@ -1,14 +1,14 @@
 //! Compares the source with the files in filegrid, and selects the work.
 
 use std::cmp::Ordering;
-use std::collections::VecDeque;
 
-use super::report::ImportReport;
-use super::server::{ListedEntry, Server};
 use super::source::{SourceEntry, SourceFile, SourceWalk};
+use crate::transfer::error::TransferError;
+use crate::transfer::excludes::Excludes;
+use crate::transfer::listing::{ListedEntry, Listing};
+use crate::transfer::report::Report;
+use crate::transfer::rest_below;
 
-/// Entries of filegrid that are requested at a time: some megabytes.
-const LIST_PAGE_COUNT: usize = 10_000;
 /// Paths that one request deletes.
 const DELETE_MAX_COUNT: usize = 500;
 
@@ -24,35 +24,34 @@ pub(super) enum Job {
 
 /// Walk over the source and the list of filegrid, which have the same order.
 pub(super) struct Scan<'a> {
-    server: &'a Server<'a>,
-    report: &'a ImportReport,
-    source: SourceWalk,
-    listed: ListedEntries,
+    source: SourceWalk<'a>,
+    listing: Listing<'a>,
+    report: &'a Report,
+    excludes: &'a Excludes,
     /// Deletes entries that the source does not have.
     deletes: bool,
     /// Entries that will be deleted.
     superfluous: Vec<String>,
+    /// Directory whose contents are neither compared nor deleted.
+    ignored: Option<String>,
 }
 
 impl<'a> Scan<'a> {
-    /// Starts a scan. The list of filegrid contains the change `after`.
     pub(super) fn new(
-        server: &'a Server<'a>,
-        report: &'a ImportReport,
-        source: SourceWalk,
-        after: Option<String>,
+        source: SourceWalk<'a>,
+        listing: Listing<'a>,
+        report: &'a Report,
+        excludes: &'a Excludes,
         deletes: bool,
     ) -> Self {
         Self {
-            server,
-            report,
             source,
-            listed: ListedEntries {
-                after,
-                ..ListedEntries::default()
-            },
+            listing,
+            report,
+            excludes,
             deletes,
             superfluous: Vec::new(),
+            ignored: None,
         }
     }
 
@@ -60,11 +59,12 @@ impl<'a> Scan<'a> {
     ///
     /// # Errors
     ///
-    /// Message with the cause, if the server does not list its files.
-    pub(super) fn next_job(&mut self) -> Result<Option<Job>, String> {
+    /// If the server does not list its files.
+    pub(super) fn next_job(&mut self) -> Result<Option<Job>, TransferError> {
         loop {
             if self.superfluous.len() >= DELETE_MAX_COUNT {
-                return Ok(Some(Job::Delete(std::mem::take(&mut self.superfluous))));
+                let rest = self.superfluous.len() - DELETE_MAX_COUNT;
+                return Ok(Some(Job::Delete(self.superfluous.split_off(rest))));
             }
             let Some(entry) = self.source.next() else {
                 return self.pass_rest();
@@ -73,17 +73,16 @@ impl<'a> Scan<'a> {
                 SourceEntry::Directory { path, has_files } => match self.find(&path)? {
                     Some(known) if !known.is_dir => {
                         self.source.leave_directory();
-                        self.report
-                            .leave_out(path, "filegrid has a file with this path".to_owned());
+                        self.report.leave_out(&path, "filegrid has a file with this path");
                     }
                     None if !has_files => return Ok(Some(Job::CreateDirectory(path))),
                     _ => {}
                 },
                 SourceEntry::File(file) => match self.find(&file.path)? {
                     Some(known) if known.is_dir => {
-                        self.listed.ignore_below(&file.path);
-                        let reason = "filegrid has a directory with this path";
-                        self.report.leave_out(file.path, reason.to_owned());
+                        self.report
+                            .leave_out(&file.path, "filegrid has a directory with this path");
+                        self.ignored = Some(file.path);
                     }
                     known => return Ok(Some(Job::File(file, known))),
                 },
@@ -92,36 +91,35 @@ impl<'a> Scan<'a> {
                     is_utf8,
                     reason,
                 } => {
+                    self.report.leave_out(&path, &reason);
                     if is_utf8 {
                         // Its contents are unknown, so nothing below it is superfluous.
                         self.find(&path)?;
-                        self.listed.ignore_below(&path);
+                        self.ignored = Some(path);
                     }
-                    self.report.leave_out(path, reason);
                 }
             }
         }
     }
 
     /// Returns the entry of filegrid at a path, which must follow those before.
-    fn find(&mut self, path: &str) -> Result<Option<ListedEntry>, String> {
-        while let Some(entry) = self.listed.next(self.server)? {
-            match compare_paths(&entry.path, path) {
-                Ordering::Less => self.pass(entry)?,
-                Ordering::Equal => return Ok(Some(entry)),
-                Ordering::Greater => {
-                    self.listed.page.push_front(entry);
-                    return Ok(None);
-                }
+    fn find(&mut self, path: &str) -> Result<Option<ListedEntry>, TransferError> {
+        while let Some(entry) = self
+            .listing
+            .next_if(|entry| compare_paths(&entry.path, path).is_le())?
+        {
+            if entry.path == path {
+                return Ok(Some(entry));
             }
+            self.pass(entry)?;
         }
         Ok(None)
     }
 
     /// Passes the entries of filegrid that follow the last one of the source.
-    fn pass_rest(&mut self) -> Result<Option<Job>, String> {
+    fn pass_rest(&mut self) -> Result<Option<Job>, TransferError> {
         while self.superfluous.len() < DELETE_MAX_COUNT
-            && let Some(entry) = self.listed.next(self.server)?
+            && let Some(entry) = self.listing.next()?
         {
             self.pass(entry)?;
         }
@@ -130,65 +128,29 @@ impl<'a> Scan<'a> {
     }
 
     /// Passes an entry of filegrid that the source does not have, and its contents.
-    fn pass(&mut self, entry: ListedEntry) -> Result<(), String> {
-        if self.listed.is_ignored(&entry.path) {
+    fn pass(&mut self, entry: ListedEntry) -> Result<(), TransferError> {
+        let is_below = |path: &str, directory: &str| rest_below(path, directory).is_some();
+        let is_ignored = self
+            .ignored
+            .as_ref()
+            .is_some_and(|ignored| is_below(&entry.path, ignored));
+        // A directory may contain excluded files, so its other files are deleted one by one.
+        if is_ignored || self.excludes.covers(&entry.path) || (entry.is_dir && self.excludes.has_patterns()) {
             return Ok(());
         }
         self.report.add_superfluous(&entry.path);
-        let (path, below) = (entry.path.clone(), format!("{}/", entry.path));
         // The contents are counted at once, because a connection may delete them before the next page is listed.
-        let mut next = Some(entry);
-        while let Some(entry) = next.take_if(|entry| entry.path == path || entry.path.starts_with(&below)) {
+        let (path, mut next) = (entry.path.clone(), Some(entry));
+        while let Some(entry) = next {
             if !entry.is_dir {
                 self.report.superfluous_files.add(entry.size);
             }
-            next = self.listed.next(self.server)?;
-        }
-        if let Some(entry) = next {
-            self.listed.page.push_front(entry);
+            next = self.listing.next_if(|entry| is_below(&entry.path, &path))?;
         }
         if self.deletes {
             self.superfluous.push(path);
         }
         Ok(())
-    }
-}
-
-/// Entries below the target directory, which are requested in pages.
-#[derive(Default)]
-struct ListedEntries {
-    /// Change that the list must contain.
-    after: Option<String>,
-    page: VecDeque<ListedEntry>,
-    /// Last path of the pages so far.
-    cursor: Option<String>,
-    is_complete: bool,
-    /// Directory whose contents are neither compared nor deleted.
-    ignored: Option<String>,
-}
-
-impl ListedEntries {
-    fn next(&mut self, server: &Server<'_>) -> Result<Option<ListedEntry>, String> {
-        if self.page.is_empty() && !self.is_complete {
-            let page = server.list(self.cursor.as_deref(), self.after.as_deref(), LIST_PAGE_COUNT)?;
-            self.is_complete = page.len() < LIST_PAGE_COUNT;
-            self.cursor = page.last().map(|entry| entry.path.clone());
-            self.page = page.into();
-            // The first entry is the target directory itself.
-            if self.page.front().is_some_and(|entry| entry.path == "/") {
-                self.page.pop_front();
-            }
-        }
-        Ok(self.page.pop_front())
-    }
-
-    fn ignore_below(&mut self, path: &str) {
-        self.ignored = Some(format!("{path}/"));
-    }
-
-    fn is_ignored(&self, path: &str) -> bool {
-        let ignored = self.ignored.as_deref();
-        ignored.is_some_and(|ignored| path.starts_with(ignored))
     }
 }
 

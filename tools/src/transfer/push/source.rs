@@ -1,10 +1,9 @@
-//! Directory of another server, which its users may change during the import.
+//! Local directory of a push, which its users may change meanwhile.
 //!
-//! The import often runs as root. So it opens each file and directory relative to its parent and without following
+//! An import often runs as root. So it opens each file and directory relative to its parent and without following
 //! links: none that a user creates meanwhile can lead it to other files of the machine.
 
-use std::collections::BinaryHeap;
-use std::ffi::{CStr, CString, OsStr};
+use std::ffi::{CString, OsStr};
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,22 +11,22 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
-use std::vec;
 
 use filegrid_tree::PathSize;
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
+use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
+use serde::{Deserialize, Serialize};
 
-/// Names of a directory that are in memory at a time: some 20 MB.
-///
-/// A larger directory is read several times.
-const NAMES_MAX_COUNT: usize = 250_000;
+use crate::transfer::error::{ErrorKind, TransferError};
+use crate::transfer::excludes::Excludes;
+use crate::transfer::names::{EntryKind, EntryName, SortedNames, kind_of, open_directory};
+
 /// Longest name that filegrid accepts. Linux accepts longer ones on some network filesystems.
 const NAME_MAX_BYTES: usize = 255;
 
 /// Directory of the source, which stays open while its entries are used.
 struct SourceDir {
     fd: OwnedFd,
-    /// Path in the import: `/a/b`, or empty for its root.
+    /// Path in the transfer: `/a/b`, or empty for its root.
     path: String,
     /// Path below the root without links.
     real: PathBuf,
@@ -35,14 +34,14 @@ struct SourceDir {
 
 /// Regular file of the source.
 pub(super) struct SourceFile {
-    /// Path in the import, such as `/a/b.txt`.
+    /// Path in the transfer, such as `/a/b.txt`.
     pub(super) path: String,
     parent: Arc<SourceDir>,
     name: CString,
 }
 
 /// State of a file, which any write changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FileState {
     /// Size in bytes.
     pub(super) size: u64,
@@ -54,16 +53,16 @@ pub(super) struct FileState {
 pub(super) enum SourceEntry {
     /// Directory, whose entries follow.
     Directory {
-        /// Path in the import.
+        /// Path in the transfer.
         path: String,
         /// True if an upload of its files will create it.
         has_files: bool,
     },
     /// File that can probably be read.
     File(SourceFile),
-    /// File or directory that cannot be imported.
+    /// File or directory that cannot be sent.
     LeftOut {
-        /// Path in the import.
+        /// Path in the transfer.
         path: String,
         /// False if other characters replace some of the path, because they are not UTF-8.
         is_utf8: bool,
@@ -76,9 +75,12 @@ pub(super) enum SourceEntry {
 ///
 /// The entries come in the order of `/api/list/tree`: each directory before its contents, and siblings by the bytes of
 /// their names.
-pub(super) struct SourceWalk {
+pub(super) struct SourceWalk<'a> {
     root: PathBuf,
-    /// Greatest depth and length of a path in the import.
+    excludes: &'a Excludes,
+    /// The only entry, if the source is one file.
+    single: Option<SourceEntry>,
+    /// Greatest depth and length of a path in the transfer.
     limit: PathSize,
     /// Directories from the root down to the present one.
     levels: Vec<Level>,
@@ -87,45 +89,13 @@ pub(super) struct SourceWalk {
 /// Directory whose entries are being visited.
 struct Level {
     directory: Arc<SourceDir>,
-    names: vec::IntoIter<EntryName>,
-    /// Last of `names`, if the directory has more.
-    last: Option<CString>,
-}
-
-/// Name in a directory. Names are sorted by their bytes.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct EntryName {
-    name: CString,
-    kind: EntryKind,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum EntryKind {
-    File,
-    Directory,
-    Link,
-    /// Device, pipe or socket.
-    Special,
-    /// The filesystem does not store kinds with names.
-    Unknown,
-}
-
-impl From<FileType> for EntryKind {
-    fn from(kind: FileType) -> Self {
-        match kind {
-            FileType::RegularFile => Self::File,
-            FileType::Directory => Self::Directory,
-            FileType::Symlink => Self::Link,
-            FileType::Unknown => Self::Unknown,
-            _ => Self::Special,
-        }
-    }
+    names: SortedNames,
 }
 
 impl SourceFile {
     /// Opens the file, and returns its state.
     pub(super) fn open(&self) -> io::Result<(File, FileState)> {
-        // Without NONBLOCK, a pipe that has replaced the file would block the import.
+        // Without NONBLOCK, a pipe that has replaced the file would block the transfer.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
         let file = File::from(openat(&self.parent.fd, &self.name, flags, Mode::empty())?);
         if !file.metadata()?.is_file() {
@@ -152,6 +122,15 @@ impl FileState {
         })
     }
 
+    /// Fails if a file has changed since it had this state.
+    pub(super) fn check(&self, file: &File) -> Result<(), TransferError> {
+        if Self::of(file)? == *self {
+            Ok(())
+        } else {
+            Err(has_changed())
+        }
+    }
+
     /// Returns the modification time in Unix milliseconds, as filegrid stores it.
     pub(super) fn modified_ms(&self) -> i64 {
         self.modified_s
@@ -160,33 +139,63 @@ impl FileState {
     }
 }
 
-impl SourceWalk {
-    /// Starts a walk, in which paths can be as deep and long as `limit`.
+/// Returns the error for a file that changes while it is read.
+pub(super) fn has_changed() -> TransferError {
+    TransferError::new(
+        ErrorKind::Refused,
+        "it changed while it was read; repeat the command",
+    )
+}
+
+impl<'a> SourceWalk<'a> {
+    /// Starts a walk over a directory or one file. Its paths can be as deep and long as `limit`.
     ///
     /// # Errors
     ///
-    /// Message with the cause, if the directory cannot be read.
-    pub(super) fn new(directory: &Path, limit: PathSize) -> Result<Self, String> {
-        let failed = |error: io::Error| format!("cannot read the directory {}: {error}", directory.display());
-        let root = directory.canonicalize().map_err(failed)?;
-        let fd = File::open(&root).map_err(failed)?.into();
+    /// Message with the cause, if the source cannot be read.
+    pub(super) fn new(source: &Path, limit: PathSize, excludes: &'a Excludes) -> Result<Self, String> {
+        let failed = |error: io::Error| format!("cannot read {}: {error}", source.display());
+        let real = source.canonicalize().map_err(failed)?;
+        let file_name = real.file_name().filter(|_| !real.is_dir());
+        let root = real.parent().filter(|_| file_name.is_some()).unwrap_or(&real);
+        let directory = SourceDir {
+            fd: File::open(root).map_err(failed)?.into(),
+            path: String::new(),
+            real: PathBuf::new(),
+        };
         let mut walk = Self {
-            root,
+            root: root.to_owned(),
+            excludes,
+            single: None,
             limit,
             levels: Vec::new(),
         };
-        walk.enter(SourceDir {
-            fd,
-            path: String::new(),
-            real: PathBuf::new(),
-        })
-        .map_err(failed)?;
+        let Some(name) = file_name else {
+            walk.enter(directory).map_err(failed)?;
+            return Ok(walk);
+        };
+        // A link gives its own name to the file.
+        let shown = source.file_name().unwrap_or(name).to_str();
+        let shown = shown.ok_or_else(|| failed(io::Error::other("its name is not UTF-8")))?;
+        walk.single = Some(SourceEntry::File(SourceFile {
+            path: format!("/{shown}"),
+            parent: Arc::new(directory),
+            name: CString::new(name.as_bytes()).map_err(|error| failed(error.into()))?,
+        }));
         Ok(walk)
+    }
+
+    /// Returns the path of the file if the source is one, and otherwise the empty path.
+    pub(super) fn top(&self) -> &str {
+        match &self.single {
+            Some(SourceEntry::File(file)) => &file.path,
+            _ => "",
+        }
     }
 
     /// Returns true if the walk will return nothing more.
     pub(super) fn is_at_end(&self) -> bool {
-        self.levels.iter().all(|level| level.names.as_slice().is_empty())
+        self.single.is_none() && self.levels.iter().all(|level| level.names.at_hand().is_empty())
     }
 
     /// Skips the remaining entries of the present directory.
@@ -196,19 +205,17 @@ impl SourceWalk {
 
     /// Reads a directory, whose entries then follow. Returns true if it has files.
     fn enter(&mut self, directory: SourceDir) -> io::Result<bool> {
-        let (names, last) = read_names(&directory.fd, None, NAMES_MAX_COUNT)?;
-        let is_file = |entry: &EntryName| entry.kind == EntryKind::File && entry.name.to_str().is_ok();
-        let has_files = names.iter().any(is_file);
-        self.levels.push(Level {
-            directory: Arc::new(directory),
-            names: names.into_iter(),
-            last,
-        });
+        let names = SortedNames::read(&directory.fd)?;
+        let is_sent = |name: &str| !self.excludes.covers(&format!("{}/{name}", directory.path));
+        let is_file =
+            |entry: &EntryName| entry.kind == EntryKind::File && entry.name.to_str().is_ok_and(is_sent);
+        let has_files = names.at_hand().iter().any(is_file);
+        let directory = Arc::new(directory);
+        self.levels.push(Level { directory, names });
         Ok(has_files)
     }
 
-    fn visit(&mut self, parent: &Arc<SourceDir>, entry: EntryName) -> SourceEntry {
-        let path = format!("{}/{}", parent.path, entry.name.to_string_lossy());
+    fn visit(&mut self, parent: &Arc<SourceDir>, entry: EntryName, path: String) -> SourceEntry {
         let name_bytes = entry.name.to_bytes().len();
         if entry.name.to_str().is_err() {
             return SourceEntry::LeftOut {
@@ -301,25 +308,24 @@ impl SourceWalk {
     }
 }
 
-impl Iterator for SourceWalk {
+impl Iterator for SourceWalk<'_> {
     type Item = SourceEntry;
 
     fn next(&mut self) -> Option<SourceEntry> {
-        loop {
-            let level = self.levels.last_mut()?;
+        while let Some(level) = self.levels.last_mut() {
             let directory = Arc::clone(&level.directory);
-            if let Some(entry) = level.names.next() {
-                return Some(self.visit(&directory, entry));
-            }
-            let Some(last) = level.last.take() else {
-                self.levels.pop();
-                continue;
-            };
-            match read_names(&directory.fd, Some(&last), NAMES_MAX_COUNT) {
-                Ok((names, last)) => (level.names, level.last) = (names.into_iter(), last),
+            match level.names.next_if(&directory.fd, |_| true) {
+                Ok(Some(entry)) => {
+                    let path = format!("{}/{}", directory.path, entry.name.to_string_lossy());
+                    if !self.excludes.covers(&path) {
+                        return Some(self.visit(&directory, entry, path));
+                    }
+                }
+                Ok(None) => self.leave_directory(),
                 Err(error) => return Some(left_out(directory.path.clone(), &error.to_string())),
             }
         }
+        self.single.take()
     }
 }
 
@@ -329,47 +335,6 @@ fn left_out(path: String, reason: &str) -> SourceEntry {
         is_utf8: true,
         reason: reason.to_owned(),
     }
-}
-
-fn open_directory(parent: &OwnedFd, name: &CStr) -> io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(openat(parent, name, flags, Mode::empty())?)
-}
-
-fn kind_of(parent: &OwnedFd, name: &CStr) -> io::Result<EntryKind> {
-    let found = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
-    Ok(FileType::from_raw_mode(found.st_mode).into())
-}
-
-/// Returns the first names of a directory that follow `after`, and the last of them if there are more.
-fn read_names(
-    directory: &OwnedFd,
-    after: Option<&CStr>,
-    max_count: usize,
-) -> io::Result<(Vec<EntryName>, Option<CString>)> {
-    let mut first: BinaryHeap<EntryName> = BinaryHeap::new();
-    let mut has_more = false;
-    for entry in Dir::read_from(directory)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if matches!(name.to_bytes(), b"." | b"..") || after.is_some_and(|after| name <= after) {
-            continue;
-        }
-        if first.len() == max_count {
-            has_more = true;
-            if first.peek().is_some_and(|last| last.name.as_c_str() < name) {
-                continue;
-            }
-            first.pop();
-        }
-        first.push(EntryName {
-            name: name.to_owned(),
-            kind: entry.file_type().into(),
-        });
-    }
-    let names = first.into_sorted_vec();
-    let last = names.last().filter(|_| has_more).map(|last| last.name.clone());
-    Ok((names, last))
 }
 
 #[cfg(test)]
@@ -406,14 +371,8 @@ mod tests {
             symlink(target, root.join(link)).unwrap();
         }
         let _socket = UnixListener::bind(root.join("socket")).unwrap();
-        let walk = SourceWalk::new(
-            root,
-            PathSize {
-                depth: 256,
-                bytes: 4096,
-            },
-        )
-        .unwrap();
+        let (depth, bytes, excludes) = (256, 4096, Excludes::new(&[]).unwrap());
+        let walk = SourceWalk::new(root, PathSize { depth, bytes }, &excludes).unwrap();
         let expected = [
             "/a/ true",
             "/a/loop: it is a symbolic link to a directory that contains it",
@@ -441,31 +400,9 @@ mod tests {
             (1, 5, "/12345: its name or path is too long"),
             (0, 6, "/12345: its path is too deep"),
         ] {
-            let walk = SourceWalk::new(directory.path(), PathSize { depth, bytes }).unwrap();
+            let excludes = Excludes::new(&[]).unwrap();
+            let walk = SourceWalk::new(directory.path(), PathSize { depth, bytes }, &excludes).unwrap();
             assert_eq!(walk.map(shown).collect::<Vec<_>>(), [expected]);
-        }
-    }
-
-    #[test]
-    fn large_directories_are_read_in_parts() {
-        let directory = tempfile::tempdir().unwrap();
-        let names: Vec<String> = (0..10).map(|number| number.to_string()).collect();
-        for name in &names {
-            std::fs::write(directory.path().join(name), "").unwrap();
-        }
-        let fd: OwnedFd = File::open(directory.path()).unwrap().into();
-        for max_count in [1, 3, 5, 10, 11] {
-            let (mut all, mut last) = (Vec::new(), None);
-            loop {
-                let (part, next) = read_names(&fd, last.as_deref(), max_count).unwrap();
-                assert!(part.len() <= max_count);
-                all.extend(part.into_iter().map(|entry| entry.name.into_string().unwrap()));
-                last = next;
-                if last.is_none() {
-                    break;
-                }
-            }
-            assert_eq!(all, names, "{max_count}");
         }
     }
 }

@@ -1,0 +1,177 @@
+//! Entries of the server below a path, which are requested in pages.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::error::{ErrorKind, TransferError};
+use super::limits::{LIST_LAG_MAX, LIST_PAGE_COUNT};
+use super::rest_below;
+use super::server::{Server, header, unexpected};
+use super::workers::{now, pause};
+
+/// Pause between two requests for a list that lags behind.
+const LAG_PAUSE: Duration = Duration::from_millis(200);
+
+/// File or directory on the server.
+#[derive(Deserialize)]
+pub(super) struct ListedEntry {
+    /// Path in the transfer.
+    pub(super) path: String,
+    pub(super) is_dir: bool,
+    pub(super) size: u64,
+    /// Modification time in Unix milliseconds.
+    #[serde(rename = "mtime")]
+    pub(super) modified_ms: i64,
+    /// SHA-256 in hexadecimal; empty until the server has computed it.
+    pub(super) checksum: String,
+}
+
+impl ListedEntry {
+    /// Returns true if a local file has the same size and time.
+    ///
+    /// Many clients and filesystems keep only whole seconds, so a time without a fraction matches its whole second.
+    pub(super) fn looks_like(&self, size: u64, modified_ms: i64) -> bool {
+        let times = [self.modified_ms, modified_ms];
+        let unit_ms = if times.iter().any(|time| time % 1000 == 0) {
+            1000
+        } else {
+            1
+        };
+        self.size == size && self.modified_ms.div_euclid(unit_ms) == modified_ms.div_euclid(unit_ms)
+    }
+}
+
+/// Entries in the order of `/api/list/tree`: each directory before its contents, and siblings by their bytes.
+pub(super) struct Listing<'a> {
+    server: &'a Server,
+    /// Path that is listed. It has an entry only if it is a file.
+    top: String,
+    /// Change that the list must contain.
+    after: Option<String>,
+    page: VecDeque<ListedEntry>,
+    /// Last path of the pages so far, on the server.
+    cursor: Option<String>,
+    is_complete: bool,
+}
+
+impl<'a> Listing<'a> {
+    /// Returns a list without entries.
+    pub(super) fn empty(server: &'a Server) -> Self {
+        Self {
+            server,
+            top: String::new(),
+            after: None,
+            page: VecDeque::new(),
+            cursor: None,
+            is_complete: true,
+        }
+    }
+
+    /// Begins a list that contains the change `after`, or else all changes from before this call.
+    pub(super) fn open(server: &'a Server, top: &str, after: Option<String>) -> Result<Self, TransferError> {
+        let (begun, top) = (now(), top.to_owned());
+        let mut listing = Self {
+            top,
+            after,
+            ..Self::empty(server)
+        };
+        loop {
+            let (waited, lag) = (now() - begun, listing.request_page()?);
+            if listing.after.is_some() || lag <= waited {
+                break;
+            }
+            if waited > LIST_LAG_MAX {
+                let cause = format!(
+                    "the list of the server is {} s old; check its cluster",
+                    lag.as_secs()
+                );
+                return Err(TransferError::new(ErrorKind::Fatal, cause));
+            }
+            listing.cursor = None;
+            pause(LAG_PAUSE);
+        }
+        let top = &listing.top;
+        listing
+            .page
+            .pop_front_if(|entry| entry.is_dir && entry.path == *top);
+        Ok(listing)
+    }
+
+    /// Returns the entry of the listed path, if that is a file.
+    pub(super) fn take_file(&mut self) -> Option<ListedEntry> {
+        self.page.pop_front_if(|entry| entry.path == self.top)
+    }
+
+    /// Returns true if no further entry follows.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.page.is_empty() && self.is_complete
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<ListedEntry>, TransferError> {
+        self.next_if(|_| true)
+    }
+
+    /// Returns the next entry if it meets a condition, and keeps it otherwise.
+    pub(super) fn next_if(
+        &mut self,
+        is_wanted: impl FnOnce(&ListedEntry) -> bool,
+    ) -> Result<Option<ListedEntry>, TransferError> {
+        if self.page.is_empty() && !self.is_complete {
+            self.request_page()?;
+        }
+        Ok(self.page.pop_front_if(|entry| is_wanted(entry)))
+    }
+
+    /// Replaces the page by the one behind the cursor, and returns the age of the changes that it may lack.
+    fn request_page(&mut self) -> Result<Duration, TransferError> {
+        let body = json!({
+            "Params": self.server.full_path(&self.top), "Limit": LIST_PAGE_COUNT, "Cursor": self.cursor,
+            "After": self.after,
+        });
+        let response =
+            (self.server).request(|to| to.post_json::<Vec<ListedEntry>>("/api/list/tree", &body))?;
+        let lag_ms = header(&response, "Filegrid-Lag-Ms").and_then(|lag| lag.parse().ok());
+        self.page = response.into_body().into();
+        self.is_complete = self.page.len() < LIST_PAGE_COUNT;
+        self.cursor = self.page.back().map(|entry| entry.path.clone());
+        for entry in &mut self.page {
+            let path =
+                (self.server.own_path(&entry.path)).filter(|path| rest_below(path, &self.top).is_some());
+            entry.path = path
+                .ok_or_else(|| unexpected("it lists another directory"))?
+                .to_owned();
+        }
+        Ok(Duration::from_millis(lag_ms.unwrap_or(0)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_compare_in_seconds_where_one_side_has_no_more() {
+        for (listed_ms, local_ms, is_equal) in [
+            (5_250, 5_250, true),
+            (5_250, 5_251, false),
+            (5_000, 5_999, true),
+            (5_999, 5_000, true),
+            (5_000, 4_999, false),
+            (-1_000, -1, true),
+            (0, -1, false),
+        ] {
+            let entry = ListedEntry {
+                path: "/a".to_owned(),
+                is_dir: false,
+                size: 1,
+                modified_ms: listed_ms,
+                checksum: String::new(),
+            };
+            assert_eq!(entry.looks_like(1, local_ms), is_equal, "{listed_ms} {local_ms}");
+            assert!(!entry.looks_like(2, local_ms));
+        }
+    }
+}
